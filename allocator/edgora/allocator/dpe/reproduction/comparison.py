@@ -45,7 +45,7 @@ from edgora.allocator.reproduce.item import (
     plot_lines,
     spread,
 )
-from edgora.allocator.reproduce.verdict import is_ahead, judge, lead, listed
+from edgora.allocator.reproduce.verdict import grade, is_ahead, judge, lead, listed
 
 __all__ = ["fig5", "fig6", "fig7"]
 
@@ -66,16 +66,19 @@ def _is_first(networks: Sequence[Mapping[str, Run]]) -> bool:
 def fig5(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)  # compiles the programs for 10 users and 2 servers, so that no timed run has to
     note("dpe.fig5 (a)(b): iterations of the solver")
-    traces = solver_traces(draw(0).model)
     table: Rows = []
     points: Points = []
-    for part, name, steps in zip("ab", ("association", "resource"), traces, strict=True):
-        for k, step in enumerate(steps):
-            table.append((f"fig5{part}", k, name, 0, step.primal, None, None))
-            if k > 1:  # the first iterates are far from the optimum and would distort the axis
-                panel = f"objective of the {name} step, by iteration"
-                points += [(panel, side, (k, getattr(step, side))) for side in ("primal", "dual")]
-    converged = [convergence_index([step.primal for step in steps]) for steps in traces]
+    traced = setting.seeds(5, quick=1)
+    counts: dict[str, list[int]] = {"association": [], "resource": []}  # iterations until within 1 %, by network
+    for seed in traced:
+        for part, name, steps in zip("ab", counts, solver_traces(draw(seed).model), strict=True):
+            counts[name].append(convergence_index([step.primal for step in steps]))
+            for k, step in enumerate(steps):
+                table.append((f"fig5{part}", k, name, seed, step.primal, None, None))
+                if seed == 0 and k > 1:  # the first iterates are far from the optimum and would distort the axis
+                    panel = f"objective of the {name} step, by iteration"
+                    points += [(panel, side, (k, getattr(step, side))) for side in ("primal", "dual")]
+    converged = [max(each) for each in counts.values()]
 
     seeds = setting.seeds(20)
     readings: dict[str, list[dict[str, Run]]] = {}
@@ -109,26 +112,29 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     points += [("DPE, Mbit per unit cost", "printed", (name, value, 0.0)) for name, value in PAPER.items()]
     first = sum(map(_is_first, readings.values()))
     second = sum(is_ahead(_dpes(networks, "gucro"), _dpes(networks, "aauco")) for networks in readings.values())
+    is_swapped = all(is_ahead(_dpes(networks, "aauco"), _dpes(networks, "gucro")) for networks in readings.values())
+    parts = [[first == len(readings)], [second == len(readings)], [max(converged) <= 8]]
+    runner_up = "AAUCO is second" if is_swapped else "GUCRO is not always second"
+    reason = (
+        ("DAUR is best" if first == len(readings) else "DAUR is not always best")
+        + ("" if second == len(readings) else f", but {runner_up}")
+        + ("" if max(converged) <= 8 else f"; with our solver a step needs up to {max(converged)} iterations")
+    )
     gap = {key: f"{np.mean(values):.1f} %" for key, values in gaps.items()}
     return Reproduction(
         title="Convergence, and the five methods compared",
         claim="Both steps of DAUR converge within 8 iterations. DAUR is the best of five methods, and GUCRO is second.",
-        verdict=judge(
-            {
-                f"a step needs {max(converged)} iterations": max(converged) <= 8,
-                f"DAUR is first under {first} of {len(readings)} readings": first == len(readings),
-                f"GUCRO is second under {second} of {len(readings)} readings": second == len(readings),
-            }
-        ),
+        verdict=grade(parts, reason),
         how=f"The methods solve the same {len(seeds)} random networks of 10 users and 2 servers. The paper has one "
-        "network. Brackets give the range over our networks. The iterations are those of the solver Clarabel on network 0.",
+        "network. Brackets give the range over our networks. The iterations are those of the solver Clarabel on "
+        f"the first {len(traced)} networks, and the plots show network 0.",
         columns=COLUMNS,
         rows=table,
         paragraph=(
             "DPE, the data processing efficiency, counts the bits processed for a unit of delay and energy. DAUR "
             "alternates two steps: one assigns users to servers, and one divides the servers' resources. AAUCO runs "
             "only the first step and GUCRO only the second. RUCAA and GUCAA optimise nothing. The steps come within "
-            f"1 % of their result after {listed(converged)} iterations. Our copy of the paper does not show how a server "
+            f"1 % of their result after at most {listed(converged)} iterations. Our copy of the paper does not show how a server "
             "splits its clock between data and blocks, or how much the baselines offload. So we try two answers to "
             f"each, always the same for all methods. DAUR is clearly first under {first} of these {len(readings)} "
             f"readings, and GUCRO beats AAUCO under {second}. With the clock split in half, the servers' part of DPE is "
@@ -273,7 +279,8 @@ SWEEPS = (
         "e",
         "weight of delay",
         {f"{k / 10:g}": {"w_t": k / 10, "w_e": 1 - k / 10} for k in range(1, 10)},
-        {"0.2": "203.99", "0.5": "87.87", "0.6": "81.38, at unknown weights"},  # the paper omits the weights of 81.38
+        # Our copy has lost the weights. The text calls 203.99 delay-centric, but it fits ours only with them swapped.
+        {"0.2": "203.99, but called delay-centric", "0.5": "87.87", "0.6": "81.38, but called energy-centric"},
     ),
     Sweep(
         "f",
@@ -311,8 +318,9 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
             points += [(panel, name, (x, dpe.mean, dpe.half)) for name, dpe in spreads.items()]
             if tick in paper:
                 printed.append(Comparison(f"DAUR, {label}: {tick}", paper[tick], spreads["daur"].text_with_range))
-    # DPE should fall along (e) and rise along the others. The last preference, "mixed", has no place in that order.
-    ordered = daur | {"e": daur["e"][::-1], "f": daur["f"][:3]}
+    # The weights (e) are not counted, as our copy has lost them. The preference "mixed" has no place in an order.
+    ordered = {part: daur[part] for part in "abcd"} | {"f": daur["f"][:3]}
+    by_weight = "falls" if daur["e"][-1] < daur["e"][0] else "rises"
     trends = sum(all(a < b for a, b in pairwise(values)) for values in ordered.values())
     count = len(firsts["half"])
     half, other = (sum(firsts[gamma]) for gamma in SPLITS)
@@ -321,8 +329,8 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         claim="DPE rises with every resource, and DAUR is the best method at every point.",
         verdict=judge(
             {
-                f"{trends} of {len(SWEEPS)} trends are the paper's": trends == len(SWEEPS),
-                f"DAUR is clearly first in {half + other} of {2 * count} cases": half == other == count,
+                "DPE does not rise with every resource": trends == len(ordered),
+                "DAUR is not clearly first at every point": half == other == count,
             }
         ),
         how=f"Each point has the same {len(seeds)} random networks of 10 users and 2 servers. The plot and the table "
@@ -331,11 +339,14 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         rows=table,
         paragraph=(
             "In the paper, DPE rises with bandwidth, with the clocks of servers and users, with transmit power and with "
-            f"the preference, a factor on every bit. It falls as delay gains weight. We find {trends} of these "
-            f"{len(SWEEPS)} trends. DAUR is clearly ahead of all four baselines at {half} of {count} points if servers "
+            f"the preference, a factor on every bit. We find {trends} of these "
+            f"{len(ordered)} trends. DAUR is clearly ahead of all four baselines at {half} of {count} points if servers "
             f"split their clock in half, and at {other} if they split it for the least delay. The users' clock matters "
             "most, because the users' own computing makes up about four fifths of DPE. Our copy of the paper has lost "
-            "the weights of panel (e) and the preferences of (f), so we chose values that fit its numbers."
+            "the weights of panel (e) and the preferences of (f), so we chose values that fit its numbers. In panel (e), "
+            f"our DPE {by_weight} as delay gains weight. The paper's text gives the other direction: its DPE falls from "
+            "delay-centric to energy-centric weights. Its numbers fit ours only with the two weights swapped, so we do "
+            "not count this trend as reproduced."
         ),
         figure=plot_lines(points, "", "DPE"),
         printed=printed,

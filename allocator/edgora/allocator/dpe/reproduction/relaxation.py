@@ -101,6 +101,7 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         what = f"rank-1 against the best other rounding, {label}, {cap} the cap"
         printed.append(Comparison(what, "higher", f"{lead(ours, theirs, '.3f').text} % against {rival}"))
     cases = len(printed)
+    shortfall = "sometimes loses to" if losses else "sometimes only ties with" if wins else "only ties with"
     agreeing = int((np.ptp([dpes["keep", method] for method in ROUNDINGS], axis=0) < 1e-9).sum())
     points: Points = []
     for (rank, method), values in by_network.items():
@@ -111,8 +112,7 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         claim="Rank-1 approximation is the best of five roundings, and the secondary problem is the slowest.",
         verdict=judge(
             {
-                f"rank-1 ties with another rounding in {cases - wins - losses} of {cases} cases, and loses {losses}": wins
-                == cases,
+                f"rank-1 {shortfall} the best other rounding": wins == cases,
                 f"{slowest} is the slowest": slowest == "secondary",
             }
         ),

@@ -15,7 +15,7 @@ from edgora.allocator.dpe.association import gains, nominal_shares, relaxation
 from edgora.allocator.dpe.model import cpu_split
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, warm
 from edgora.allocator.reproduce.item import SIZES, Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines
-from edgora.allocator.reproduce.verdict import judge, listed
+from edgora.allocator.reproduce.verdict import grade, large_matrix_growth, listed
 
 __all__ = ["table2"]
 
@@ -53,7 +53,8 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     printed: list[Comparison] = []
     points: Points = []
     seeds = setting.seeds(10)
-    times, firsts, full_times = [], [], []  # one entry per size
+    times, firsts = [], []  # one entry per size
+    full_times: dict[int, float] = {}  # of one relaxation, by users
     for users, servers in SIZES:
         size = f"{users} x {servers}"
         note(f"dpe.table2: blocks at {size}")
@@ -68,7 +69,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
             note(f"dpe.table2: full lift at {size}")
             full, full_s = time_full_lift(users, servers)
             table.append(("table2 full", f"{users}x{servers}", "full", 0, None, None, full_s))
-            full_times.append(SCS_LIMIT_S if full_s is None else full_s)
+            full_times |= {} if full_s is None else {users: full_s}
 
         fp_rounds, iterations, sdp_s, fp_s, total_s = PAPER_TABLE[users, servers]
         mean = {field: float(np.mean([summary[field] for summary in efforts])) for field in efforts[0]}
@@ -81,24 +82,26 @@ def table2(setting: Setting, note: Note) -> Reproduction:
                 f"{sdp_s:g} s, {fp_s:g} s, {total_s:g} s",
                 f"{mean['sdp_s']:.3f} s, {mean['fp_s']:.3f} s, {mean['cpu_s']:.3f} s",
             ),
-            Comparison(f"{at}: time with one large matrix", f"{total_s:g} s", full),
+            Comparison(f"{at}: time for association with one large matrix", f"{sdp_s:g} s", full),
         ]
         seconds = {
             "the paper (Mosek, their machine)": total_s,
-            "one large matrix (see the table)": full_s,
+            f"one relaxation in one large matrix, {'SCS' if users == 30 else 'Clarabel'}": full_s,
             "one small matrix for each user": mean["cpu_s"],
         }
         points += [("", name, (users, took)) for name, took in seconds.items() if took is not None]
         times.append(f"{mean['cpu_s']:.2f}")
         firsts.append(mean["first"])
+    is_steep, growth = large_matrix_growth(full_times)
+    is_enough = min(firsts) >= 99.0
     return Reproduction(
         title="Iterations and running times by size",
         claim="One round of DAUR is enough, and its time grows steeply with the size of the network.",
-        verdict=judge(
-            {
-                f"one round reaches only {min(firsts):.1f} %": min(firsts) >= 99.0,
-                "the time does not grow steeply": full_times[-1] > 3.0 * full_times[0],  # faster than the users
-            }
+        verdict=grade(
+            [[is_enough], [is_steep]],
+            ("" if is_enough else f"one round reaches only {min(firsts):.1f} %; ")
+            + f"the time {'grows' if is_steep else 'does not grow'} steeply in the paper's form, with one large matrix; "
+            "we timed one relaxation for 10 and for 20 users, on one network each",
         ),
         how=f"Means over {len(seeds)} random networks of each size, in CPU time, without compiling the programs. The "
         "large matrix is timed on network 0 only, and for 30 users with SCS, a quicker and less exact solver.",
@@ -107,7 +110,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         paragraph=(
             f"DAUR's first round reaches {min(firsts):.1f} % of its final DPE, at the size where that is least. The "
             "paper's running times come from relaxing all users in one large matrix, and the table has our times for "
-            "that. One small matrix for each user gives the same value far sooner: a whole run then takes "
+            f"that. {growth} One small matrix for each user gives the same value far sooner: a whole run then takes "
             f"{listed(times)} s for 10, 20 and 30 users. How many programs a resource step solves depends on when it "
             "stops, and our copy of the paper does not give that threshold."
         ),
@@ -117,21 +120,16 @@ def table2(setting: Setting, note: Note) -> Reproduction:
 
 
 def time_full_lift(users: int, servers: int) -> tuple[str, float | None]:
-    """Time the full lift on network 0. Return a description and the CPU seconds."""
+    """Time one relaxation of the full lift on network 0. Return a description and the CPU seconds."""
     model = draw(0, {"N": users, "M": servers}).model
-    if users == 10:  # only the smallest size runs all of DAUR; the others solve one relaxation
-        run("aauco", model, lift="full", rank="drop")  # DAUR's first step, run only to compile the program
-        daur = run("daur", model, lift="full")
-        relaxations = summarise_effort(daur)["sdps"]
-        return f"{daur.cpu_s:.2f} s for a whole run, with {relaxations} relaxations", daur.cpu_s
-    solver = "clarabel" if users == 20 else "scs"
+    solver = "scs" if users == 30 else "clarabel"
     try:
         value, cpu_s = time_relaxation(model, solver)
     except ProgramFailed as error:
         return f"not run to its end: {error.detail}, after at most {SCS_LIMIT_S:.0f} s", None
     blocks_value, _ = time_relaxation(model, "clarabel", full=False)
     return (
-        f"{cpu_s:.1f} s for one relaxation by {solver}; its value is {value:.3f}, with small matrices {blocks_value:.3f}",
+        f"{cpu_s:.3g} s for one relaxation by {solver}; its value is {value:.3f}, with small matrices {blocks_value:.3f}",
         cpu_s,
     )
 

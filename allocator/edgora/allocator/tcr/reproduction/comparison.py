@@ -107,14 +107,19 @@ def _judge_lead(cases: Sequence[Networks], unit: str) -> tuple[dict[str, bool], 
     highest = sum(_leader(networks) == "dashf" for networks in cases)
     clear = sum(map(_is_first, cases))
     single = [_leader([runs]) == "dashf" for networks in cases for runs in networks]
-    parts = {
-        f"DASHF has the highest mean in {highest} of {len(cases)} {unit}": highest == len(cases),
-        f"on {len(cases[0])} networks, DASHF's lead is clear in only {clear} of {len(cases)} {unit}": clear
-        == len(cases),
-    }
+    unsure = f"DASHF is best on average everywhere, but {len(cases[0])} networks are too few to be sure"
+    parts = {"DASHF is not best on average everywhere": highest == len(cases)}
+    if highest == len(cases):
+        parts[unsure] = clear == len(cases)
     sentence = (
         f"DASHF has the highest mean TCR in {highest} of the {len(cases)} {unit}, and wins {sum(single)} of the "
-        f"{len(single)} single runs. Its lead varies much between networks, and is clear in {clear} of the {unit}."
+        f"{len(single)} single runs. "
+    )
+    if clear == len(cases):
+        return parts, f"{sentence}Its lead is clear in all {unit}."
+    sentence += (
+        f"Its lead is clear in {clear} of the {unit}. In the others it varies so much that {len(cases[0])} networks are "
+        "too few to be sure."
     )
     return parts, sentence
 
@@ -125,11 +130,11 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     readings: dict[str, Settings] = {profile: (("profile", profile),) for profile in profiles(setting)}
     results: dict[str, list[Mapping[str, Run]]] = {}
     for reading, changes in (readings | ({} if setting.quick else {"half": _HELD_AT_HALF})).items():
-        for seed in seeds(setting):
+        for seed in setting.seeds(full=20, quick=1):
             note(f"tcr.fig6: {READINGS[reading]}, seed {seed}")
             settings = (("N", 20), ("M", 3), *changes)
             runs = compare(seed, settings)
-            if reading == "delegate":
+            if reading == "delegate" and seed in seeds(setting):  # the bound takes as long as all methods together
                 runs = {**runs, "priced": run_with_bound(seed, settings)}
             results.setdefault(reading, []).append(runs)
             table += rows("fig6", reading, "20x3", seed, runs)
@@ -157,7 +162,8 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
         READINGS[r] for r, nets in results.items() if not is_ahead(_values(nets, "gucro"), _values(nets, "aauco"))
     ]
     joules, delay = ({name: np.mean(_values(default, name, field)) for name in METHODS} for field in ("E", "T"))
-    gap = 100 * np.mean([(runs["priced"].found.bound or np.inf) / runs["priced"].tcr - 1 for runs in default])
+    bounded = [default[seed]["priced"] for seed in seeds(setting)]
+    gap = 100 * np.mean([(result.found.bound or np.inf) / result.tcr - 1 for result in bounded])
     gain = lead(_values(default, "priced"), _values(default, "dashf")).mean
     return Reproduction(
         title="The five methods compared",
@@ -174,7 +180,8 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
             "rewards offloading nothing, and only DASHF and AAUCO can choose that. With a minimum of half, DASHF gains "
             f"by saving energy: it uses {joules['dashf']:.1f} J and {delay['dashf']:.1f} s, where GUCAA uses "
             f"{joules['gucaa']:.0f} J and {delay['gucaa']:.1f} s. Our solver `priced`, which may load the servers "
-            f"unevenly, is another {gain:.1f} % higher, and within {gap:.2f} % of a proven upper bound."
+            f"unevenly, is another {gain:.1f} % higher. On the first {len(bounded)} networks, it is within {gap:.2f} % of a "
+            "proven upper bound."
         ),
         figure=plot_lines(points, "", ""),
         printed=printed,

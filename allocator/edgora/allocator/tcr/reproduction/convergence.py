@@ -65,51 +65,49 @@ def solves_to_converge(surrogate: Sequence[float]) -> str:
 def fig4(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     points: Points = []
-    settled: dict[int, list[int]] = {
-        1: [],
-        2: [],
-    }  # by part, the iteration from which it stays within 1 % of its result
+    # By part and size, each network's iteration from which it stays within 1 % of its result.
+    settled: dict[int, dict[str, list[int]]] = {1: {}, 2: {}}
     solves = []
-    for n, m in SIZES[: 1 if setting.quick else 3]:
+    for (n, m), seed in product(SIZES[: 1 if setting.quick else 3], seeds(setting)):
         size = f"{n} x {m}"
-        note(f"tcr.fig4: {size}")
-        *traces, surrogates = first_round(sized_instance(n, m))
+        note(f"tcr.fig4: {size}, seed {seed}")
+        *traces, surrogates = first_round(sized_instance(n, m, seed))
         for part, trace in enumerate(traces, 1):
-            table += [(f"part {part}", f"{n}x{m}", k, *primal_dual) for k, primal_dual in enumerate(trace)]
+            table += [(f"part {part}", f"{n}x{m}", k, *primal_dual, seed) for k, primal_dual in enumerate(trace)]
             primal = [value for value, _ in trace]
-            # The first iterates are far from the optimum and would distort the axis.
-            points += [(f"part {part}: objective by iteration", size, point) for point in enumerate(primal[2:], 2)]
-            settled[part].append(convergence_index(primal))
-        table += [("part 2 repeated", f"{n}x{m}", k, value, None) for k, value in enumerate(surrogates, 1)]
-        points += [("part 2 repeated: objective by program", size, point) for point in enumerate(surrogates, 1)]
-        solves.append(solves_to_converge(surrogates))
+            settled[part].setdefault(size, []).append(convergence_index(primal))
+            if seed == 0:  # the first iterates are far from the optimum and would distort the axis
+                points += [(f"part {part}: objective by iteration", size, point) for point in enumerate(primal[2:], 2)]
+        table += [("part 2 repeated", f"{n}x{m}", k, value, None, seed) for k, value in enumerate(surrogates, 1)]
+        if seed == 0:
+            points += [("part 2 repeated: objective by program", size, point) for point in enumerate(surrogates, 1)]
+            solves.append(solves_to_converge(surrogates))
+    most = {part: [max(ks) for ks in by_size.values()] for part, by_size in settled.items()}
     limits = {1: 15, 2: PAPER_ITERATIONS}
     return Reproduction(
         title="How the two parts of DASHF converge",
         claim="The solver converges within 15 iterations in part 1, and within nine in part 2.",
         verdict=judge(
-            {
-                f"part {part} needs up to {max(ks)} with our solver": max(ks) <= limits[part]
-                for part, ks in settled.items()
-            }
+            {f"part {part} needs up to {max(ks)} with our solver": max(ks) <= limits[part] for part, ks in most.items()}
         ),
-        how="The first round of DASHF on the network of seed 0, with 10, 20 and 30 users who offload at least half.",
-        columns=("item", "size", "iteration", "primal", "dual"),
+        how=f"The first round of DASHF on {len(seeds(setting))} random networks each of 10, 20 and 30 users, who offload "
+        "at least half. The plots show network 0.",
+        columns=("item", "size", "iteration", "primal", "dual", "seed"),
         rows=table,
         paragraph=(
             "Part 1 of DASHF assigns users to servers, and part 2 divides the resources. Each hands a convex program to "
             "a solver, and the paper plots that solver's estimates of the objective. It uses Mosek, and we use "
-            f"Clarabel. Part 1 comes within 1 % of its result after {listed(settled[1])} iterations, by size, and part 2 "
-            f"after {listed(settled[2])}. Part 2 also repeats its program until the result settles. If the paper's nine "
+            f"Clarabel. Part 1 comes within 1 % of its result after at most {listed(most[1])} iterations, by size, and part 2 "
+            f"after at most {listed(most[2])}. Part 2 also repeats its program until the result settles. If the paper's nine "
             "iterations count those repetitions instead, we need more: the last panel shows them, and the table counts them."
         ),
         figure=plot_lines(points, "", ""),
         printed=(
             *(
-                Comparison(f"part {part}, solver iterations", f"within {limits[part]}", listed(ks))
-                for part, ks in settled.items()
+                Comparison(f"part {part}, most solver iterations, by size", f"within {limits[part]}", listed(ks))
+                for part, ks in most.items()
             ),
-            Comparison("part 2, programs until the change is below 0.01 %", "no number", listed(solves)),
+            Comparison("part 2, programs until the change is below 0.01 %, on network 0", "no number", listed(solves)),
         ),
     )
 

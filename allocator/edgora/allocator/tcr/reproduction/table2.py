@@ -9,7 +9,7 @@ import statistics
 from edgora.allocator.conic.lift import Kind
 from edgora.allocator.conic.program import ProgramFailed, Solver
 from edgora.allocator.reproduce.item import SIZES, Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines
-from edgora.allocator.reproduce.verdict import judge, listed
+from edgora.allocator.reproduce.verdict import grade, large_matrix_growth, listed
 from edgora.allocator.tcr.association import Association, Coefficients, PairResources
 from edgora.allocator.tcr.reproduction.methods import COLUMNS, rows, run, seeds, sized_instance, warm_up
 
@@ -28,7 +28,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     printed: list[Comparison] = []  # the times printed in the paper, next to ours
     points: Points = []
     times: dict[str, list[float]] = {"dashf": [], "priced": []}  # median CPU seconds, by size
-    full_times = []
+    full_times: dict[int, float] = {}  # of one relaxation, by users
     for n, m in SIZES:
         runs = []
         for seed in seeds(setting):
@@ -41,7 +41,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         if not setting.quick or n == 10:
             note(f"tcr.table2: full lift at {n} x {m}")
             full, full_s = time_full_lift((n, m))
-            full_times.append(SCS_LIMIT_S if full_s is None else full_s)
+            full_times |= {} if full_s is None else {n: full_s}
             # The row is for seed 0. Of the measured columns, only cpu_s is filled.
             table.append(("table2 full", "delegate", f"{n}x{m}", "full", 0, *(None,) * 6, full_s, None))
         at, paper = f"{n} users, {m} servers", f"{PAPER_TIMES_S[n, m]:g} s"
@@ -51,25 +51,27 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         ]
         seconds = {
             "the paper (Mosek, their machine)": PAPER_TIMES_S[n, m],
-            "one large matrix (see the table)": full_s,
+            f"one relaxation in one large matrix, {'SCS' if n == 30 else 'Clarabel'}": full_s,
             "one small matrix for each user": times["dashf"][-1],
             "priced (ours)": times["priced"][-1],
         }
         points += [("", name, (n, time_s)) for name, time_s in seconds.items() if time_s is not None]
     text = {name: listed(f"{time_s:.2f}" for time_s in by_size) for name, by_size in times.items()}
+    is_steep, growth = large_matrix_growth(full_times)
     return Reproduction(
         title="Running times by size",
         claim="DASHF's time grows steeply, from 3 s for 10 users to 1,600 s for 30.",
-        verdict=judge(
-            {"the time does not grow steeply": full_times[-1] > 3.0 * full_times[0]}
-        ),  # faster than the users
+        verdict=grade(
+            [[is_steep]],
+            "in the paper's form, with one large matrix; we timed one relaxation for 10 and for 20 users, on one network each",
+        ),
         how=f"Medians of the CPU time over {len(seeds(setting))} random networks of each size, whose users offload at "
         "least half. The large matrix is timed on network 0 only, and for 30 users with SCS, a quicker and less exact solver.",
         columns=COLUMNS,
         rows=table,
         paragraph=(
             "The paper's running times come from relaxing all users in one large matrix, and the table has our times "
-            "for that. One small matrix for each user gives the same value far sooner: a whole run of DASHF then takes "
+            f"for that. {growth} One small matrix for each user gives the same value far sooner: a whole run of DASHF then takes "
             f"{text['dashf']} s for 10, 20 and 30 users. Our own solver takes {text['priced']} s."
         ),
         figure=plot_lines(points, "users", "seconds", yscale="log"),
@@ -78,23 +80,18 @@ def table2(setting: Setting, note: Note) -> Reproduction:
 
 
 def time_full_lift(size: tuple[int, int]) -> tuple[str, float | None]:
-    """Time the full lift, a single matrix over all users, on seed 0. Return a description and the CPU seconds.
+    """Time one relaxation of the full lift, a single matrix over all users, on seed 0.
 
-    With 10 users, the whole of DASHF is timed. Larger sizes time one relaxation: by Clarabel at 20 users, else by SCS.
+    Return a description and the CPU seconds. The largest size is given to SCS, and the others to Clarabel.
     """
-    users, _ = size
-    inst = sized_instance(*size)
-    if users == 10:
-        result = run("dashf", inst, lift="full")
-        return f"{result.cpu_s:.2f} s for a whole run", result.cpu_s
-    solver: Solver = "clarabel" if users == 20 else "scs"
+    solver: Solver = "scs" if size[0] == 30 else "clarabel"
     try:
         value, cpu_s = time_relaxation(size, "full", solver)
     except ProgramFailed as error:
         return f"not run to its end: {error.detail} (at most {SCS_LIMIT_S:.0f} s)", None
     blocks_value, _ = time_relaxation(size, "blocks", "clarabel")
     return (
-        f"{cpu_s:.1f} s for one relaxation by {solver}; its value is {value:.2f}, with small matrices {blocks_value:.2f}",
+        f"{cpu_s:.3g} s for one relaxation by {solver}; its value is {value:.2f}, with small matrices {blocks_value:.2f}",
         cpu_s,
     )
 
