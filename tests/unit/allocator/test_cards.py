@@ -18,6 +18,8 @@ from edgora.cli import app
 
 BELOW_THEIR_BASELINE = {"baas:ddqn", "baas:qlearning", "privacy:RLO-1x1", "privacy:RL-privacy-1x1"}
 """The papers' tabular learners and flat network, as printed. The manual says so."""
+TABLES = {"qlearning", "RLO", "RL-privacy"}
+"""The algorithms whose policy is no network."""
 
 
 def edgora(*words: object) -> click.testing.Result:
@@ -36,6 +38,7 @@ def test_a_shipped_policy_is_the_one_that_its_card_speaks_of(name: str) -> None:
     assert baseline.score is not None
     assert (own.score.mean > baseline.score.mean) == (name not in BELOW_THEIR_BASELINE)
     assert card.license == "Apache-2.0"
+    assert card.algo in TABLES or "torch" in card.versions, "every shipped network is trained with torch"
 
 
 @pytest.mark.slow

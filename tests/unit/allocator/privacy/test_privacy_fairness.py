@@ -63,11 +63,6 @@ def test_any_setting_makes_it_train(drawn: dict[str, object], options: dict[str,
     assert "shipped" not in solve("privacy", "DRLO", draw(7, drawn), settings=options, time_limit_s=0.02).info
 
 
-@pytest.mark.parametrize("name", ["DRLO-1x1", "ddqn-vec-1x1", "ddqn-vec-5x2"])
-def test_a_shipped_network_was_trained_with_torch(name: str) -> None:
-    assert "torch" in read_card(SHIPPED / f"{name}.npz").versions
-
-
 @pytest.mark.parametrize("algo", ["DRLO", "RLO", "ddqn-vec"])
 def test_a_miner_of_the_fleet_meets_the_system_of_its_training(algo: str) -> None:
     live = describe_instance(MINERS.create_miner(algo, Mining().beta).instance)
