@@ -77,7 +77,9 @@ class LiveFigure(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         agreeing, pairs = self._agreement()
         if agreeing == pairs:
             return f"The last column {self.simulated} from row to row, as in the simulation."
-        return f"In the simulation the last column {self.simulated} from row to row; here {agreeing} of {pairs} pairs of rows do so."
+        return (
+            f"The live runs do not show the simulated order, in which the last column {self.simulated} from row to row."
+        )
 
     def _agreement(self) -> tuple[int, int]:
         """Return how many pairs of rows follow the simulated trend in the last column, and how many pairs there are."""

@@ -21,20 +21,31 @@ PAGE = Path("docs/reproductions.md")
 
 _OPENING = """# The papers' figures, reproduced
 
-This table says what each figure of [the five papers](papers.md) claims, and whether we reproduce it. A verdict of "in part" names
-what does not hold.
+We reproduce [five papers](papers.md):
+
+- **baas**: edge servers choose users, and share hash power for mining. Its algorithm is double DQN, a variant of the deep Q-network (DQN).
+- **dpe**: users offload work for the best data processing efficiency (DPE). Its algorithm DAUR assigns servers and divides resources;
+  the baseline AAUCO only assigns, and GUCRO only divides.
+- **mta**: edge servers pass tasks to each other to earn the most. Its algorithm is Q-learning.
+- **privacy**: a device mines by itself, or on a server that may spy on it. Its algorithm DRLO is a deep Q-network. Beta is the weight of
+  energy against latency.
+- **tcr**: users offload work for the best trust-cost ratio (TCR). Its algorithm is DASHF, with the same baselines as dpe.
+
+The table says what each figure claims, and whether we reproduce it. "Yes" means that all parts of a claim hold, "in part" that some do,
+and "no" that none does. A part holds only if it holds under every reading of the paper that we try, so "no" need not mean that the paper is wrong.
 
 | figure | the paper's claim | do we reproduce it? |
 |---|---|---|
 {index}
 
-An algorithm and its baselines get the same inputs, and the same choice wherever the paper is silent. If a paper can be read in several
-ways, we try each reading, and a claim must hold under all of them. A method is *clearly* ahead if the 95 % confidence interval of its
+An algorithm and its baselines get the same inputs, and the same choice wherever the paper is silent. Each section says which readings
+of the paper we try; others are possible. For baas, only `fig4` and `training` vary how the learners see users and rewards, and no figure
+uses the paper's bare state (`obs=paper`) or its sigmoid output. A method is *clearly* ahead if the 95 % confidence interval of its
 lead excludes zero. "±" and error bars give such intervals. [Each paper's page](papers.md#sources-and-claims) has the details. Our copies
 of tcr and dpe had lost their equations, so our results do not refute those two papers.
 
 Some figures also have *live* measurements, taken on real tasks. These run on four servers and a chain in one process, so they show what
-such a platform does, not what the paper's network would. Their times are wall times on a shared machine.
+such a platform does, not what the paper's network would. Their times are wall times on a shared machine. The verdicts rest on the simulations alone.
 
 ```sh
 edgora reproduce tcr.fig6 --out DIR            # measures one figure; name a paper, or all, for more
@@ -100,9 +111,10 @@ def _section(document: Document, live: LiveFigure | None) -> str:
 
 def _live_section(live: LiveFigure) -> list[str]:
     """Return the Markdown lines for an item's live measurements: a description of the runs, then the table."""
-    runs = len(live.rows) * len(live.seeds)
+    seeds = "one seed" if len(live.seeds) == 1 else f"{len(live.seeds)} seeds"
     sentences = (
-        f"**Live.** We ran the scenario `{live.scenario}` {runs} times, in {_seconds(live.wall_s)} on {live.machine}.",
+        f"**Live.** We ran the scenario `{live.scenario}` with {seeds} for each row, in {_seconds(live.wall_s)} on {live.machine}.",
+        "With fewer than five seeds, this is an illustration that enters no verdict." if len(live.seeds) < 5 else "",
         live.differs,
         live.trend_sentence(),
         *(f"A run reported a problem: {problem}." for problem in live.problems),
