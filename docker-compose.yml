@@ -6,7 +6,7 @@
 # EDGORA_ALLOCATOR_PORT, EDGORA_PROMETHEUS_PORT.
 # EDGORA_SCENARIO=paper-tcr runs one paper's own system; likewise for mta, baas, dpe and privacy (docs/papers.md).
 # EDGORA_NODE<i>_INDEX is the number of the server that runs as node<i>, if it replaced another one.
-# Health checks are seconds apart, because each takes the engine about 0.16 s of a processor.
+# Health checks are rare, because each takes the engine about 0.16 s of a processor. Only the fleet waits for one.
 # docs/operating.md says how to run it.
 
 name: edgora
@@ -51,7 +51,7 @@ x-node: &node
   stop_grace_period: 30s # a node finishes or hands over its work
   depends_on:
     deployer: { condition: service_completed_successfully }
-    redis: { condition: service_healthy }
+    redis: { condition: service_started }
   entrypoint:
     - edgora
     - node
@@ -72,11 +72,13 @@ x-node: &node
     EDGORA_CORS_ORIGINS: '["http://127.0.0.1:${EDGORA_BOARD_PORT:-8080}", "http://localhost:${EDGORA_BOARD_PORT:-8080}"] ${EDGORA_CORS_ORIGINS:-}'
   healthcheck: # of the node itself; whether the consortium can order anything now is what /readyz says
     test: ["CMD", "python", "-I", "-S", "-c", "import socket as s; c = s.create_connection(('127.0.0.1', 8000), 3); c.sendall(b'GET /healthz HTTP/1.0\\r\\n\\r\\n'); assert b' 200 ' in c.recv(64)"]
-    interval: 10s
+    interval: 15s
     timeout: 10s
     retries: 12
   mem_limit: ${EDGORA_NODE_MEMORY:-4g} # 4g holds the largest task
   pids_limit: 1024 # threads count: one for each slot, and a compiler has one for each core of the host
+
+x-health: &health { interval: 30s, timeout: 10s, retries: 4 }
 
 services:
   genesis: # one shot: keys into each node's own volume, the genesis document into a shared one; again: nothing
@@ -114,10 +116,8 @@ services:
     volumes: ["chain:/home/foundry", "./services/edgora/adapters/keep_anvil.sh:/keep_anvil.sh:ro"]
     restart: unless-stopped
     healthcheck:
+      <<: *health
       test: ["CMD", "cast", "block-number", "--rpc-url", "http://127.0.0.1:8545"]
-      interval: 5s
-      timeout: 5s
-      retries: 12
 
   chain-door: # the chain's port on the host. It refuses strangers' web pages, which anvil would serve
     <<: *hardened
@@ -130,10 +130,8 @@ services:
     restart: unless-stopped
     mem_limit: 128m
     healthcheck:
+      <<: *health
       test: ["CMD", "python", "-I", "-S", "-c", "import socket as s; s.create_connection(('127.0.0.1', 8545), 3)"]
-      interval: 10s
-      timeout: 10s
-      retries: 12
 
   deployer: # one shot: the contract, and gas money for the validators; again: nothing
     <<: *hardened
@@ -145,7 +143,7 @@ services:
       - deployer:/nodes/deployer:ro
     depends_on:
       genesis: { condition: service_completed_successfully }
-      chain: { condition: service_healthy }
+      chain: { condition: service_started } # it waits until the chain answers
       chain-door: { condition: service_started }
 
   redis: # the bus: what it forgets in a restart is proposed again
@@ -156,10 +154,8 @@ services:
     command: ["redis-server", "--save", "", "--appendonly", "no", "--maxmemory", "48mb", "--maxmemory-policy", "volatile-ttl"]
     restart: unless-stopped
     healthcheck:
+      <<: *health
       test: ["CMD", "redis-cli", "ping"]
-      interval: 5s
-      timeout: 3s
-      retries: 12
 
   node0: # also the development faucet, so the one node that holds the deployer's key
     <<: *node
@@ -222,15 +218,13 @@ services:
     volumes: ["./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro", "jobs:/jobs"] # long runs: docs/papers.md
     depends_on:
       genesis: { condition: service_completed_successfully } # also so that its image is built on the node's layers
-      redis: { condition: service_healthy }
+      redis: { condition: service_started }
     restart: unless-stopped
     stop_grace_period: 40s # a running job writes its checkpoint
     mem_limit: 5500m # the workers, and 2 GiB each for a job and a short request
     healthcheck: # the workers' ports are first-port + node
+      <<: *health
       test: ["CMD", "python", "-I", "-S", "-c", "import socket as s; [s.create_connection(('127.0.0.1', 8190 + i), 3).close() for i in range(4)]"]
-      interval: 10s
-      timeout: 10s
-      retries: 12
 
   board: # the live page; it holds no key, and all it shows comes from the nodes' public REST
     <<: *hardened
@@ -245,10 +239,8 @@ services:
     restart: unless-stopped
     mem_limit: 256m
     healthcheck:
+      <<: *health
       test: ["CMD", "python", "-I", "-S", "-c", "import socket as s; c = s.create_connection(('127.0.0.1', 8080), 3); c.sendall(b'GET /healthz HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n'); assert b' 200 ' in c.recv(64)"]
-      interval: 10s
-      timeout: 10s
-      retries: 12
 
   gateway: # plain REST for curl. It needs no token: its key is a new one, with play money, and only loopback leads here
     <<: *hardened
@@ -265,10 +257,8 @@ services:
     stop_grace_period: 15s # it cancels the jobs whose callers cannot come back
     mem_limit: 3g
     healthcheck:
+      <<: *health
       test: ["CMD", "python", "-I", "-S", "-c", "import socket as s; c = s.create_connection(('127.0.0.1', 8070), 3); c.sendall(b'GET /healthz HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n'); assert b' 200 ' in c.recv(64)"]
-      interval: 10s
-      timeout: 10s
-      retries: 12
 
   models: # profile `vision` (deploy/vision.env), one shot: downloads the scenario's models, which running nodes then take
     <<: *hardened
@@ -310,10 +300,8 @@ services:
     restart: unless-stopped
     mem_limit: 256m
     healthcheck:
+      <<: *health
       test: ["CMD", "python", "-I", "-S", "-c", "import socket as s; c = s.create_connection(('127.0.0.1', 8090), 3); c.sendall(b'GET /healthz HTTP/1.0\\r\\nHost: 127.0.0.1\\r\\n\\r\\n'); assert b' 200 ' in c.recv(64)"]
-      interval: 10s
-      timeout: 10s
-      retries: 12
 
   fleet: # one shot: the scenario's UEs; run it again with `docker compose run --rm fleet`, longer with EDGORA_FLEET_MINUTES
     <<: *hardened
@@ -354,10 +342,8 @@ services:
     restart: unless-stopped
     mem_limit: 512m
     healthcheck:
+      <<: *health
       test: ["CMD", "promtool", "query", "instant", "http://127.0.0.1:9090", "vector(1)"]
-      interval: 10s
-      timeout: 10s
-      retries: 12
 
 volumes:
   environments:

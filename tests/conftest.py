@@ -5,7 +5,9 @@
 
 import gc
 import itertools
+import logging
 import os
+from collections.abc import Iterator
 from functools import cache, wraps
 from pathlib import Path
 
@@ -27,6 +29,14 @@ settings.register_profile("same", settings.get_profile("random"), derandomize=Tr
 settings.load_profile("same")
 
 gc.disable()
+
+
+@pytest.fixture(autouse=True)
+def _logging_as_it_was() -> Iterator[None]:
+    """A command that runs in this process sets the level of all logs. Later tests would then hear every library."""
+    level = logging.root.level
+    yield
+    logging.root.setLevel(level)
 
 
 @pytest.hookimpl(trylast=True)

@@ -363,12 +363,12 @@ async def test_what_a_task_is_about_is_found_nowhere(stack: Stack) -> None:
     # Redis keeps nothing on disk; what is in its streams now is all there is.
     every_entry = """
         redis-cli XADD edgora:control '*' d "$0"
-        for key in $(redis-cli --scan); do redis-cli TYPE $key; redis-cli XRANGE $key - +; done
+        for key in $(redis-cli --scan); do echo "type=$(redis-cli TYPE $key)"; redis-cli XRANGE $key - +; done
         redis-cli DEL edgora:control"""
     dump = stack.exec("redis", "sh", "-c", every_entry, control.decode())
     assert told(dump, control)
     assert not told(dump, marker)
-    assert set(dump.split()) & {b"string", b"list", b"set", b"zset", b"hash", b"none"} == set(), "streams alone"
+    assert set(re.findall(rb"^type=(\w+)$", dump, re.MULTILINE)) == {b"stream"}
 
 
 # ---- it moves, and survives restarts ---------------------------------------------------------------------------------
@@ -427,6 +427,7 @@ async def test_restarts_and_a_move_lose_nothing(stack: Stack) -> None:
     assert running.stdout == b""
 
     known = await remember(stack)
+    stack.compose("rm", "--stop", "--force", "city", "fleet")  # they keep nothing, and would send all their tasks again
     await asyncio.to_thread(stack.compose, "restart")
     await stack.all_well()
 

@@ -21,13 +21,15 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.client import MemoryJournal, Ticket, Wallet
+from edgora.client import AsyncClient, MemoryJournal, Ticket, Wallet
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.reports.ledger_events import of_kind, read_events
 from edgora.deploy.reports.money import Money, reconcile_money
 from edgora.deploy.scenario import load
 from edgora.ports.faults import Act, FaultOrder
-from edgora.wire.errors import Unavailable
+from edgora.ue.fleet import run_fleet
+from edgora.ue.plan import draw_arrivals
+from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.market.events import FactApplied
 from edgora.wire.market.transactions import Deposited, ResultCode
 from embedded import ECHO, Embedded, own_module, spin
@@ -332,3 +334,30 @@ def test_without_the_scenarios_word_there_is_nothing_to_ask() -> None:
     code = "import sys, edgora.node.app; print('edgora.node.lies' in sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.strip() == "False"
+
+
+def test_a_device_bids_again_if_the_cheapest_server_has_just_dropped_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    listed, submit, refused = AsyncClient.servers, AsyncClient.submit, []
+
+    async def outdated(client: AsyncClient) -> list[Any]:
+        servers = list(await listed(client))
+        if refused or not servers[0].advert:
+            return servers
+        advert = replace(servers[0].advert, terms=replace(servers[0].advert.terms, fine_ask=1))
+        return [*servers, replace(servers[0], id=9, advert=advert)]
+
+    async def noting(client: AsyncClient, order: Any) -> Ticket:
+        try:
+            return await submit(client, order)
+        except Refused as error:
+            refused.append(error.field)
+            raise
+
+    with Embedded("fleet.ues=1", "fleet.tasks=1", "plan.cancelled=1", "plan.expired=0") as platform:
+        monkeypatch.setattr(AsyncClient, "servers", outdated)
+        monkeypatch.setattr(AsyncClient, "submit", noting)
+        cluster, plan = platform.cluster, platform.cluster.scenario
+        arrivals = draw_arrivals(plan.fleet, plan.plan, plan.seed)
+        run = platform.run(run_fleet(plan.fleet, arrivals, plan.seed, cluster.urls, cluster.places))
+    assert "price" in refused
+    assert [record.state for record in run.records] == ["REFUNDED"]

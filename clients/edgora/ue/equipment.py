@@ -363,10 +363,19 @@ class Equipment:
             self.near.sort(key=lambda server: server != source)
             seconds = await self._cell.transmit(len(order.plaintext), active.record, up=True)
             _record_air_time(active.record, seconds, up=True)
+
+        async def priced() -> Order:
+            return self._price_order(arrival, order, await self._retry(self.client.servers))
+
         while True:
             try:
-                bid = self._price_order(arrival, order, await self._retry(self.client.servers))
-                return await self._retry(partial(self.client.submit, bid))
+                bid = await priced()
+                try:
+                    return await self._retry(partial(self.client.submit, bid))
+                except Refused as error:
+                    # The server whose ask set the price may have dropped out since; then another price follows.
+                    if error.field != "price" or (await priced()).price == bid.price:
+                        raise
             except EdgoraError as error:
                 if not _is_transient(error) or time.monotonic() > _active_task.get().deadline:
                     raise
