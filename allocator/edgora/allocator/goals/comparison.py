@@ -21,7 +21,7 @@ class Compared(msgspec.Struct, frozen=True, kw_only=True):
     gap_percent: float
     """How far the objective is below the reference, on average."""
     cpu_s: float
-    """The median, which includes a learner's training."""
+    """The median. It includes a learner's training, unless the solver finds shipped weights by itself."""
     is_proven: bool
     """Whether the reference is a proven bound. Otherwise it is the better of the two objectives."""
 
