@@ -379,6 +379,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     selection, allocation = ("gains" if is_gain else "gains nothing" for is_gain in (selects, allocates))
     optimum, even = (sweep.values(scheme, "utility", 10.0) for scheme in ("exact", "ddqn-no-alloc"))
     possible = difference(optimum, even)
+    possible_at_1_kb = difference(sweep.values("exact", "utility", 1.0), sweep.values("ddqn-no-alloc", "utility", 1.0))
     missed = (
         f" So there is a gain, which our learner misses in {sweep.protocol.steps} steps."
         if sign(possible) > 0 and not allocates
@@ -403,7 +404,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
         f"choosing users, compared with serving random ones (`no-select`). It {allocation} by choosing hash power, "
         "compared with asking the same for all servers (`no-alloc`). At 10 KB, each slot's optimum earns "
         f"{np.mean(optimum):.2f} token and `no-alloc` {np.mean(even):.2f}.{missed} At 1 KB, where blocks differ little, "
-        f"the two are {difference(*(sweep.values(name, 'utility', 1.0) for name in ('exact', 'ddqn-no-alloc'))).mean:.2f} apart. "
+        f"the two are {possible_at_1_kb.mean:.2f} apart. "
         "Hash power can matter only as far as the servers' "
         "blocks differ, and the paper does not say how far they do.",
         figure=sweep.plot(
