@@ -17,7 +17,7 @@ from deep_learners import IMPLIED, PAPERS, SHORT, assert_same_network, problem_o
 from edgora.allocator import registry
 from edgora.allocator.allocd.jobs.process import validate_request
 from edgora.allocator.allocd.jobs.requests import TrainJob
-from edgora.allocator.baas import trial
+from edgora.allocator.baas.reproduction import trial
 from edgora.allocator.fleet.mining import SlotObservation
 from edgora.allocator.learn.training import Run
 from edgora.allocator.privacy.mining import MINERS, PrivacyMiner

@@ -31,7 +31,6 @@ small_rounds  live rounds of any size, for a learner that knows one user and a f
 env           the Gymnasium environment
 flat_env      a second environment, with one discrete action per user
 goals         measures scores and times against their limits
-trial         trains and plays the paper's schemes under equal conditions
 reproduction  the paper's figures and tables
 """
 

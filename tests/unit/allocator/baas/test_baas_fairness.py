@@ -14,12 +14,13 @@ from edgora.allocator.baas.flat_env import BaaSFlatEnv
 from edgora.allocator.baas.instance import Batch, Stream, dump, load
 from edgora.allocator.baas.learning import LEARNING
 from edgora.allocator.baas.policies import load_policy
+from edgora.allocator.baas.reproduction.trial import difference, sign
 from edgora.allocator.baas.solution import dump as dump_solution
 from edgora.allocator.baas.solution import load as load_solution
 from edgora.allocator.baas.solution import score
-from edgora.allocator.baas.trial import difference, sign, verdict
 from edgora.allocator.learn.network import read, write
 from edgora.allocator.learn.problem import ignore_progress, never_stop
+from edgora.allocator.reproduce.verdict import grade
 from edgora.wire.errors import Refused
 
 RELEASED = Path(__file__).parents[3] / "released"
@@ -140,5 +141,5 @@ def test_a_verdict_needs_a_difference_that_holds_over_the_seeds() -> None:
         0,
         -1,
     ]
-    words = [verdict(holds, "why") for holds in ([True, True], [True, False], [False, False])]
+    words = [grade(parts, "why") for parts in ([[True, True]], [[True], [True, False]], [[True, False]])]
     assert words == ["yes: why", "in part: why", "no: why"]

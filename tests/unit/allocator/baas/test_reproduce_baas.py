@@ -8,7 +8,7 @@ import pytest
 
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.allocator.baas import reproduction
-from edgora.allocator.baas.trial import READINGS, Outcome, Protocol
+from edgora.allocator.baas.reproduction.trial import READINGS, Outcome, Protocol
 from edgora.allocator.reproduce.item import Setting, items, reproduce
 from sizes import sized
 

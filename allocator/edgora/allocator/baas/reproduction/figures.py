@@ -15,7 +15,7 @@ import numpy as np
 from matplotlib.figure import Figure
 
 from edgora.allocator.baas.model import Params, read_params
-from edgora.allocator.baas.trial import COPIES, READINGS, SMALL_GA, Outcome, Protocol, difference, sign
+from edgora.allocator.baas.reproduction.trial import COPIES, READINGS, SMALL_GA, Outcome, Protocol, difference, sign
 from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Setting, Spread, plot_lines, spread
 from edgora.allocator.reproduce.verdict import grade
 from edgora.contracts import gas_table

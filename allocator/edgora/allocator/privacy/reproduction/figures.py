@@ -10,7 +10,16 @@ from functools import partial
 from itertools import chain, pairwise, product
 
 from edgora.allocator.privacy.evaluation import reference_rewards
-from edgora.allocator.privacy.trial import BY_TEXT, COST_ONLY, PRINTED, READINGS, Costs, Reading, Task, Trial
+from edgora.allocator.privacy.reproduction.trial import (
+    BY_TEXT,
+    COST_ONLY,
+    PRINTED,
+    READINGS,
+    Costs,
+    Reading,
+    Task,
+    Trial,
+)
 from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines, spread
 from edgora.allocator.reproduce.verdict import grade, is_ahead, lead, listed
 

@@ -1,0 +1,9 @@
+"""The figures and tables of the privacy paper (reproductions.md).
+
+trial    trains and measures the paper's learners under equal conditions
+figures  makes each figure and table, with its verdict, from such trials
+"""
+
+from edgora.allocator.privacy.reproduction.figures import fig4, fig5, fig6, fig7, table2, table3
+
+__all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
