@@ -17,7 +17,7 @@ STATES = ("live", "estimated", "simulated", "missing")
 def rows(page: str) -> list[list[str]]:
     """The cells of a page's table of elements."""
     table = (ROOT / "docs/reference/papers" / page).read_text().partition("Each element of the paper\n")[2]
-    lines = [line for line in table.splitlines() if line.startswith("| ")]
+    lines = [line for line in table.partition("\n## ")[0].splitlines() if line.startswith("| ")]
     return [[cell.strip() for cell in line.strip("|").split("|")] for line in lines[1:]]
 
 
