@@ -2,8 +2,10 @@
 
 import importlib
 import json
+import os
 import runpy
 import signal
+import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from importlib.util import find_spec
@@ -13,12 +15,13 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from deep_learners import IMPLIED, PAPERS, SHORT, assert_same_network, problem_of, released_run, train
+from deep_learners import FORMER_DRLO, IMPLIED, PAPERS, SHORT, assert_same_network, problem_of, released_run, train
 from edgora.allocator import registry
 from edgora.allocator.allocd.jobs.process import validate_request
 from edgora.allocator.allocd.jobs.requests import TrainJob
 from edgora.allocator.baas.reproduction import trial
 from edgora.allocator.fleet.mining import SlotObservation
+from edgora.allocator.learn.network import read_header
 from edgora.allocator.learn.training import Run
 from edgora.allocator.privacy.mining import MINERS, PrivacyMiner
 from edgora.allocator.privacy.trained import load
@@ -223,6 +226,20 @@ def test_a_copy_with_dropout_resumes_after_ctrl_c(script: Any, monkeypatch: pyte
     assert "stopped after 48 slots" in capsys.readouterr().out
     script("ddqn", "--set=log_slots=48", "--out=parts")
     assert Path("parts/policy.npz").read_bytes() == Path("whole/policy.npz").read_bytes()
+
+
+@pytest.mark.parametrize("algo", PAPERS)
+def test_a_copy_of_a_released_script_still_opens_its_run(algo: str, monkeypatch, capsys) -> None:
+    folders = ["contracts", "services", "allocator", "clients"]
+    archive = ["git", "-C", Path(__file__).parents[2], "archive", "adb6d4e1", *(f"{name}/edgora" for name in folders)]
+    subprocess.run(["tar", "-x"], input=subprocess.check_output(archive), check=True)
+    Path("mine.py").write_text(Path("allocator", *PROGRAMS[algo].split(".")).with_suffix(".py").read_text())
+    command = ["mine.py", *(f"--set={k}={v}" for k, v in SHORT[problem_of(algo)].items() if k not in FORMER_DRLO)]
+    subprocess.run([sys.executable, *command], env=os.environ | {"PYTHONPATH": ":".join(folders)}, check=True)
+    assert not {"view", "users"} & read_header(Path("runs/mine/checkpoint.npz"))["run"]["identity"]["settings"].keys()
+    monkeypatch.setattr(sys, "argv", command)
+    runpy.run_path("mine.py", run_name="__main__")
+    assert "policy written" in capsys.readouterr().out
 
 
 def test_an_edited_copy_is_not_handed_its_former_run(script: Any, capsys: Any) -> None:

@@ -172,6 +172,10 @@ class BaasLearning:
     """The algorithms that `dqn_torch` trains."""
     weights = WEIGHTS
 
+    def settings_to_resume(self, algo: str, out: Path, settings: Settings) -> Settings:
+        """Add the defaults with which an earlier release began the run in `out`."""
+        return {**_implied_by(out / "checkpoint.npz", implied_settings(algo)), **settings}
+
     def train(self, algo: str, out: Path, seed: int, settings: Settings, note: Note, stopped: Stopped) -> Trained:
         if algo not in LEARNERS:
             raise NotFound(f"baas trains no {algo!r}: use one of {', '.join(self.algorithms)}", field="--algo")
@@ -183,7 +187,7 @@ class BaasLearning:
         library, settings = choose_library(
             algo, settings, has_torch_program=algo != "qlearning", out=out, prefers_torch=is_flat
         )
-        settings = _implied_by(out / "checkpoint.npz", implied_settings(algo)) | settings
+        settings = self.settings_to_resume(algo, out, settings)
         if library.name == "torch" and is_flat:
             from edgora.allocator.baas import dqn_torch
             from edgora.allocator.learn.torch_training import Request

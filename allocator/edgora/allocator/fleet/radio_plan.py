@@ -29,6 +29,7 @@ __all__ = ["PlanConverter", "fallback_plan", "has_failed", "instance_of", "solve
 
 _MICRO = 1_000_000
 _FAILED = "failed"
+_INVALID = "broke the rules"
 _GAVE_UP = "program_failed"
 """The code of a convex solver's error at its time limit, among others. To import the class would load cvxpy."""
 
@@ -90,7 +91,7 @@ def solve_plan(request: PlanRequest, clock: Callable[[], float] | None = None) -
         what = f"had no plan within {request.budget_s:g} s" if is_late else _FAILED
         return fallback_plan(request, f"{request.policy} {what}: {detail}"[:300], wall_s)
     if not score.holds:
-        reason = f"{request.policy} broke the rules of {problem}: {'; '.join(score.problems)}"
+        reason = f"{request.policy} {_INVALID} of {problem}: {'; '.join(score.problems)}"
         return fallback_plan(request, reason[:300], time.monotonic() - started)
     info = solution.info or {}
     return RadioPlan(
@@ -104,8 +105,8 @@ def solve_plan(request: PlanRequest, clock: Callable[[], float] | None = None) -
 
 
 def has_failed(plan: RadioPlan) -> bool:
-    """Return whether the plan is a fallback because its policy raised an exception, and not for lack of time."""
-    return plan.fallback.startswith(f"{plan.policy} {_FAILED}:")
+    """Return whether the plan is a fallback because its policy raised an exception or broke a constraint."""
+    return plan.fallback.startswith((f"{plan.policy} {_FAILED}:", f"{plan.policy} {_INVALID}"))
 
 
 def fallback_plan(request: PlanRequest, reason: str, wall_s: float = 0.0) -> RadioPlan:

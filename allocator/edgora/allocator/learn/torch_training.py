@@ -23,9 +23,10 @@ import torch
 from numpy.typing import NDArray
 from torch import nn
 
+from edgora.allocator import papers
 from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.formats.files import check_seed
-from edgora.allocator.learn.network import MODULE, Arrays, Perceptron, initial_weights, read, with_prefix
+from edgora.allocator.learn.network import MODULE, Arrays, Perceptron, initial_weights, read, read_header, with_prefix
 from edgora.allocator.learn.problem import Note, Progress, Stopped, Trained, ignore_progress, never_stop
 from edgora.allocator.learn.training import Run
 from edgora.wire.errors import EdgoraError, Refused
@@ -61,8 +62,20 @@ class Request:
     ) -> Run:
         """Open the folder for a run of `slots` slots. `Run` explains the arguments. Raises Refused."""
         identity = settings if self.program is None else {**settings, "program": self.program}
+        if implied is None:  # as from a copy of an earlier release's script
+            implied = {key: value for key, value in _former_defaults(self.algo, self.out).items() if key in settings}
         arguments = (self.out, problem, self.algo, self.seed, identity, slots, self.note, self.stopped)
         return Run(*arguments, tensorboard=tensorboard, library="torch", device=self.device, implied=implied)
+
+
+def _former_defaults(algo: str, out: Path) -> Settings:
+    """Return the defaults with which an earlier release began the run in `out`, if its paper has changed them."""
+    match read_header(out / "checkpoint.npz"):
+        case {"run": {"identity": {"problem": str(name)}}} if name in papers.names() and papers.paper(name).learners:
+            learning = papers.load_part(name, "learners")
+            return learning.settings_to_resume(algo, out, {}) if hasattr(learning, "settings_to_resume") else {}
+        case _:
+            return {}
 
 
 def check_device(device: str) -> None:
@@ -212,7 +225,7 @@ def run_script(
     try:
         check_seed(given.seed)
         check_device(given.device)
-        settings = dict(given.set)
+        settings = {**_former_defaults(given.algo, given.out), **dict(given.set)}
         trained = train(Request(given.algo, given.out, given.seed, settings, _show, stop.is_set, given.device, digest))
     except EdgoraError as error:
         parser.exit(2, f"{parser.prog}: {error.detail}\n" + (f"fix: {error.fix}\n" if error.fix else ""))

@@ -58,12 +58,15 @@ class PrivacyLearning:
     """The algorithms that `drlo_torch` and `ddqn_vec_torch` train."""
     weights = SHIPPED
 
+    def settings_to_resume(self, algo: str, out: Path, settings: Settings) -> Settings:
+        """Add the defaults with which an earlier release began the run in `out`."""
+        return settings_to_resume(out, settings) if algo == "DRLO" else settings
+
     def train(self, algo: str, out: Path, seed: int, settings: Settings, note: Note, stopped: Stopped) -> Trained:
         if algo not in LEARNERS:
             raise NotFound(f"privacy has no algorithm {algo!r}: use one of {', '.join(self.algorithms)}", field="algo")
         library, settings = choose_library(algo, settings, has_torch_program=algo in self.torch_algorithms, out=out)
-        if algo == "DRLO":
-            settings = settings_to_resume(out, settings)
+        settings = self.settings_to_resume(algo, out, settings)
         if library.name == "torch":
             from edgora.allocator.learn.torch_training import Request
             from edgora.allocator.privacy import ddqn_vec_torch, drlo_torch

@@ -1,6 +1,7 @@
 """An algorithm's exception is told apart from an answer that is late or that nobody expects."""
 
 from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
 
@@ -51,3 +52,10 @@ def test_a_planner_that_runs_out_of_time_has_not_failed(monkeypatch, error, budg
     monkeypatch.setattr("edgora.allocator.tcr.dashf.Dashf.solve", raises(error))
     plan = solve_plan(request("tcr:dashf", budget_s=budget_s))
     assert (plan.status, has_failed(plan)) == ("fallback", is_failure)
+
+
+def test_a_planner_that_breaks_a_constraint_has_failed(monkeypatch) -> None:
+    score = SimpleNamespace(holds=False, problems=["too much bandwidth"])
+    monkeypatch.setattr("edgora.allocator.tcr.problem.TCR.score", lambda *_: score)
+    plan = solve_plan(request("tcr:gucaa"))
+    assert (has_failed(plan), "too much bandwidth" in plan.fallback) == (True, True)

@@ -283,7 +283,7 @@ def _training_reason(wins: Mapping[str, Sequence[bool]], widest: float) -> str:
         condition = "" if all(won) else f" only if {' or '.join(only)}"
         phrases[name] = f"beats {rival}{condition}" if only else f"does not beat {rival}"
     if widest < _SMALL_SCORE and not all(wins["DQN"]):
-        phrases["DQN"] = "is about level with DQN"
+        phrases["DQN"] = f"is within {widest:.2f} of DQN"
     return _listed(list(phrases.values()))
 
 

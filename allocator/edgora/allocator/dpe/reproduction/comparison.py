@@ -318,7 +318,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
             points += [(panel, name, (x, dpe.mean, dpe.half)) for name, dpe in spreads.items()]
             if tick in paper:
                 printed.append(Comparison(f"DAUR, {label}: {tick}", paper[tick], spreads["daur"].text_with_range))
-    # The weights (e) are not counted, as our copy has lost them. The preference "mixed" has no place in an order.
+    # The weights (e) are judged apart, as our copy has lost them. The preference "mixed" has no place in an order.
     ordered = {part: daur[part] for part in "abcd"} | {"f": daur["f"][:3]}
     by_weight = "falls" if daur["e"][-1] < daur["e"][0] else "rises"
     trends = sum(all(a < b for a, b in pairwise(values)) for values in ordered.values())
@@ -326,10 +326,11 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     half, other = (sum(firsts[gamma]) for gamma in SPLITS)
     return Reproduction(
         title="DPE against the resources, the weights and the preference",
-        claim="DPE rises with every resource, and DAUR is the best method at every point.",
+        claim="DPE rises with every resource and with the weight of delay, and DAUR is the best method at every point.",
         verdict=judge(
             {
                 "DPE does not rise with every resource": trends == len(ordered),
+                "DPE falls as delay gains weight, with our guess at the lost weights": by_weight == "rises",
                 "DAUR is not clearly first at every point": half == other == count,
             }
         ),

@@ -89,6 +89,11 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         claim="The solver converges within 15 iterations in part 1, and within nine in part 2.",
         verdict=judge(
             {f"part {part} needs up to {max(ks)} with our solver": max(ks) <= limits[part] for part, ks in most.items()}
+            | {
+                "part 2 needs more if its repeated programs count as iterations, which is the less likely reading": all(
+                    count.isdigit() and int(count) <= PAPER_ITERATIONS for count in solves
+                )
+            }
         ),
         how=f"The first round of DASHF on {len(seeds(setting))} random networks each of 10, 20 and 30 users, who offload "
         "at least half. The plots show network 0.",
