@@ -1,6 +1,7 @@
 """Every node says which algorithm decided what, and how that compares with its paper's baseline."""
 
 import asyncio
+import json
 from contextlib import asynccontextmanager
 from functools import partial
 
@@ -15,6 +16,7 @@ from api.world import PARAMS, Platform
 from edgora.allocator import registry
 from edgora.allocator.allocd import node_routes
 from edgora.allocator.allocd.app import Metrics, create_app
+from edgora.allocator.allocd.jobs.redecide import redecide
 from edgora.allocator.allocd.planner import Planner
 from edgora.allocator.allocd.worker import AllocatorWorker, WorkerStatus
 from edgora.allocator.comparisons import describe_answer
@@ -64,6 +66,13 @@ async def plan(platform, ue, policy, solve=solve_plan, first_server=0):
     return asked, await Planner(platform.bus, at_once, now_ms=platform.clock.now_ms).plan(asked)
 
 
+async def other_solvers(platform, paper):
+    """What each solver that a visitor is offered makes of the paper's newest instance."""
+    [decision, *_] = (await get(platform, f"/v1/papers/{paper}/decisions?instance=true"))["items"]
+    bodies = {name: json.dumps({"decision": decision, "solver": name}) for name in decision["instance"]["solvers"]}
+    return {name: json.loads(redecide(body.encode()))["value"] for name, body in bodies.items()}
+
+
 async def bound_task(platform, ue, server):
     """Settle a task that only this server may run."""
     draft = ue.long(source=server, fine_price=2_000_000)
@@ -93,6 +102,8 @@ async def test_a_paper_lists_the_rounds_that_it_won_beside_its_baseline(platform
         assert (won["server"]["algorithm"], won["server"]["paper"]) == ("exact", "mta")
         assert (left_over["server"]["algorithm"], left_over["server"]["paper"]) == ("greedy", None)
         assert won["share"]["algorithm"] is won["clock"]["algorithm"] is None
+    values = await other_solvers(platform, "mta")
+    assert (max(values.values()), values["exact"], values["greedy"]) == (OPTIMUM_GWEI, OPTIMUM_GWEI, GREEDY_GWEI)
 
 
 async def test_a_task_that_a_plan_placed_is_credited_to_the_plan(platform):
@@ -175,6 +186,7 @@ async def test_grants_are_listed_once_a_race_has_them():
         )
         assert [{"server": p["server"], "power": p["power"]} for p in decision["placements"]] == race["grants"]
         assert decision["value"] >= decision["baseline_value"] > 0
+        assert (await other_solvers(platform, "baas"))["qlearning"] == decision["baseline_value"]
 
 
 async def test_the_allocator_gives_the_answers_of_the_first_node_that_has_one(platform, monkeypatch):

@@ -53,7 +53,7 @@ def test_every_node_names_the_transaction_and_a_restart_asks_the_chain_nothing(m
                 batch = edge.get(f"/v1/batches/{edge.task(unhex(task.id)).batch}", rest.Batch)
                 told.add((batch.chain_tx, batch.chain_block, batch.gas_used, batch.gas_fee))
                 assert edge.evidence(unhex(task.id)).batch == task.batch
-    assert asked.call_count == len(market.urls) == 5
+    assert asked.call_count == 2 * len(market.urls) == 10, "each asks once for the deposit, and once for the batch"
     mined = market.run(chain.mined_at(chain.found[-1].fact.block_hash, 0))
     assert told == {("0x" + mined.tx_hash.hex(), mined.block_number, 50_000, str(50 * 10**18))}
 

@@ -6,12 +6,14 @@ The baseline runs after the decision has been sent. If it cannot run, its value 
 import math
 import time
 from collections.abc import Callable
-from functools import cache, partial
+from dataclasses import replace
+from functools import cache
 
 import msgspec
 import numpy as np
 
 from edgora.allocator import papers
+from edgora.allocator.fleet.instances import pack_instance
 from edgora.allocator.fleet.plan_messages import PlanRequest, RadioPlan
 from edgora.allocator.fleet.radio_plan import solve_plan
 from edgora.allocator.live import LivePolicy, LiveRound, propose_grants
@@ -22,7 +24,7 @@ from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Allocation, RoundInstance
 from edgora.wire.market.work import PPM, GrantsInstance, GrantsPayload
 
-__all__ = ["describe_answer", "describe_plan"]
+__all__ = ["describe_answer", "describe_plan", "with_grants", "with_plan", "with_round"]
 
 _BASELINE_S = 0.1
 """A baseline's budget for a round. The next round waits for it."""
@@ -38,44 +40,62 @@ def describe_answer(
         return None
     paper = papers.paper(name)
     baseline = papers.policy_name(name, paper.baseline) if paper.baseline else None
-    common = partial(
-        rest.Decision,
+    common = rest.Decision(
         paper=name,
         algorithm=answer.policy,
+        kind="grants" if isinstance(answer, GrantsPayload) else "round",
         number=instance.round,
         time_ms=time.time_ns() // 1_000_000,
+        measure="",
+        value=None,
         baseline=baseline,
         proposer=proposer,
+        instance=pack_instance(name, instance),
     )
     if isinstance(answer, GrantsPayload):
         assert isinstance(instance, GrantsInstance)
-        return common(
-            kind="grants",
-            measure="reputation of hash power",
-            value=_reputation(instance, answer),
-            baseline_value=_of(
-                baseline, lambda rival: _reputation(instance, propose_grants(instance, rival, _BASELINE_S))
-            ),
-            placements=[rest.Placement(server=server, power=power) for server, power in answer.grants],
-        )
+        value = _of(baseline, lambda rival: _reputation(instance, propose_grants(instance, rival, _BASELINE_S)))
+        return replace(with_grants(common, instance, answer), baseline_value=value)
     assert isinstance(instance, RoundInstance)
     live, servers = LiveRound(instance), dict(answer.pairs)
     places = {server.id: place for place, server in enumerate(instance.servers)}
     plan = np.array([places[servers[j]] if j in servers else REJECTED for j in range(len(instance.tasks))], np.int64)
-    by_latency = paper.rounds_by == "latency"
-    measure = _latency_ms if by_latency else _utility_gwei
-    return common(
-        kind="round",
+    return replace(
+        with_round(common, live, plan),
+        baseline_value=_of(
+            baseline, lambda rival: with_round(common, live, rival.propose(live, _BASELINE_S).plan).value
+        ),
+        is_contested=_is_contested(live),
+        solver_ms=answer.solver_ms,
+    )
+
+
+def with_round(decision: rest.Decision, live: LiveRound, plan: Plan) -> rest.Decision:
+    """Return the decision with the value and the placements of this plan."""
+    by_latency = papers.paper(decision.paper).rounds_by == "latency"
+    servers = [None if place == REJECTED else live.instance.servers[place].id for place in plan.tolist()]
+    return replace(
+        decision,
         measure="expected latency, ms" if by_latency else "utility, gwei",
         is_lower_better=by_latency,
-        value=measure(live, plan),
-        baseline_value=_of(baseline, lambda rival: measure(live, rival.propose(live, _BASELINE_S).plan)),
+        value=_latency_ms(live, plan) if by_latency else _utility_gwei(live, plan),
         placements=[
-            rest.Placement(task=f"0x{task.offer_id.hex()}", ue=f"0x{task.ue.hex()}", server=servers.get(j))
-            for j, task in enumerate(instance.tasks)
+            rest.Placement(task=f"0x{task.offer_id.hex()}", ue=f"0x{task.ue.hex()}", server=server)
+            for task, server in zip(live.instance.tasks, servers, strict=True)
         ],
-        is_contested=_is_contested(live),
     )
+
+
+def with_grants(decision: rest.Decision, instance: GrantsInstance, answer: GrantsPayload) -> rest.Decision:
+    placements = [rest.Placement(server=server, power=power) for server, power in answer.grants]
+    return replace(
+        decision, measure="reputation of hash power", value=_reputation(instance, answer), placements=placements
+    )
+
+
+def with_plan(decision: rest.Decision, plan: RadioPlan) -> rest.Decision:
+    placements = [rest.Placement(ue=ue.ue, server=ue.server, share=ue.phi, speed=ue.speed) for ue in plan.ues]
+    return replace(decision, value=plan.objective, placements=placements, solver_ms=1000 * plan.wall_s)
 
 
 def describe_plan(request: PlanRequest, plan: RadioPlan, number: int, now_ms: int) -> rest.Decision:
@@ -91,7 +111,7 @@ def describe_plan(request: PlanRequest, plan: RadioPlan, number: int, now_ms: in
                 baseline_value = solve_plan(msgspec.structs.replace(request, policy=baseline, settings={})).objective
             except EdgoraError:
                 baseline_value = None
-    return rest.Decision(
+    decision = rest.Decision(
         paper=name,
         algorithm=request.policy,
         kind="plan",
@@ -102,9 +122,10 @@ def describe_plan(request: PlanRequest, plan: RadioPlan, number: int, now_ms: in
         value=plan.objective,
         baseline=baseline,
         baseline_value=baseline_value,
-        placements=[rest.Placement(ue=ue.ue, server=ue.server, share=ue.phi, speed=ue.speed) for ue in plan.ues],
         is_fallback=bool(plan.fallback),
+        instance=None if plan.fallback else pack_instance(name, msgspec.structs.replace(request, settings={})),
     )
+    return with_plan(decision, plan)
 
 
 _baseline_policy = cache(live_policy)

@@ -115,6 +115,8 @@ class Paper:
     """The settings that draw the instance of that API's examples, if the default one takes long to solve."""
     baseline: str = ""
     """The solver with which the paper compares its algorithm. Live decisions are shown beside this one's."""
+    live_solvers: tuple[str, ...] = ()
+    """The solvers that visitors of the board may try on the instance of a live decision. None may need training."""
     measure: str = "objective"
     """What the value of a fleet's plan, or the reward of a mining slot, is called."""
     has_grants: bool = False

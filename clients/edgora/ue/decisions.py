@@ -14,6 +14,8 @@ import httpx2
 import msgspec
 
 from edgora.allocator import papers
+from edgora.allocator.fleet.instances import pack_instance
+from edgora.allocator.fleet.mining import SlotInstance, SlotObservation
 from edgora.outbound.clients import async_http_client
 from edgora.ue.miner import MinedSlot
 from edgora.ue.plan import Mining
@@ -38,7 +40,7 @@ class DecisionReporter:
         """`urls` are the nodes', and `addresses` the devices'."""
         self._unsent = {url: deque[_News](maxlen=_MAX_UNSENT) for url in urls}
         self._has_news = asyncio.Event()
-        self._addresses, self._policy = addresses, mining.policy
+        self._addresses, self._policy, self._beta = addresses, mining.policy, mining.beta
         self._paper, _ = papers.split_policy_name(mining.policy, "privacy")
         self._told_tasks: set[int] = set()
 
@@ -59,6 +61,7 @@ class DecisionReporter:
     def note_slot(self, slot: MinedSlot) -> None:
         """Note a mining device's decision."""
         paper = papers.paper(self._paper)
+        seen = SlotObservation(slot.new_kb, slot.waiting_kb, slot.good, slot.level)
         self._add(
             rest.Decision(
                 paper=self._paper,
@@ -71,6 +74,7 @@ class DecisionReporter:
                 baseline=paper.baseline or None,
                 baseline_value=slot.baseline_reward,
                 placements=[rest.Placement(ue=self._addresses[slot.ue], share=float(slot.sent))],
+                instance=pack_instance(self._paper, SlotInstance(self._addresses[slot.ue], self._beta, seen)),
             )
         )
 

@@ -14,6 +14,9 @@ class RecordKind(StrEnum):
     ROUNDS = "rounds"
     BATCHES = "batches"
     WORK = "work_rounds"
+    AUDITS = "audits"
+    TRANSFERS = "transfers"
+    CHAIN_TXS = "chain_txs"
 
 
 class ArchiveRecord(NamedTuple):
@@ -23,7 +26,7 @@ class ArchiveRecord(NamedTuple):
     number: int
     data: bytes
     labels: Mapping[str, int | bytes | None] = {}
-    """The fields by which listings can be filtered. A task has ue, kernel, source, executor and state."""
+    """The fields by which listings can be filtered. A task has ue, kernel, source, executor and state; a transfer, ue."""
 
 
 class ArchiveStore(Protocol):

@@ -13,6 +13,7 @@ PAPER = Paper(
     learners="edgora.allocator.baas.learning:LEARNING",
     about="Assign users to servers and hash power to miners, in each time slot.",
     compared=("ddqn", "priced"),
+    live_solvers=("priced", "ddqn", "dqn", "qlearning", "greedy", "random"),
     baseline="qlearning",
     has_grants=True,
     rounds_by="latency",

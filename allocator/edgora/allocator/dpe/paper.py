@@ -12,6 +12,7 @@ PAPER = Paper(
     plans="edgora.allocator.dpe.plans:DPE_PLANS",
     about="Choose each device's server, offloaded share and resources for the best processing efficiency.",
     compared=("daur", "priced"),
+    live_solvers=("priced", "daur", "gucro", "aauco", "gucaa", "rucaa"),
     baseline="gucaa",
     measure="processing efficiency",
     goals="edgora.allocator.dpe.goals:measure",

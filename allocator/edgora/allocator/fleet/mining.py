@@ -7,7 +7,7 @@ from typing import NamedTuple, Protocol
 
 import numpy as np
 
-__all__ = ["Miner", "MinerFactory", "SlotObservation", "SlotPayoff"]
+__all__ = ["Miner", "MinerFactory", "SlotInstance", "SlotObservation", "SlotPayoff"]
 
 
 class SlotObservation(NamedTuple):
@@ -19,6 +19,14 @@ class SlotObservation(NamedTuple):
     """Whether the radio channel is in the good state, with its full rate."""
     load_level: int
     """The server's load level, from 0 to 2."""
+
+
+class SlotInstance(NamedTuple):
+    """All that another policy needs to decide the same slot."""
+
+    ue: str
+    beta: float
+    observation: SlotObservation
 
 
 class SlotPayoff(NamedTuple):

@@ -9,6 +9,7 @@ PAPER = Paper(
     rounds="edgora.allocator.mta.problem:MTA",
     about="Assign tasks to servers within capacities and deadlines.",
     compared=("qlearning", "priced"),
+    live_solvers=("exact", "priced", "qlearning", "greedy", "random"),
     baseline="greedy",
     goals="edgora.allocator.mta.goals:measure",
     reproduction="edgora.allocator.mta.reproduction",

@@ -14,6 +14,7 @@ PAPER = Paper(
     about="Decide in each time slot whether to mine on the device, or on a server that may spy on it.",
     example=(("slots", 500),),  # with any setting of its own, DRLO learns while it solves
     compared=("DRLO", "ddqn-vec"),
+    live_solvers=("VI", "DRLO", "RLO", "myopic", "EO", "NO"),
     baseline="RLO",
     measure="reward of a slot",
     goals="edgora.allocator.privacy.goals:measure",

@@ -9,6 +9,7 @@ PAPER = Paper(
     plans="edgora.allocator.tcr.plans:TCR_PLANS",
     about="Choose each device's server, offloaded share and resources for the best trust per cost.",
     compared=("dashf", "priced"),
+    live_solvers=("priced", "dashf", "gucro", "aauco", "gucaa", "rucaa"),
     baseline="gucaa",
     measure="trust per cost",
     goals="edgora.allocator.tcr.goals:measure",

@@ -27,6 +27,8 @@ def bench_history(
         "snapshot_ms": "to store a snapshot of the state",
         "find_ms": "to find an old task",
         "list_ms": "to list the newest 50",
+        "search_ms": "to search for an old task",
+        "filter_ms": "to filter all tasks in vain",
         "start_ms": "to follow again after a restart",
         "memory_mib": "memory of both processes, MiB",
         "disk_mib": "disk, MiB",

@@ -31,6 +31,7 @@ from edgora.market import duties
 from edgora.market.machine import Market
 from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.node.view.follower import Follower
+from edgora.node.view.search import search
 from edgora.ports.store import HISTORY_BYTES, StoredBlock
 from edgora.simulation.market.actors import Consortium, DevChain, Seller
 from edgora.wire.encoding.codec import encode
@@ -86,6 +87,10 @@ class NodeCosts(msgspec.Struct, kw_only=True):
     memory_mib: int
     """The resident memory of this process, which holds both halves."""
     disk_mib: float
+    search_ms: float = 0.0
+    """One search of the board for an old task."""
+    filter_ms: float = 0.0
+    """The slowest list of tasks: one whose filter has no index, and fits none."""
 
 
 class HistoryResult(msgspec.Struct, kw_only=True):
@@ -311,6 +316,10 @@ def _measure_costs(writer: LedgerWriter) -> NodeCosts:
     for offer_id in writer.offer_ids[:_QUERIES]:
         with writer.timed("find"):
             archive.task(offer_id)
+        with writer.timed("search"):
+            search(writer.follower, offer_id.hex(), writer.genesis.market_address)
+    with writer.timed("filter"):
+        list(archive.list_records(archive.tasks, None, {"executor": 65_535}))
     for _ in range(_QUERIES):
         with writer.timed("list"):
             list(islice(archive.list_records(archive.tasks, None), 50))
@@ -320,6 +329,8 @@ def _measure_costs(writer: LedgerWriter) -> NodeCosts:
         writer.follower.catch_up()
     return NodeCosts(
         tasks=before,
+        search_ms=round(spent["search"] / _QUERIES, 3),
+        filter_ms=round(spent["filter"], 1),
         execute_ms=round(spent["execute"] / count, 2),
         store_ms=round(spent["store"] / count, 2),
         follow_ms=round(spent["follow"] / count, 2),

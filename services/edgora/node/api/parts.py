@@ -14,6 +14,7 @@ from edgora.node.api.routes import (
     channels,
     contract,
     events,
+    explorer,
     files,
     joining,
     kernels,
@@ -79,13 +80,16 @@ def create_app(
             receipts=chain.receipts,
         ),
         contract.router(member.genesis, services.proofs),
+        explorer.router(member, services.queries, chain.receipts),
         work_routes.router(member),
         papers.router(services.decisions, development=chain.is_development),
         channels.router(member, services.runs),
         ledger.router(member.genesis, member.follower, consensus, services.proofs, member.clock),
         events.router(services.streams),
         tx.router(services.gateway, rate_limits.txs),
-        operations.router(services.health.ready, metrics_text, services.faucet, services.builds),
+        operations.router(
+            services.health.ready, metrics_text, services.faucet, services.builds, development=chain.is_development
+        ),
         operations.tolerance_router(services.roll_call),
         joining.router(member, consensus, settings),
     )

@@ -11,7 +11,8 @@ After a restart, the events since the last save are replayed from the block stor
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
-from typing import TypeVar
+from operator import attrgetter
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -20,16 +21,22 @@ from edgora.market.model.costs import price_of
 from edgora.market.model.records import Task
 from edgora.node.view.archive_records import (
     ArchivedEvent,
+    AuditRecord,
     BatchRecord,
+    ChainReceipt,
+    ChainTxRecord,
     EvidenceRecord,
     LateProposal,
     RoundRecord,
     TaskRecord,
+    TransferRecord,
     WorkRoundRecord,
 )
 from edgora.node.view.records_by_key import RecordsByKey
+from edgora.node.view.totals import Totals
 from edgora.ports.archive_store import ArchiveStore, RecordKind
 from edgora.ports.store import StoredBlock, StoredEvent
+from edgora.wire.chain.facts import Deposited, Exited, OfferOpened, OfferRefunded
 from edgora.wire.encoding.codec import decode, decoder, from_u96
 from edgora.wire.errors import NotFound, WireError
 from edgora.wire.ledger.blocks import Kind, Receipt, SignedTx, Tx
@@ -76,6 +83,7 @@ MAX_LATE_PROPOSALS = 64
 """The maximum number of late proposals recorded per round."""
 K = TypeVar("K", bytes, int)
 V = TypeVar("V")
+_TRANSFER_KINDS = {Deposited: "deposit", Exited: "withdrawal", OfferOpened: "lock", OfferRefunded: "refund"}
 _LATE_CODES = frozenset((Code.NO_ROUND, Code.WRONG_ROUND))
 _decoder: msgspec.msgpack.Decoder[events.Event] = decoder(events.Event)
 
@@ -93,6 +101,8 @@ class _Summary(msgspec.Struct, frozen=True, array_like=True):
     earned: dict[int, bytes]
     """Wei by server id, as 16 bytes: MessagePack has no integers that wide."""
     evidence: list[EvidenceRecord]
+    totals: Totals | None = None
+    """None in the archives of version 0.4 and earlier."""
 
 
 _EMPTY_SUMMARY = _Summary(height=0, last_event=0, tasks_opened=0, earned={}, evidence=[])
@@ -115,6 +125,12 @@ class Archive:
         self.work_rounds = RecordsByKey[int, WorkRoundRecord](
             store, RecordKind.WORK, WorkRoundRecord, lambda record: record.opened.round, CACHED_RECORDS
         )
+        number = attrgetter("number")
+        self.audits = RecordsByKey[int, AuditRecord](store, RecordKind.AUDITS, AuditRecord, number, 0)
+        self.transfers = RecordsByKey[int, TransferRecord](
+            store, RecordKind.TRANSFERS, TransferRecord, number, 0, lambda transfer: {"ue": transfer.ue}
+        )
+        self.chain_txs = RecordsByKey[bytes, ChainTxRecord](store, RecordKind.CHAIN_TXS, ChainTxRecord, number, 0)
         saved = store.summary()
         try:
             summary = _EMPTY_SUMMARY if saved is None else msgspec.msgpack.decode(saved, type=_Summary)
@@ -125,14 +141,16 @@ class Archive:
         self.earned = {server: int.from_bytes(wei, "big") for server, wei in summary.earned.items()}
         """Wei by server id, earned from settled tasks, work round rewards and payments for settling batches."""
         self.evidence: deque[EvidenceRecord] = deque(summary.evidence, maxlen=KEPT_EVIDENCE)
+        self.totals = summary.totals or Totals(since_height=self.height)
         self._saved_height = self.height
         self._closed = False
 
     def save(self) -> None:
         """Save all changes. Call this only between blocks."""
-        tables = (self.tasks, self.rounds, self.batches, self.work_rounds)
+        tables: list[RecordsByKey[Any, Any]] = [self.tasks, self.rounds, self.batches, self.work_rounds]
+        tables += [self.audits, self.transfers, self.chain_txs]
         earned = {server: wei.to_bytes(16, "big") for server, wei in self.earned.items()}
-        summary = _Summary(self.height, self.last_event, self.opened, earned, list(self.evidence))
+        summary = _Summary(self.height, self.last_event, self.opened, earned, list(self.evidence), self.totals)
         self._store.save(chain.from_iterable(table.changed() for table in tables), msgspec.msgpack.encode(summary))
         for table in tables:
             table.mark_saved()
@@ -178,6 +196,23 @@ class Archive:
             )
         return record
 
+    def add_receipt(self, record: BatchRecord | TransferRecord, receipt: ChainReceipt) -> None:
+        """Give a record that was just looked up its Ethereum transaction, by whose hash it can then be found."""
+        if record.receipt is not None:
+            return
+        record.receipt = receipt
+        tx = self.chain_txs.get(receipt.tx_hash)
+        if tx is None:
+            self.totals.chain_txs += 1
+            tx = self.chain_txs[receipt.tx_hash] = ChainTxRecord(self.totals.chain_txs, receipt)
+        if isinstance(record, TransferRecord):
+            tx.transfers.append(record.number)
+            return
+        if record.frozen_height > self.totals.since_height:
+            self.totals.gas_used += 0 if tx.batches else receipt.gas_used
+            self.totals.gas_tasks += record.frozen.lines
+        tx.batches.append(record.frozen.batch_id)
+
     # ---- folding events and transactions into the records
 
     def fold_events(self, stored: Sequence[StoredEvent]) -> list[ArchivedEvent]:
@@ -196,6 +231,7 @@ class Archive:
         if isinstance(event, events.TaskOpened):
             self._add_task(event.offer_id, event.offer, item.time_ms, from_u96(event.maximum))
         task = self.tasks.get(offer_id) if isinstance(offer_id, bytes) else None
+        self.totals.count(item, task)
         if task is None:
             self._fold_market_event(item)
         else:
@@ -293,6 +329,12 @@ class Archive:
             case events.FactApplied(fact=BatchSettled() as fact) if fact.batch_id in self.batches:
                 self._record_payment(fact)
                 self.batches[fact.batch_id].chain_position = event.block_hash, event.tx_index
+            case events.FactApplied(fact=Deposited() | Exited() | OfferOpened() | OfferRefunded() as moved):
+                number = self.totals.transfers = self.totals.transfers + 1
+                kind, position = _TRANSFER_KINDS[type(moved)], (event.block_hash, event.tx_index)
+                self.transfers[number] = TransferRecord(
+                    number, kind, moved.ue, moved.wei, item.height, item.time_ms, position
+                )
             case _:
                 pass
 
@@ -345,6 +387,11 @@ class Archive:
             case events.AuditFiled() if task.result is not None and _outcome(event) == _outcome(task.result):
                 if event.auditor not in task.confirmed_by:
                     task.confirmed_by.append(event.auditor)
+            case events.Verdict():
+                number, verdict = self.totals.audits, (event.upheld, event.agreeing, event.against)
+                self.audits[number] = AuditRecord(
+                    number, task.offer_id, task.executor, *verdict, item.height, item.time_ms
+                )
             case events.TaskFinal():
                 task.state, task.amount = TaskState.FINAL, from_u96(event.amount)
                 task.shares = (from_u96(event.source_share), from_u96(event.executor_share))

@@ -21,12 +21,15 @@ from edgora.wire.market.work import BatchPublisher, GrantsProposed, WorkRoundOpe
 
 __all__ = [
     "ArchivedEvent",
+    "AuditRecord",
     "BatchRecord",
     "ChainReceipt",
+    "ChainTxRecord",
     "EvidenceRecord",
     "LateProposal",
     "RoundRecord",
     "TaskRecord",
+    "TransferRecord",
     "WorkRoundRecord",
 ]
 
@@ -117,7 +120,7 @@ class RoundRecord:
 
 @dataclass(frozen=True, slots=True)
 class ChainReceipt:
-    """The Ethereum transaction that paid a batch."""
+    """The Ethereum transaction that paid a batch or made a transfer."""
 
     tx_hash: bytes
     block: int
@@ -151,6 +154,44 @@ class BatchRecord:
     chain_position: tuple[bytes, int] | None = None
     """The hash of the Ethereum block that has the payment, and the transaction's index in it."""
     receipt: ChainReceipt | None = None
+
+
+@dataclass(slots=True)
+class TransferRecord:
+    """Money that an account put into the contract or got back (`rest.Transfer`)."""
+
+    number: int
+    kind: str
+    ue: bytes
+    wei: bytes
+    height: int
+    time_ms: int
+    chain_position: tuple[bytes, int]
+    receipt: ChainReceipt | None = None
+
+
+@dataclass(slots=True)
+class ChainTxRecord:
+    """What one Ethereum transaction did, by the numbers of its batches and transfers."""
+
+    number: int
+    receipt: ChainReceipt
+    batches: list[int] = field(default_factory=list)
+    transfers: list[int] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True)
+class AuditRecord:
+    """The verdict of one audit (`rest.Audit`)."""
+
+    number: int
+    task: bytes
+    executor: int | None
+    upheld: bool
+    agreeing: tuple[int, ...]
+    against: tuple[int, ...]
+    height: int
+    time_ms: int
 
 
 @dataclass(slots=True)

@@ -16,11 +16,19 @@ from edgora.node.view.archive import ArchivedEvent
 from edgora.ports.store import StoredBlock
 from edgora.wire import rest
 from edgora.wire.codes import code_name, refusal_numbers, refusal_sentence
-from edgora.wire.encoding.codec import encode, from_u96, to_u96
+from edgora.wire.encoding.codec import decode, encode, from_u96, to_u96
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import Header, Kind, Receipt, SignedTx, Tx
 from edgora.wire.market.events import Choice
-from edgora.wire.market.transactions import AnyOffer, OfferFlag, Reason, RoundInstance, TaskState, VoucherPart
+from edgora.wire.market.transactions import (
+    AnyOffer,
+    ChainFact,
+    OfferFlag,
+    Reason,
+    RoundInstance,
+    TaskState,
+    VoucherPart,
+)
 from edgora.wire.rest import offer_body, offer_of
 
 __all__ = [
@@ -48,6 +56,12 @@ T = TypeVar("T")
 _JSON_SCALARS = frozenset((int, str, bool, type(None)))
 _WIDE_INT_LENGTHS = frozenset((12, 16))
 """Byte strings of these lengths encode integers on the wire: u96 and u128."""
+_FIRST_FIELDS: dict[int, str] = {
+    **dict.fromkeys((Kind.RESULT_HASH, Kind.CANCEL, Kind.DISPUTE, Kind.SILENT), "task"),
+    Kind.ALLOCATION: "round",
+    Kind.SETTLEMENT: "batch",
+}
+"""What the first field of a payload names."""
 
 
 def hex_of(octets: bytes) -> str:
@@ -137,7 +151,7 @@ def kind_name(kind: int) -> str:
     return Kind(kind).name if kind in Kind.__members__.values() else f"KIND_{kind}"
 
 
-def tx(signed: SignedTx, digest: bytes) -> rest.Tx:
+def tx(signed: SignedTx, digest: bytes, outcome: Receipt | None = None) -> rest.Tx:
     return build(
         rest.Tx,
         signed.tx,
@@ -146,7 +160,19 @@ def tx(signed: SignedTx, digest: bytes) -> rest.Tx:
         valid_until_height=signed.tx.valid_until,
         payload=hex_of(signed.tx.payload),
         signature=signed.signature,
+        **(_subject(signed.tx, outcome) if outcome is not None and outcome.code == 0 else {}),
     )
+
+
+def _subject(accepted: Tx, outcome: Receipt) -> dict[str, object]:
+    """Return the fields of `rest.Tx` that say what a transaction is about. The ledger has checked its payload."""
+    if accepted.kind == Kind.TASK:
+        return {"task": outcome.output[2:]}  # after the kind
+    if accepted.kind == Kind.CHAIN_FACT:
+        fact = decode(accepted.payload, ChainFact).fact
+        return {"batch": getattr(fact, "batch_id", None), "account": getattr(fact, "ue", None)}
+    name = _FIRST_FIELDS.get(accepted.kind)
+    return {name: msgspec.msgpack.decode(accepted.payload)[0]} if name else {}
 
 
 def receipt(found: Receipt) -> rest.Receipt:
@@ -174,7 +200,7 @@ def block(stored: StoredBlock, *, certified: bool) -> rest.Block:
         rest.Block,
         stored,
         header=header(stored.block.header),
-        txs=[tx(signed, r.tx_hash) for signed, r in zip(stored.block.txs, stored.receipts, strict=True)],
+        txs=[tx(signed, r.tx_hash, r) for signed, r in zip(stored.block.txs, stored.receipts, strict=True)],
         receipts=[receipt(r) for r in stored.receipts],
         certified=certified,
         signers=certificate.signers() if certificate else [],

@@ -92,6 +92,15 @@ work.py: the race for the right to publish a batch
 
     GET    /v1/work                       WorkPage; newest first
 
+explorer.py: totals, search, and money on the chain
+
+    GET    /v1/totals                     Totals
+    GET    /v1/search                     Matches
+    GET    /v1/audits                     AuditPage; newest first
+    GET    /v1/batches/{id}/tasks         TaskPage
+    GET    /v1/accounts/{address}/transfers  TransferPage; newest first
+    GET    /v1/chain/tx/{hash}            ChainTx
+
 papers.py: what the papers' algorithms have decided
 
     GET    /v1/papers                     PaperPage
@@ -119,6 +128,7 @@ the OpenAPI document (tests/api/openapi.json).
 
 from edgora.wire.rest.contract import Contract, TaskEvidence, evidence_body
 from edgora.wire.rest.development import FaucetOrder, FaucetReceipt, PaperPart, Position, PositionList, PositionReport
+from edgora.wire.rest.explorer import Audit, AuditPage, ChainTx, Match, Matches, Totals, Transfer, TransferPage
 from edgora.wire.rest.files import StoredFile
 from edgora.wire.rest.joining import Joining
 from edgora.wire.rest.kernels import Kernel, KernelPage
@@ -163,10 +173,12 @@ from edgora.wire.rest.market import (
 )
 from edgora.wire.rest.offers import limits_body, offer_body, offer_of, request_json, terms_body, terms_of
 from edgora.wire.rest.papers import (
+    MAX_INSTANCE_CHARS,
     MAX_REPORTED,
     Credit,
     Credits,
     Decision,
+    DecisionInstance,
     DecisionPage,
     FleetReport,
     FollowedChoice,
@@ -242,18 +254,22 @@ from edgora.wire.rest.tolerance import Tolerance, tolerance_of
 from edgora.wire.rest.work import Grant, GrantsProposal, Miner, WorkPage, WorkRound
 
 __all__ = [
+    "MAX_INSTANCE_CHARS",
     "MAX_REPORTED",
     "Account",
     "Advert",
     "Allocation",
     "AllocationPage",
     "Alternative",
+    "Audit",
+    "AuditPage",
     "Batch",
     "BatchPage",
     "Block",
     "BlockPage",
     "BlockSummary",
     "CancelOrder",
+    "ChainTx",
     "Checkpoint",
     "CheckpointList",
     "Choice",
@@ -262,6 +278,7 @@ __all__ = [
     "Credit",
     "Credits",
     "Decision",
+    "DecisionInstance",
     "DecisionPage",
     "EpochInfo",
     "Event",
@@ -298,6 +315,8 @@ __all__ = [
     "Limits",
     "LongOfferPart",
     "MarketParams",
+    "Match",
+    "Matches",
     "Membership",
     "Miner",
     "Module",
@@ -345,6 +364,9 @@ __all__ = [
     "TaskSubmission",
     "Terms",
     "Tolerance",
+    "Totals",
+    "Transfer",
+    "TransferPage",
     "Tx",
     "TxOrder",
     "TxOrders",

@@ -92,6 +92,11 @@ class Tx:
     valid_until_height: int
     payload: Hex
     signature: Hex65
+    task: Hex32 | None = None
+    """What an accepted transaction is about, as are `round`, `batch` and `account`."""
+    round: int | None = None
+    batch: int | None = None
+    account: Hex20 | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,10 +12,12 @@ import msgspec
 from edgora.wire.rest.shapes import STRICT, Hex20, Hex32, Shape
 
 __all__ = [
+    "MAX_INSTANCE_CHARS",
     "MAX_REPORTED",
     "Credit",
     "Credits",
     "Decision",
+    "DecisionInstance",
     "DecisionPage",
     "FleetReport",
     "FollowedChoice",
@@ -26,6 +28,8 @@ __all__ = [
 
 MAX_REPORTED = 48
 """The most decisions, and the most tasks, in one `FleetReport`. So many fit the default limit on request bodies."""
+MAX_INSTANCE_CHARS = 65_536
+_MAX_SOLVERS = 16
 _MAX_PLACEMENTS = 256
 _MAX_FIGURE = 1e300
 # Each limit is given twice: `Meta` is for msgspec, and `Shape` for pydantic.
@@ -53,6 +57,16 @@ class Placement:
     """The server's clock for the device's tasks, in fuel/s."""
     power: _Count | None = None
     """The server's hash power."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DecisionInstance:
+    """What an algorithm was given. With it, an allocator lets other solvers decide the same."""
+
+    __pydantic_config__ = STRICT
+    data: Annotated[str, msgspec.Meta(max_length=MAX_INSTANCE_CHARS), Shape(max_length=MAX_INSTANCE_CHARS)]
+    """In a form that only allocators read."""
+    solvers: Annotated[list[_Name], msgspec.Meta(max_length=_MAX_SOLVERS), Shape(max_length=_MAX_SOLVERS)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,6 +99,9 @@ class Decision:
     """Of a plan: how long servers keep its clocks, unless a newer plan comes."""
     is_fallback: bool = False
     """Of a plan: whether equal shares replaced the algorithm's. Lists leave such a plan out."""
+    solver_ms: _Figure | None = None
+    instance: DecisionInstance | None = None
+    """Null unless it is asked for, and for one of more than 48 KiB."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,11 +5,13 @@ GET  /solvers                     the solvers, with their settings
 POST /problems/{problem}/draw     a random instance
 POST /problems/{problem}/solve    a solution
 POST /problems/{problem}/score    a solution's objective, recomputed
+POST /decisions/solve             what another solver makes of a live decision's instance
 
 A body is JSON whatever its Content-Type says, so that `curl -d` works. The guards keep foreign pages out.
 """
 
 from collections.abc import Callable
+from functools import partial
 
 import msgspec
 from fastapi import APIRouter, Request, Response
@@ -18,13 +20,15 @@ from edgora.allocator import papers
 from edgora.allocator.allocd.jobs import short_work
 from edgora.allocator.allocd.jobs.catalogue import Catalogue, ProblemEntry, SolverEntry
 from edgora.allocator.allocd.jobs.queue import Jobs
+from edgora.allocator.allocd.jobs.redecide import EXAMPLE, RedecideRequest, redecide
 from edgora.allocator.allocd.jobs.requests import MAX_REQUEST_OCTETS
 from edgora.allocator.allocd.rest.bodies import json_response, read_body
-from edgora.allocator.allocd.rest.document import Json, content, request_body, responses
+from edgora.allocator.allocd.rest.document import SCHEMAS, Json, content, request_body, responses
 from edgora.node.api.middleware.disconnects import unless_disconnected
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lists import known_query, page_if_asked
 from edgora.node.api.routes.parameters import Cursor, OptionalLimit
+from edgora.wire import rest
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = ["describe_papers", "problems_router"]
@@ -64,12 +68,15 @@ def problems_router(jobs: Jobs) -> APIRouter:
         if problem not in papers.names():
             fix = f"use one of {', '.join(papers.names())}"
             raise NotFound(f"no problem {problem[:60]!r}", field="path.problem", fix=fix)
+        return await run(partial(work, problem), request, *more)
+
+    async def run(work: Callable[..., bytes], request: Request, *more: object) -> Response:
         for name in request.query_params:
             raise Refused(f"there is no parameter {name[:60]!r}", field=f"query.{name[:60]}", fix="put it in the body")
         try:
             with jobs.short.admitted():
                 body = await read_body(request, MAX_REQUEST_OCTETS, "a request")
-                found = await unless_disconnected(jobs.short.call(work, problem, body, *more), request.receive)
+                found = await unless_disconnected(jobs.short.call(work, body, *more), request.receive)
                 return Response(found, media_type="application/json")
         except Refused as error:
             error.fix = error.fix or "/docs has the fields, and /problems and /solvers have the settings"
@@ -89,6 +96,15 @@ def problems_router(jobs: Jobs) -> APIRouter:
     async def score(problem: str, request: Request) -> Response:
         """Recompute a solution's objective, and check its constraints and claims."""
         return await answer(short_work.score, problem, request)
+
+    @router.post(
+        "/decisions/solve",
+        responses=responses(200, rest.Decision) | refusals,
+        openapi_extra=request_body(SCHEMAS.of(RedecideRequest), {"slot": EXAMPLE}),
+    )
+    async def solve_decision(request: Request) -> Response:
+        """Let another solver decide the instance of a live decision. The platform does not follow the answer."""
+        return await run(redecide, request)
 
     return router
 

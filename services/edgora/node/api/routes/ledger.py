@@ -56,7 +56,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             rest.TxStatus,
             receipt,  # supplies the fields that are not named below
             level="COMMITTED" if follower.certified_by(receipt.height) is None else "CERTIFIED",
-            tx=resources.tx(stored.block.txs[index], receipt.tx_hash),
+            tx=resources.tx(stored.block.txs[index], receipt.tx_hash, receipt),
             receipt=resources.receipt(receipt),
         )
 

@@ -26,8 +26,10 @@ def router(
     render_metrics: Callable[[], Awaitable[bytes]],
     faucet: Faucet | None,
     builds: Builds | None = None,
+    *,
+    development: bool = False,
 ) -> APIRouter:
-    """Build the operations routes. `faucet` is None except on a development chain."""
+    """Build the operations routes. On a `development` chain, a node may have a `faucet`."""
     routes = APIRouter(tags=["operations"])
     positions = Positions()
 
@@ -65,7 +67,7 @@ def router(
     @routes.put("/v1/dev/positions", responses=errors(404, 413))
     async def tell_positions(report: rest.PositionReport) -> rest.PositionList:
         """Report the devices' positions and the papers that they follow, for the board. On development chains only."""
-        if faucet is None:
+        if faucet is None and not development:
             raise NotFound("this is not a development chain", fix="nothing needs positions of devices: leave them out")
         return positions.update(report)
 

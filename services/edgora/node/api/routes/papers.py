@@ -1,8 +1,9 @@
 """Routes for the decisions of the papers' algorithms on this platform."""
 
-from typing import Annotated
+from dataclasses import replace
+from typing import Annotated, Literal
 
-from fastapi import APIRouter, Path
+from fastapi import APIRouter, Path, Query
 
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lists import known_query, page_if_asked
@@ -22,7 +23,11 @@ def router(log: DecisionLog, *, development: bool) -> APIRouter:
 
     def papers_at_work() -> list[rest.Paper]:
         newest = {name: next(log.in_effect(name), None) for name in log.papers()}
-        return [rest.Paper(name=name, newest=entry[1]) for name, entry in newest.items() if entry is not None]
+        return [
+            rest.Paper(name=name, newest=replace(entry[1], instance=None))
+            for name, entry in newest.items()
+            if entry is not None
+        ]
 
     @routes.get("/papers", dependencies=known_query())
     async def list_papers(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.PaperPage:
@@ -33,13 +38,18 @@ def router(log: DecisionLog, *, development: bool) -> APIRouter:
 
     @routes.get("/papers/{paper}/decisions", responses=errors(404), dependencies=known_query())
     async def list_decisions(
-        paper: PaperName, cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT
+        paper: PaperName,
+        cursor: Cursor = None,
+        limit: Limit = DEFAULT_LIMIT,
+        kind: Literal["round", "plan", "grants", "slot"] | None = None,
+        instance: Annotated[bool, Query(description="whether the first item has its instance")] = False,
     ) -> rest.DecisionPage:
         """A paper's recent decisions, newest first, each with its measure beside that of the paper's baseline."""
         if paper not in log.papers():
             names = ", ".join(known.name for known in papers_at_work()) or "none so far"
             raise NotFound(f"no decision of {paper} is known here", field="path.paper", fix=f"papers at work: {names}")
-        items, next_cursor = page(log.in_effect(paper), cursor, limit)
+        items, next_cursor = page((e for e in log.in_effect(paper) if kind in {None, e[1].kind}), cursor, limit)
+        items = [item if instance and item is items[0] else replace(item, instance=None) for item in items]
         return rest.DecisionPage(items=items, cursor=next_cursor)
 
     @routes.post("/dev/decisions", status_code=204, responses=errors(404, 413), tags=["operations"])

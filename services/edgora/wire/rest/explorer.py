@@ -1,0 +1,101 @@
+"""REST resources for exploring both blockchains: totals, search, audits, and money that moved on the chain."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+from edgora.wire.rest.shapes import Hex20, Hex32, Wei
+
+__all__ = ["Audit", "AuditPage", "ChainTx", "Match", "Matches", "Totals", "Transfer", "TransferPage"]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Totals:
+    """How much has passed each step of a task. A node does not count the blocks that it skipped by a snapshot."""
+
+    since_height: int
+    """Counting began after this block. It is 0 unless the node's history comes from version 0.4 or earlier."""
+    height: int
+    tasks: int
+    sealed_bytes: int
+    """The size of the tasks' inputs, without their files."""
+    allocated: int
+    rounds: int
+    results: int
+    """Runs that their executors reported. A task that is sold again can have several."""
+    certified: int
+    """Those of `results` that a certified block covers."""
+    audits: int
+    refuted: int
+    settled: int
+    batches: int
+    paid: Wei
+    gas_used: int
+    """The gas of the batches whose Ethereum transactions this node has found."""
+    gas_tasks: int
+    """The tasks in those batches."""
+    latency_ms: int | None
+    """The median time from a task's block to its result, over the last 100 results."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Match:
+    kind: Literal["task", "tx", "chain_tx", "account", "server", "contract", "block", "batch", "round"]
+    id: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Matches:
+    matches: list[Match]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Audit:
+    """The verdict on a result that other servers computed again."""
+
+    task: Hex32
+    executor: int | None
+    upheld: bool
+    agreeing: list[int]
+    """The servers whose result prevailed."""
+    against: list[int]
+    height: int
+    time_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AuditPage:
+    items: list[Audit]
+    cursor: str | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Transfer:
+    """Money that an account put into the contract or got back. A lock is money for one task."""
+
+    kind: Literal["deposit", "withdrawal", "lock", "refund"]
+    ue: Hex20
+    wei: Wei
+    height: int
+    """The block of the ledger in which a quorum had attested it."""
+    time_ms: int
+    chain_tx: Hex32 | None
+    """Null until the node has found the Ethereum transaction, as is `gas_used`."""
+    gas_used: int | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TransferPage:
+    items: list[Transfer]
+    cursor: str | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChainTx:
+    """An Ethereum transaction that paid batches or made transfers."""
+
+    hash: Hex32
+    block: int
+    gas_used: int
+    gas_fee: Wei | None
+    batches: list[int]
+    transfers: list[Transfer]
