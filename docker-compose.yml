@@ -213,7 +213,7 @@ services:
     ports: ["127.0.0.1:${EDGORA_ALLOCATOR_PORT:-8190}:8190"]
     environment:
       <<: [*trace, *direct, *pages]
-      EDGORA_HOST_NAMES: allocator # as the fleet and Prometheus call it; other names are refused
+      EDGORA_HOST_NAMES: allocator # as the fleet, the board and Prometheus call it; other names are refused
       EDGORA_ALLOCATOR_TOKEN: ${EDGORA_ALLOCATOR_TOKEN:-}
     volumes: ["./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro", "jobs:/jobs"] # long runs: docs/papers.md
     depends_on:
@@ -229,9 +229,9 @@ services:
   board: # the live page; it holds no key, and all it shows comes from the nodes' public REST
     <<: *hardened
     image: ${EDGORA_NODE_IMAGE:-edgora-node}
-    command: [board, --inside, --model=classify, --listen=0.0.0.0:8080, "--chain-rpc=http://127.0.0.1:${EDGORA_CHAIN_PORT:-8545}", "--scenario=${EDGORA_SCENARIO:-compose}", "--faults=${EDGORA_FAULTS_URL:-}", "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
+    command: [board, --inside, --model=classify, --listen=0.0.0.0:8080, "--allocator=http://allocator:8190", "--chain-rpc=http://127.0.0.1:${EDGORA_CHAIN_PORT:-8545}", "--scenario=${EDGORA_SCENARIO:-compose}", "--faults=${EDGORA_FAULTS_URL:-}", "--node=http://node0:8000", "--node=http://node1:8000", "--node=http://node2:8000", "--node=http://node3:8000"]
     ports: ["127.0.0.1:${EDGORA_BOARD_PORT:-8080}:8080"]
-    environment: { <<: [*direct, *pages], EDGORA_MODEL_CACHE: /models/converted }
+    environment: { <<: [*direct, *pages], EDGORA_MODEL_CACHE: /models/converted, EDGORA_HOST_NAMES: "${EDGORA_HOST_NAMES:-}" }
     volumes: ["models:/models:ro"]
     networks: [default, faults]
     depends_on:

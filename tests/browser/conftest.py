@@ -6,7 +6,7 @@
     selling_platform   one whose servers sell their processors, and have installed three small models that know colours.
     own_site   the origin and folder of a developer's own pages, which selling_platform admits.
     page       a fresh page (dark or light as the system says, 1280 x 800). It fails its test on any console error, uncaught
-               exception, breach of the Content-Security-Policy or request to a host that is neither board nor node.
+               exception, breach of the Content-Security-Policy or request to another host than the board.
     shot       `shot("name")` keeps run/browser/name.png
 
 Everything is awaited by an event or by playwright's own waiting; nothing sleeps. Playwright is the blocking one, so
@@ -172,8 +172,7 @@ def page(context: BrowserContext, request: pytest.FixtureRequest) -> Iterator[Pa
 def watched(page: Page, request: pytest.FixtureRequest) -> Iterator[Watched]:
     """Fails the test at its end for whatever the page complained of and the test did not expect."""
     running: BoardPlatform = request.getfixturevalue(_platform_of(request))
-    hosts = {urlsplit(url).netloc for url in (running.url, *running.urls)}
-    watching = Watched(page, lambda url: urlsplit(url).netloc in hosts)
+    watching = Watched(page, lambda url: urlsplit(url).netloc == urlsplit(running.url).netloc)
     yield watching
     assert watching.complaints == []
 

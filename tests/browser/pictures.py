@@ -55,14 +55,6 @@ def _show(page: Page, url: str) -> None:
     expect(page.locator("#view h1")).to_be_visible()
 
 
-def _busiest(tasks: list[dict[str, Any]]) -> int:
-    """The instant (ms) at which most tasks were between their order and their result."""
-    return max(
-        (t["opened_ms"] for t in tasks),
-        key=lambda at: sum(t["opened_ms"] <= at < (t["done_ms"] or t["opened_ms"] + 1_000) for t in tasks),
-    )
-
-
 def _try(page: Page, platform: BoardPlatform, folder: Path) -> None:
     """A picture that a server has computed."""
     _show(page, f"{platform.url}/#/try")
@@ -80,18 +72,6 @@ def _city(browser: Browser, folder: Path) -> None:
     with BoardPlatform(*SETTINGS) as platform, _new_page(browser) as page:
         platform.play()
         tasks = platform.json("/v1/tasks?limit=200")["items"]
-        _show(page, f"{platform.url}/#/city")
-        expect(page.locator("main")).to_contain_text("server 3")
-        page.get_by_role("button", name="Pause").click()
-        # The page steps back to the instant at which most was going on: the picture does not hang on when it is taken.
-        page.locator("#city-slider").fill(
-            page.evaluate(
-                "(instant) => String(Math.round(10 * (300 - (Date.now() - 1_200 - instant) / 1_000)) / 10)",
-                _busiest(tasks),
-            )
-        )
-        expect(page.locator("#city-tasks-caption")).to_have_text(re.compile("^([3-9]|[1-9][0-9])"))
-        _keep(page, folder / "city.png")
         paid = [t for t in tasks if t["state"] == "SETTLED"]
         forwarded = [t for t in paid if t["executor"] != t["offer"]["source"]] or paid
         rounds = platform.json("/v1/allocations?limit=200")["items"]
@@ -120,6 +100,23 @@ def _city(browser: Browser, folder: Path) -> None:
             platform.break_node(index, "heal")
 
 
+def _papers(browser: Browser, folder: Path) -> None:
+    """The served demo, in which all five papers decide."""
+    with served("") as platform, _new_page(browser) as page:
+        _show(page, platform.url)
+        expect(page.locator(".papers li")).to_have_count(5)
+        expect(page.locator(".steps b").last).to_have_text(re.compile(r"^[5-9]\d"))
+        page.get_by_role("button", name="Pause").click()
+        while page.locator('.city-tokens [data-phase="running"]').count() < 4:  # back into the last burst
+            page.get_by_role("button", name="previous change").click()
+        page.wait_for_timeout(600)  # the tasks glide to their places
+        _keep(page, folder / "city.png")
+        _show(page, f"{platform.url}/#/paper/tcr")
+        page.get_by_role("button", name="Solve this instance").click()
+        expect(page.locator(".trial")).to_contain_text("your try")
+        _keep(page, folder / "paper.png")
+
+
 def _rush(browser: Browser, folder: Path) -> None:
     with served("rush") as platform, _new_page(browser) as page:
         _show(page, f"{platform.url}/#/market")
@@ -140,7 +137,7 @@ def _vision(browser: Browser, folder: Path) -> None:
         _keep(page, folder / "vision.png", has_photo=True)
 
 
-GROUPS = {"city": _city, "rush": _rush, "vision": _vision}
+GROUPS = {"papers": _papers, "city": _city, "rush": _rush, "vision": _vision}
 
 
 def main() -> None:

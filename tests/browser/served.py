@@ -27,7 +27,7 @@ class Served(NamedTuple):
 def served(scenario: str, *settings: str, is_quiet: bool = False) -> Iterator[Served]:
     options = [word for setting in (*_FREE_PORTS, *settings) for word in ("--set", setting)]
     options += ["--rate", "1"] if is_quiet else []
-    command = [str(EDGORA), "demo", "--serve", "--scenario", scenario, *options]
+    command = [str(EDGORA), "demo", "--serve", *(["--scenario", scenario] if scenario else []), *options]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:
         assert process.stderr is not None
         try:

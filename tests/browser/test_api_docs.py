@@ -19,7 +19,8 @@ def opened(page, url, path):
     return operation
 
 
-def test_a_request_is_tried_out_on_a_node(page, platform):
+def test_a_request_is_tried_out_on_a_node(page, platform, watched):
+    watched.expect(f"request to a foreign host: {platform.urls[0]}/")
     operation = opened(page, platform.urls[0], "/v1/info")
     operation.get_by_role("button", name="Execute").click()
     expect(operation.locator(".live-responses-table")).to_contain_text("genesis_id")

@@ -17,7 +17,8 @@ pytestmark = pytest.mark.browser
 KERNELS = {f"0x{load(name).digest.hex()}": name for name in names()}
 
 _COUNTS_AGREE = """() => {
-    const listed = [...document.querySelectorAll('#city-tasks tbody tr')].map((row) => row.dataset.phase);
+    const listed = [...document.querySelectorAll('#city-tasks tbody tr')].map(({ dataset: { phase } }) =>
+        (/sealed|ordered|allocated|forwarded/.test(phase) ? 'waiting' : { running: 'running', ended: 'unpaid' }[phase] ?? 'done'));
     return listed.length > 0 && [...document.querySelectorAll('button.phase')].every((button) =>
         Number(button.querySelector('.count').textContent) === listed.filter((name) => name === button.dataset.phase).length);
 }"""
@@ -95,6 +96,12 @@ def test_servers_and_ues_stand_where_they_say(platform: BoardPlatform, page: Pag
         by_picture = sorted(places, key=lambda number: places[number][axis])
         by_metres = sorted(told, key=lambda number: told[number][axis])
         assert by_picture == by_metres
+    covered = page.evaluate(
+        """(places) => [...document.querySelectorAll('.coverage')].map((cell) =>
+        Object.keys(places).filter((id) => cell.isPointInFill(new DOMPoint(...places[id]))))""",
+        places,
+    )
+    assert covered == [[server] for server in told]
     expect(page.locator(".server[data-state=live]")).to_have_count(len(told))
 
 
@@ -127,7 +134,7 @@ def test_the_past_is_shown_as_it_was(platform: BoardPlatform, page: Page, shot: 
         assert _listed(page)[task["id"]] == "running"
         expect(row).to_contain_text(KERNELS[task["offer"]["module_digest"]])
         expect(row).to_contain_text(f"server {task['executor']}")
-        expect(row.get_by_role("link")).to_have_attribute("href", f"#/task/{task['id']}")
+        expect(row.get_by_role("link").first).to_have_attribute("href", f"#/task/{task['id']}")
         expect(page.locator(f'.city-tokens [data-id="{task["id"]}"]')).to_have_attribute("data-phase", "running")
         page.wait_for_function(_COUNTS_AGREE)
         shot("city-past")
@@ -149,22 +156,22 @@ def test_filters_show_what_fits_and_stand_in_the_address(platform: BoardPlatform
     rows = page.locator("#city-tasks tbody tr")
     for label, value, fitting in (
         ("Device", ue, {id for id, task in tasks.items() if task["offer"]["ue"] == ue}),
-        ("Kernel", kernel, {id for id, task in tasks.items() if task["offer"]["module_digest"] == kernel}),
+        ("Program", kernel, {id for id, task in tasks.items() if task["offer"]["module_digest"] == kernel}),
         ("Server", source, {id for id, task in tasks.items() if source in (task["offer"]["source"], task["executor"])}),
     ):
         page.get_by_label(label, exact=True).select_option(str(value))
         expect(rows).to_have_count(len(shown.keys() & fitting))
         assert _listed(page).keys() <= fitting
-        expect(page).to_have_url(re.compile(f"{'ue' if label == 'Device' else label.lower()}={value}"))
+        expect(page).to_have_url(re.compile(f"(ue|kernel|server)={value}"))
         page.get_by_role("button", name="Show all").click()
         expect(rows).to_have_count(len(shown))
     _pause_at(page, late[0]["opened_ms"] - 450)  # an upload is drawn over the 900 ms before
-    button = page.locator("button.phase[data-phase=sealed]")
+    button = page.locator("button.phase[data-phase=waiting]")
     button.click()
     expect(button).to_have_attribute("aria-pressed", "true")
     expect(_row(page, late[0]["id"])).to_be_visible()
-    expect(page.locator("#city-tasks tbody tr:not([data-phase=sealed])")).to_have_count(0)
-    expect(page).to_have_url(re.compile("state=sealed"))
+    expect(page.locator("#city-tasks tbody tr:is([data-phase=running], [data-phase=paid])")).to_have_count(0)
+    expect(page).to_have_url(re.compile("state=waiting"))
 
 
 def test_keys_pause_step_and_go_live(platform: BoardPlatform, page: Page) -> None:
@@ -191,7 +198,6 @@ def test_a_new_task_is_followed_to_its_payment(
     own_platform.play()
     tasks = own_platform.late_tasks()
     fresh = next(task for task in tasks if task["state"] == "SETTLED")
-    _pause_at(page, own_platform.events(fresh["id"])[-1]["time_ms"] + 200)  # a paid task leaves the live picture soon
     expect(_row(page, fresh["id"])).to_have_attribute("data-phase", "paid")
     shot("city-live")
     # Two UEs at one place: each can be seen and picked.
@@ -238,7 +244,7 @@ def test_a_moving_device_is_drawn_on_its_way_and_changes_its_server(platform: Bo
 
 
 def test_a_node_that_is_gone_is_said_and_left(own_platform: BoardPlatform, page: Page, watched: Any) -> None:
-    watched.expect("ERR_CONNECTION_REFUSED|ERR_EMPTY_RESPONSE|ERR_CONNECTION_RESET|ERR_INCOMPLETE_CHUNKED")
+    watched.expect("status of 502")
     left = _open(own_platform, page)
     own_platform.stop_node(left)
     try:
@@ -252,28 +258,16 @@ def test_a_node_that_is_gone_is_said_and_left(own_platform: BoardPlatform, page:
     expect(page.locator("#banner")).to_contain_text(f"node {left} is back")
 
 
-def test_each_papers_part_is_named_as_text_and_leads_to_where_it_is_seen(platform: BoardPlatform, page: Page) -> None:
-    task = platform.late_tasks()[0]["id"]
-    parts = [
-        {"paper": "tcr", "says": "3 tasks planned <img src=x>", "task": task},
-        {"paper": "privacy", "says": "1 of 2 puzzles sent", "task": None},
-    ]
+def test_a_paper_at_work_is_named_as_text_and_leads_to_its_page(platform: BoardPlatform, page: Page) -> None:
+    slot = {"paper": "privacy", "algorithm": "<img src=x>", "kind": "slot", "number": 0, "time_ms": 5}
+    slot |= {"measure": "reward", "value": 2.5, "placements": [{"ue": "0x" + "ab" * 20, "share": 1}]}
     for url in platform.urls:
-        httpx2.put(f"{url}/v1/dev/positions", json={"items": [], "parts": parts}, timeout=30).raise_for_status()
+        httpx2.post(f"{url}/v1/dev/decisions", json={"decisions": [slot]}, timeout=30).raise_for_status()
     _open(platform, page)
-    listed = page.get_by_role("list", name="Papers at work").get_by_role("listitem")
-    rounds = [r for r in platform.json("/v1/allocations?limit=20")["items"] if r["closed_ms"] is not None]
-    won = sum(r["winner"] == "exact" for r in rounds)
-    expect(listed).to_have_text(
-        [
-            "privacy 1 of 2 puzzles sent",
-            "tcr 3 tasks planned <img src=x>",
-            *([f"mta {won} of {len(rounds)} rounds allocated"] if won else []),  # on a busy machine it answers too late
-            re.compile(r"^baas \d+ work rounds? won$"),
-        ]
-    )
-    listed.nth(1).get_by_role("link").click()
-    expect(page).to_have_url(f"{platform.url}/#/task/{task}")
+    first = page.get_by_role("list", name="Papers at work").get_by_role("listitem").first
+    expect(first).to_have_text("privacy <img src=x> decides where to mine")
+    first.get_by_role("link").click()
+    expect(page.locator(".decision > li")).to_contain_text(["nobody", "sends its puzzle away"])
 
 
 def test_a_task_shows_its_final_state_only_after_it_ended(platform: BoardPlatform, page: Page) -> None:
@@ -285,7 +279,7 @@ def test_a_task_shows_its_final_state_only_after_it_ended(platform: BoardPlatfor
         track.markOpened(1000);
         track.markEnded(5000, 'ended', 'EXPIRED');
         const list = new TaskList(() => 'spin');
-        return [6000, 2000].map((t) => {
+        return [60000, 2000].map((t) => {
             list.show([{ track, pose: track.poseAt(t) }], t, false);
             return list.body.rows[0].cells[1].textContent;
         });

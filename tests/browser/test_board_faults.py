@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from board_platform import BoardPlatform
+from browser.audit import findings
 from edgora.client import Wallet
 from embedded import spin
 
@@ -64,7 +65,7 @@ def backups(platform: BoardPlatform) -> list[int]:
 def test_a_killed_node_and_a_paying_users_task(
     own_platform: BoardPlatform, payer: Wallet, page: Page, watched: Any, shot: Callable[[str], Path]
 ) -> None:
-    watched.expect("ERR_CONNECTION_REFUSED|ERR_CONNECTION_RESET|ERR_INCOMPLETE_CHUNKED|ERR_EMPTY_RESPONSE")
+    watched.expect("status of 502")
     page.goto(own_platform.url + "/#/faults")
     expect(page.get_by_role("heading", level=1)).to_have_text("Faults")
     for node in range(4):
@@ -153,6 +154,8 @@ def test_two_acts_of_two_people_meet_in_words(own_platform: BoardPlatform, page:
     watched.expect("409")
     page.goto(own_platform.url + "/#/faults")
     node = backups(own_platform)[0]
+    expect(card(page, node)).to_be_visible()
+    assert findings(page) == []
     card(page, node).locator('button[data-act="cut"]').click()
     order = {"node": node, "act": "pause"}
     assert httpx2.post(f"{own_platform.url}/faults", json=order, headers=HEADER, timeout=60).status_code == 200

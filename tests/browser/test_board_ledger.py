@@ -1,6 +1,5 @@
 """The ledger's view and its block page, against what the nodes' REST says; and two of four nodes that stop."""
 
-import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -14,7 +13,7 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Certificate, Phase, Vote
 
 pytestmark = pytest.mark.browser
-GONE = "ERR_CONNECTION_REFUSED|ERR_CONNECTION_RESET|ERR_INCOMPLETE_CHUNKED_ENCODING|ERR_EMPTY_RESPONSE|status of 503"
+GONE = "status of 50[23]"
 """What a browser says of its own accord about nodes that are stopped on purpose."""
 
 
@@ -43,6 +42,7 @@ def test_blocks_are_listed_with_kinds_and_voters(
     expect(page.locator("#quorum")).to_have_text(
         "All 4 nodes are heard; 3 of 4 votes are needed to commit a block. The consortium can take 1 more failure."
     )
+    page.get_by_role("button", name="Show empty blocks").click()
     certified = [block["height"] for block in platform.json("/v1/blocks?limit=40")["items"] if block["certified"]]
     for height in (certified[0], certified[7], certified[19]):
         shown = page.locator(f'.blocks tr[data-height="{height}"] td')
@@ -55,20 +55,22 @@ def test_blocks_are_listed_with_kinds_and_voters(
         proposer = platform.json("/v1/info")["validators"].index(truth["header"]["proposer"])
         expect(shown.nth(2)).to_have_text(f"node {proposer}")
         if signers:
-            expect(shown.nth(5)).to_have_text(", ".join(map(str, signers)))
-            expect(shown.nth(6)).to_have_text(", ".join(str(i) for i in range(4) if i not in signers) or "nobody")
-            expect(shown.nth(7)).to_have_text(str(truth["view"]))
+            expect(shown.nth(5)).to_have_text(", ".join(f"node {signer}" for signer in signers))
+            expect(shown.nth(6)).to_have_text(str(truth["view"]))
         else:
             expect(shown.nth(5)).to_have_text("covered by a later block's")
-    caption = page.locator("figcaption", has_text=re.compile(r"^Votes in the newest \d+ certificates"))
-    expect(caption).to_be_visible()
-    votes = page.get_by_role("slider", name=re.compile(r"^Votes in the newest \d+ certificates"))
-    expect(votes).to_be_attached()
+    expect(page.locator("main")).not_to_contain_text("late or silent")
+    empty = page.locator('.blocks td:text-is("none")')
+    expect(empty.first).to_be_attached()
+    page.get_by_role("button", name="Show empty blocks").click()
+    expect(empty).to_have_count(0)
+    expect(page.locator(".blocks caption")).to_contain_text("folded away")
     shot("ledger")
 
 
 def test_older_blocks_go_down_to_the_first(platform: BoardPlatform, page: Page) -> None:
     page.goto(f"{platform.url}/#/ledger")
+    page.get_by_role("button", name="Show empty blocks").click()
     older = page.get_by_role("button", name="Older blocks")
     expect(page.locator(".blocks tr[data-height]").first).to_be_visible()
     page.get_by_role("button", name="Hold the list").click()
@@ -88,7 +90,7 @@ def test_a_block_tells_its_transactions_by_kind(
     page.goto(f"{platform.url}/#/block/{height}")
     expect(page.get_by_role("heading", level=1)).to_have_text(f"Block {height}")
     for kind in {tx["kind_name"] for tx in truth["txs"]}:
-        region = page.get_by_role("region", name=f"{kind} transactions of this block")
+        region = page.get_by_role("group", name=f"{kind} transactions of this block")
         wanted = [
             (tx["hash"], receipt)
             for tx, receipt in zip(truth["txs"], truth["receipts"], strict=True)
@@ -102,7 +104,7 @@ def test_a_block_tells_its_transactions_by_kind(
             expect(rows.nth(index)).to_contain_text(outcome)
     voted = page.locator(".certificate")
     if truth["signers"]:
-        expect(voted).to_contain_text(f"nodes {', '.join(map(str, truth['signers']))} (3 of 4 are needed)")
+        expect(voted).to_contain_text(f"node {', node '.join(map(str, truth['signers']))} (3 of 4 are needed)")
     else:
         expect(voted).to_contain_text("that of a later block covers it")
     shot("block")
@@ -140,6 +142,7 @@ def test_two_of_four_nodes_stop_and_the_page_says_what_is_missing(
     page.goto(f"{own_platform.url}/#/ledger")
     quorum = page.locator("#quorum")
     expect(quorum).to_contain_text("All 4 nodes are heard")
+    page.get_by_role("button", name="Show empty blocks").click()
     expect(page.locator(".blocks tr[data-height]").first).to_be_visible()
 
     own_platform.stop_node(2)
@@ -251,9 +254,9 @@ def test_a_tasks_certificates_name_the_servers_that_signed_in_their_epoch(platfo
 
 def test_a_block_is_compared_with_the_validators_of_its_epoch(platform: BoardPlatform, page: Page) -> None:
     page.goto(f"{platform.url}/#/ledger")
-    absent = page.evaluate("""async () => {
+    votes = page.evaluate("""async () => {
         const { BlockList } = await import('/static/js/ledger/block-list.js');
-        const block = (height, signers) => ({ height, signers, time_ms: 0, proposer: 0, kinds: {}, refused: 0 });
+        const block = (height, signers) => ({ height, signers, time_ms: 0, proposer: 0, kinds: { TASK: 1 }, refused: 0 });
         const answers = { '/v1/blocks': { items: [block(1, [0, 1, 2])], cursor: null } };
         const beginEpoch = (epoch, first_height, count) => {
             answers['/v1/info'] = answers[`/v1/epochs/${epoch}`] = { epoch, first_height, validators: Array(count) };
@@ -262,8 +265,8 @@ def test_a_block_is_compared_with_the_validators_of_its_epoch(platform: BoardPla
         beginEpoch(0, 1, 4);
         await list.refresh();
         beginEpoch(1, 2, 5);
-        answers['/v1/blocks'].items.unshift(block(2, [0, 1, 2, 3]));
+        answers['/v1/blocks'].items.unshift(block(2, [0, 1, 2, 4]));
         await list.refresh();
-        return [...list.element.querySelectorAll('td[data-label="Not in it"]')].map((cell) => cell.textContent);
+        return [...list.element.querySelectorAll('td[data-label="Votes in its certificate"]')].map((cell) => cell.textContent);
     }""")
-    assert absent == ["4", "3"]
+    assert votes == ["node 0, node 1, node 2, node 4", "node 0, node 1, node 2"]

@@ -232,7 +232,9 @@ def test_spending_and_gas_equal_tasks_and_batches(
     assert {ue: (int(row["tasks"]), int(row["charged_wei"])) for ue, row in rows.items()} == sums
     largest = min(sums, key=lambda ue: (-sums[ue][1], ue))  # of equal ones the lower address comes first
     values = values_along(spending)
-    assert values[0].startswith(largest[:6])
+    assert values[0].startswith(
+        page.evaluate("async (ue) => (await import('/static/js/links.js')).deviceName(ue)", largest)
+    )
     slider = spending.get_by_role("slider")
     slider.press("Home")
     expect(slider).to_have_attribute("aria-valuetext", values[0])
@@ -272,7 +274,7 @@ def test_a_round_tells_its_proposals_and_alternatives(
     truth = platform.json(f"/v1/allocations/{max(rounds, key=lambda r: len(r['choices']))['round']}")
     page.goto(f"{platform.url}/#/round/{truth['round']}")
     expect(page.locator(".verdict")).to_have_text(truth["verdict"]["sentence"])
-    proposals = page.get_by_role("region", name="All that were ordered").locator("tbody tr")
+    proposals = page.get_by_role("group", name="All that were ordered").locator("tbody tr")
     expect(proposals).to_have_count(len(truth["proposals"]))
     for index, proposal in enumerate(truth["proposals"]):
         expect(proposals.nth(index)).to_contain_text(f"node {proposal['validator']}")
@@ -288,10 +290,10 @@ def test_a_round_tells_its_proposals_and_alternatives(
             row = place.locator("tbody tr").nth(index)
             expect(row).to_contain_text(f"server {other['server']}")
             expect(row).to_contain_text(other["reason"]["sentence"])
-    expect(page.get_by_role("region", name="Tasks, in order of arrival").locator("tbody tr")).to_have_count(
+    expect(page.get_by_role("group", name="Tasks, in order of arrival").locator("tbody tr")).to_have_count(
         truth["tasks"]
     )
-    expect(page.get_by_role("region", name="Servers").locator("tbody tr")).to_have_count(truth["servers"])
+    expect(page.get_by_role("group", name="Servers").locator("tbody tr")).to_have_count(truth["servers"])
     compared = {row["plan"]: row["value_wei"] for row in data_of(page, plot(page, "Utility of the plans"))}
     assert compared["greedy (built in)"] == truth["greedy_value"]
     shot("round")

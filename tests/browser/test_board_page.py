@@ -12,23 +12,26 @@ import markup_policies
 from board_platform import BoardPlatform
 from browser.audit import findings, overflow
 from embedded import spin
+from waiting import until
 
 pytestmark = pytest.mark.browser
 
-ROUTES = ("city", "task", "ledger", "block", "market", "round", "servers", "try")
-THEMES = ("light", "dark")
+ROUTES = (
+    *("city", "task", "ledger", "block", "market", "round", "servers", "try"),
+    "tasks account server batches batch tx chain_tx results audits papers paper search",  # small ones share a page
+)
 
 
 def address(platform: BoardPlatform, route: str) -> str:
     """Of a view, with an id where it needs one."""
-    tail = ""
-    if route == "task":
-        tail = "/" + next(t["id"] for t in platform.json("/v1/tasks")["items"] if t["state"] == "SETTLED")
-    elif route == "block":
-        tail = f"/{platform.json('/v1/blocks?limit=1')['items'][0]['height']}"
-    elif route == "round":
-        tail = f"/{platform.json('/v1/allocations?limit=1')['items'][0]['round']}"
-    return f"{platform.url}/#/{route}{tail}"
+    task = platform.json("/v1/tasks?state=SETTLED&limit=200")["items"][-1]
+    ids = {"task": task["id"], "round": task["round"], "batch": task["batch"], "tx": task["tx_hash"]}
+    ids |= {"account": task["offer"]["ue"], "server": task["executor"], "paper": "tcr", "search": "?q=1"}
+    if route == "block":
+        ids[route] = platform.json(f"/v1/tx/{task['tx_hash']}")["height"]
+    elif route == "chain_tx":
+        ids[route] = until(lambda: platform.json(f"/v1/batches/{task['batch']}")["chain_tx"])
+    return f"{platform.url}/#/{route}" + (f"/{ids[route]}" if route in ids else "")
 
 
 def shown(page: Page, url: str) -> None:
@@ -71,35 +74,33 @@ def test_it_reads_nothing_but_board_and_nodes(platform: BoardPlatform, page: Pag
     page.on("request", lambda request: asked.append((request.method, request.url)))
     shown(page, address(platform, "city"))
     assert {method for method, _ in asked} == {"GET"}
-    own = {url.removeprefix(platform.url).split("?")[0] for _, url in asked if url.startswith(platform.url)}
-    assert all(path in {"/", "/board.json"} or path.startswith("/static/") for path in own), own
-    nodes = {re.sub(r"^http://[^/]+", "", url) for _, url in asked if not url.startswith(platform.url)}
-    assert nodes
-    assert all(path.startswith("/v1/") for path in nodes), nodes
+    paths = {url.removeprefix(platform.url).split("?")[0] for _, url in asked}
+    assert "/nodes/0/v1/status" in paths
+    assert all(re.fullmatch(r"/|/board.json|/static/.*|/nodes/\d/v1/.*", path) for path in paths), paths
 
 
 # ---- manners ---------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("route", ROUTES)
-def test_every_view_is_readable_by_everyone(
-    platform: BoardPlatform, page: Page, shot: Callable[[str], Path], route: str
-) -> None:
+@pytest.mark.parametrize("routes", ROUTES)
+def test_every_view_is_readable_by_everyone(platform: BoardPlatform, page: Page, routes: str) -> None:
     found = {}
-    for theme in THEMES:
-        page.emulate_media(color_scheme=theme, reduced_motion="reduce")
-        shown(page, address(platform, route))
-        found[theme] = findings(page)
-        shot(f"{route}-{theme}")
-    page.set_viewport_size({"width": 360, "height": 740})
-    shown(page, address(platform, route))
-    # Tomorrow the page shows each instant with its day, as it does now with those of yesterday.
-    page.evaluate(
-        "document.querySelectorAll('time').forEach(at => /20\\d\\d/.test(at.textContent) || at.prepend('Dec 31, 2026 '))"
-    )
-    found["phone"] = overflow(page)
-    shot(f"{route}-phone")
-    assert found == {"light": [], "dark": [], "phone": []}
+    for route in routes.split():
+        page.emulate_media(color_scheme="light", reduced_motion="reduce")
+        page.set_viewport_size({"width": 1280, "height": 800})
+        page.goto(address(platform, route))
+        expect(page.locator("#view")).to_have_attribute("data-view", route)
+        filled(page)
+        found[route] = findings(page)
+        page.emulate_media(color_scheme="dark")
+        found[route] += findings(page, "color-contrast")
+        page.set_viewport_size({"width": 360, "height": 740})
+        # Tomorrow the page shows each instant with its day, as it does now with those of yesterday.
+        page.evaluate(
+            "document.querySelectorAll('time').forEach(at => /20\\d\\d/.test(at.textContent) || at.prepend('Dec 31, 2026 '))"
+        )
+        found[route] += overflow(page)
+    assert not any(found.values()), found
 
 
 def test_the_theme_button_wins_over_the_system_and_is_remembered(platform: BoardPlatform, page: Page) -> None:
@@ -114,6 +115,8 @@ def test_the_theme_button_wins_over_the_system_and_is_remembered(platform: Board
     filled(page)
     assert page.evaluate(paper) == night
     assert findings(page) == []
+    page.evaluate("document.querySelector('h1').style.color = '#222'")
+    assert len(findings(page, "color-contrast")) == 1, "axe sees a fault where there is one"
 
 
 def test_the_keyboard_reaches_every_view_and_shows_where_it_is(platform: BoardPlatform, page: Page) -> None:
@@ -129,7 +132,7 @@ def test_the_keyboard_reaches_every_view_and_shows_where_it_is(platform: BoardPl
     assert first["text"] == "Skip to content"
     assert first["visible"]
     reached = {}
-    for _ in range(12):
+    for _ in range(16):
         page.keyboard.press("Tab")
         focused = page.evaluate(where)
         assert focused["visible"], f"nobody sees that {focused} has the focus"
@@ -177,7 +180,7 @@ def test_words_of_a_stranger_stay_words(own_platform: BoardPlatform, page: Page)
             told = [r["round"] for r in rounds if markup_policies.FAILING in str(r["skipped"])]
     proposed = [r["round"] for r in rounds if markup_policies.HOSTILE in str(r["proposals"])]
     task = next(r["pairs"][0]["task"] for r in rounds if r["pairs"])
-    for tail in (*(f"round/{n}" for n in (told + proposed)[:6]), "market", f"task/{task}", "city", "ledger", "servers"):
+    for tail in (*(f"round/{n}" for n in (told + proposed)[:6]), "market", f"task/{task}", "city", "papers", "servers"):
         shown(page, f"{own_platform.url}/#/{tail}")
         strange = page.evaluate("""() => ({
           ran: window.ran !== undefined, scripts: [...document.scripts].filter((s) => !s.src).length,
@@ -191,9 +194,7 @@ def test_words_of_a_stranger_stay_words(own_platform: BoardPlatform, page: Page)
 def test_a_node_that_dies_is_left_and_one_that_comes_back_is_told_of(
     own_platform: BoardPlatform, page: Page, watched, shot: Callable[[str], Path]
 ) -> None:
-    watched.expect(
-        r"ERR_(CONNECTION_REFUSED|CONNECTION_RESET|INCOMPLETE_CHUNKED_ENCODING|EMPTY_RESPONSE|SOCKET_NOT_CONNECTED)"
-    )
+    watched.expect("status of 502")
     shown(page, f"{own_platform.url}/#/city")
     mark, banner = page.locator("#link-state"), page.locator("#banner")
     expect(mark).to_have_text(re.compile(r"^node \d$"))
@@ -220,7 +221,7 @@ def test_a_node_that_dies_is_left_and_one_that_comes_back_is_told_of(
 def test_with_no_node_left_it_says_so_and_comes_back_by_itself(
     own_platform: BoardPlatform, page: Page, watched
 ) -> None:
-    watched.expect(r"ERR_|Failed to fetch")
+    watched.expect("status of 502")
     shown(page, f"{own_platform.url}/#/ledger")
     for index in range(4):
         own_platform.stop_node(index)

@@ -69,13 +69,14 @@ def test_the_page_of_a_paid_task_stands_still(platform: BoardPlatform, page: Pag
     proofs = platform.json(f"/v1/tasks/{paid['id']}/proof")["items"]
     expect(page.locator("#certificates tbody tr")).to_have_count(len(proofs))
     expect(page.locator("#proof .command")).to_be_visible()
+    expect(page.locator("[data-stage=paid]")).to_contain_text("Ethereum transaction")
     page.evaluate("""() => {
         window.changes = [];
         new MutationObserver((found) => window.changes.push(...found.map(({ target }) => target.outerHTML ?? target.data)))
             .observe(document.getElementById('view'), { subtree: true, childList: true, characterData: true });
     }""")
     for _ in range(3):  # each node is asked once a second
-        page.wait_for_event("request", lambda request: request.url == f"{platform.urls[0]}/v1/status")
+        page.wait_for_event("request", lambda request: request.url == f"{platform.url}/nodes/0/v1/status")
     assert page.evaluate("window.changes") == []
 
 

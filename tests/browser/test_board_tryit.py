@@ -89,7 +89,7 @@ def test_a_picture_comes_back_computed_proven_and_paid(
 def test_two_pages_share_a_key_and_a_node_may_die(
     own_platform: BoardPlatform, page: Page, context: BrowserContext, tmp_path: Path, watched: Any
 ) -> None:
-    watched.expect("ERR_")
+    watched.expect("status of 502")
     page.goto(f"{own_platform.url}/#/try")
     expect(page.locator(".account")).to_contain_text("play money")  # it has made the key
     other = context.new_page()

@@ -35,7 +35,8 @@ Publish = Callable[[str, str], str]
 def publish(selling_platform: BoardPlatform, own_site: tuple[str, Path], watched) -> Publish:
     """Puts a file on the developer's site, with this platform's ports, and returns its URL."""
     origin, folder = own_site
-    watched.expect(f"foreign host: {re.escape(origin)}/")
+    for url in (origin, *selling_platform.urls):
+        watched.expect(f"foreign host: {re.escape(url)}/")
 
     def write(name: str, text: str) -> str:
         text = text.replace("http://127.0.0.1:8080", selling_platform.url)

@@ -229,7 +229,9 @@ async def test_the_board_names_the_nodes_as_this_host_reaches_them_and_they_answ
         await eventually(learned)
         page = await browser.get(origin)
         assert (page.status_code, page.headers["content-type"]) == (200, "text/html; charset=utf-8")
-        assert " ".join(("connect-src 'self'", *stack.urls)) in page.headers["content-security-policy"]
+        assert "connect-src 'self';" in page.headers["content-security-policy"]
+        for node in NODES:
+            assert (await browser.get(f"{origin}/nodes/{node}/v1/info")).json()["server"] == node
         shipped = re.findall(r'(?:src|href)="(static/[^"]+)"', page.text)
         assert len(shipped) > 2, "the wheel in the image carries the page's files"
         for path in shipped:
@@ -273,7 +275,12 @@ async def test_the_papers_own_algorithms_decide_and_the_city_lives_on(stack: Sta
         for paper in own:
             first = (await items(f"{allocator}/papers/{paper}/decisions?limit=200"))[-1]
             assert stack.clock.seconds_at(first["time_ms"]) < 180, paper
-        parts = (await http.get(f"{stack.urls[0]}/v1/positions")).json()["parts"]
+        [slot] = await items(f"{stack.board_url}/nodes/3/v1/papers/privacy/decisions?limit=1&instance=true")
+        again = await http.post(
+            f"{stack.board_url}/allocator/decisions/solve", json={"decision": slot, "solver": "DRLO"}, timeout=300
+        )
+        assert again.json()["value"] == pytest.approx(slot["value"])
+        parts = (await http.get(f"{stack.urls[3]}/v1/positions")).json()["parts"]
         assert {part["paper"] for part in parts} == {"tcr", "dpe", "privacy"}, "as the page says it"
         placed = [p["task"] for r in await items(f"{allocator}/papers/mta/decisions") for p in r["placements"]]
         credits = [(await http.get(f"{allocator}/tasks/{task}/why")).json()["decided_by"] for task in placed]

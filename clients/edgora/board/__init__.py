@@ -2,11 +2,11 @@
 
 app       the web server: the page, its static files and /board.json
 settings  the startup settings
-nodes     discovery of the nodes' public URLs
+nodes     discovery of the nodes' URLs
 kernels   the bundled kernels, as /board.json lists them
 models    the ready models that Try it offers
 faults    optional routes that inject faults into nodes
-relay     an optional proxy through which phones reach the nodes
+relay     the proxy through which the page reaches the nodes and the allocator
 problems  error responses
 static/   the page itself: plain JavaScript modules, with no build step
 

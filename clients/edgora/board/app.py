@@ -1,8 +1,9 @@
 """The web server of the board, a platform's live page: static files, /board.json, models and, if enabled, fault injection.
 
-/board.json configures the page and lists the nodes, from which all data on the page comes. The Content-Security-Policy
-allows scripts, styles and images only from the board, and connections only to the board and the nodes. Requests with a
-foreign Host header are refused, which prevents DNS rebinding.
+/board.json configures the page and lists the nodes, from which all data on the page comes, through the board's relay.
+The Content-Security-Policy allows scripts, styles and images only from the board, and connections only to the board and
+to the servers that it does not relay. Requests with a foreign Host header are refused,
+which prevents DNS rebinding.
 
 Run it with `edgora board`, or with `python -m edgora.board.app` from a process manager.
 """
@@ -37,9 +38,9 @@ from edgora.board.kernels import shipped_kernels
 from edgora.board.models import ServedModels, model_routes
 from edgora.board.nodes import BoardNode, BoardNodes
 from edgora.board.problems import answer_problem
-from edgora.board.relay import calls_route, relay_route
-from edgora.board.settings import BoardSettings
-from edgora.own_hosts import OwnHosts, OwnHostsMiddleware, named_origins
+from edgora.board.relay import calls_route, relay_route, solver_route
+from edgora.board.settings import BoardSettings, proxy_names, proxy_origins
+from edgora.own_hosts import NAMES_FIX, OwnHosts, OwnHostsMiddleware, named_origins
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.urls import NOT_A_NODE_FIX
 
@@ -114,12 +115,31 @@ class _SharedFiles:
         await (self._shared if is_shared else self._app)(scope, receive, send)
 
 
-def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[BaseRoute] = ()) -> Starlette:
-    """Build the board's application. `faults` holds the fault panel's routes, if the scenario allows faults."""
+class _OwnFilesCompressed:
+    """ASGI middleware that compresses all but what the board relays: that is small, a stream, or encrypted."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app, self._compressed = app, GZipMiddleware(app, compresslevel=6)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await (self._app if scope.get("path", "").startswith("/nodes/") else self._compressed)(scope, receive, send)
+
+
+def build_board(
+    settings: BoardSettings,
+    nodes: BoardNodes,
+    faults: Sequence[BaseRoute] = (),
+    allocator: Callable[[], str] | None = None,
+) -> Starlette:
+    """Build the board's application. `faults` holds the fault panel's routes, if the scenario allows faults.
+
+    `allocator` returns the URL of one that starts after the board, in place of `settings.allocator`.
+    """
     static = StaticFiles(directory=STATIC)
     kernels = shipped_kernels()
     shelf = ServedModels(settings.models)
-    relay = HttpRelay() if settings.certificate else None  # with TLS, the page reaches the nodes through the board
+    relay = HttpRelay()
+    allocator_url = allocator or (lambda: settings.allocator)
     phone_link = None
     if settings.phones_url:
         phone_link = {
@@ -132,7 +152,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
 
     async def board_json(request: Request) -> Response:
         listed_nodes = nodes.nodes
-        if relay:
+        if settings.certificate:  # a phone reaches no other origin
             listed_nodes = tuple(
                 BoardNode(index=n.index, url=f"{request.base_url}nodes/{n.index}") for n in listed_nodes
             )
@@ -140,6 +160,8 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             "version": VERSION,
             "scenario": settings.scenario,
             "nodes": listed_nodes,
+            "relayed": sorted(nodes.relayed),
+            "allocator": bool(allocator_url()),
             "faults": bool(faults),
             "development": nodes.development,
             "kernels": kernels,
@@ -167,15 +189,14 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
         finally:
             discovery.cancel()
             await asyncio.gather(discovery, return_exceptions=True)
-            if relay:
-                await relay.close()
+            await relay.close()
 
     def node_origins() -> list[str]:
-        """Return the origins that the page connects to besides the board's. With the relay, there are none."""
-        return [] if relay else [node.url for node in nodes.nodes]
+        """Return the origins that the page connects to besides the board's."""
+        return [] if settings.certificate else [node.url for node in nodes.nodes if node.index not in nodes.relayed]
 
-    names = {settings.host} - {"0.0.0.0", "::"}  # these mean "all interfaces" and name no host
-    hosts = OwnHosts("board", "open 127.0.0.1, or start the board with that name in --listen", names)
+    names = {settings.host, *proxy_names()} - {"0.0.0.0", "::"}  # these mean "all interfaces" and name no host
+    hosts = OwnHosts("board", NAMES_FIX, names, origins=proxy_origins())
     return Starlette(
         routes=[
             Route("/", page),
@@ -184,7 +205,9 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             Route("/v1/{resource:path}", not_a_node),
             *model_routes(shelf),
             *faults,
-            *([relay_route(nodes, relay), calls_route(nodes, relay)] if relay else ()),
+            relay_route(nodes, relay),
+            calls_route(nodes, relay),
+            solver_route(allocator_url, relay),
             Mount("/static/edgora", StaticFiles(directory=JS_CLIENT_FOLDER)),
             Mount("/static", static),
         ],
@@ -192,7 +215,7 @@ def build_board(settings: BoardSettings, nodes: BoardNodes, faults: Sequence[Bas
             Middleware(_SecurityHeaders, node_origins=node_origins),
             Middleware(OwnHostsMiddleware, hosts=hosts),
             Middleware(_SharedFiles, origins=named_origins()),
-            Middleware(GZipMiddleware, compresslevel=6),
+            Middleware(_OwnFilesCompressed),
         ],
         exception_handlers={HTTPException: answer_problem, EdgoraError: answer_problem},
         lifespan=lifespan,
@@ -224,10 +247,9 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--faults", default="", help="base URL of the fault sidecar; enables the fault panel")
     parser.add_argument("--model", action="append", default=[], help="classify, detect, embed, or a model's folder")
     parser.add_argument("--chain-rpc", default="", help="URL of the chain that the page offers to add to a wallet")
+    parser.add_argument("--allocator", default="", help="base URL of the allocator on which visitors try solvers")
     parser.add_argument("--phones", default="", help="URL at which phones open the page; shown as a QR code")
-    parser.add_argument(
-        "--certificate", type=Path, help="PEM file with key and certificate; enables TLS and a node proxy for phones"
-    )
+    parser.add_argument("--certificate", type=Path, help="PEM file with key and certificate; enables TLS, for phones")
     options = parser.parse_args(sys.argv[1:] if arguments is None else arguments)
     try:
         host, port = parse_listen_address(options.listen)
@@ -242,6 +264,7 @@ def main(arguments: list[str] | None = None) -> int:
             certificate=options.certificate,
             models=tuple(options.model),
             chain_rpc=options.chain_rpc,
+            allocator=options.allocator,
         )
         run_board(settings)
     except EdgoraError as error:

@@ -21,6 +21,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from edgora.board.problems import answer_problem
+from edgora.board.settings import proxy_origins
 from edgora.own_hosts import OwnHosts, OwnHostsMiddleware
 from edgora.ports.faults import FaultList, FaultOrder, Faults
 from edgora.wire.errors import EdgoraError, Forbidden, Refused, TooLarge
@@ -75,6 +76,8 @@ def require_same_origin(request: Request) -> None:
     origin = request.headers.get("origin")
     if origin is None:
         return  # not a browser: browsers send Origin with every POST
+    if origin in proxy_origins():
+        return
     origin_url = urlsplit(origin)
     if (origin_url.scheme, origin_url.netloc) != (request.url.scheme, request.headers.get("host")):
         raise Forbidden(f"a page of {origin} may not give orders here", field="Origin", fix="use the board's own page")

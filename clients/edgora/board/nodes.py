@@ -1,8 +1,11 @@
-"""Discovers the URLs at which a browser can reach the nodes.
+"""Discovers the URLs of the nodes.
 
 The board starts with at least one node URL and asks for the list of servers. Each server's key document (`keys`), which
 the ledger certifies, holds its public URL. That may differ from its URL inside the deployment's network. Until the list
 arrives, the board uses the configured URLs, unless they are internal (`settings.inside`).
+
+The board relays the page's requests to the validators, and to the nodes that it was given. Anybody can stake a server
+with any URL, so it calls no other. If it was given all validators, it does not follow their published URLs either.
 
 The URLs go into the Content-Security-Policy header, so each must be a bare origin and their number is limited.
 """
@@ -41,6 +44,8 @@ class ServerListing:
 
     servers: Sequence[rest.Server]
     development: bool
+    validators: Sequence[str] = ()
+    """Their signers' addresses."""
 
 
 def server_fetcher(settings: BoardSettings) -> Callable[[], Awaitable[ServerListing]]:
@@ -56,7 +61,9 @@ def server_fetcher(settings: BoardSettings) -> Callable[[], Awaitable[ServerList
         wallet = wallet or await asyncio.to_thread(Wallet.generate)
         async with AsyncClient(list(settings.nodes), wallet, inside=settings.inside) as client:
             info = await client.connect()
-            return ServerListing(servers=await client.servers(), development=info.development)
+            return ServerListing(
+                servers=await client.servers(), development=info.development, validators=info.validators
+            )
 
     return fetch_servers
 
@@ -66,8 +73,11 @@ class BoardNodes:
 
     def __init__(self, settings: BoardSettings, ask: Callable[[], Awaitable[ServerListing]] | None = None) -> None:
         """`ask` fetches the list of servers. With None, the nodes in `settings` are asked."""
-        origins = [] if settings.inside else [origin_of(url) for url in settings.nodes]
-        self._urls: dict[int, str] = dict(enumerate(origins))
+        self._given, self._is_inside = [origin_of(url) for url in settings.nodes], settings.inside
+        self._is_for_phones = settings.certificate is not None  # they can reach a seller in no other way
+        self._urls: dict[int, str] = {} if settings.inside else dict(enumerate(self._given))
+        self.relayed = dict(self._urls)
+        """By server id, the URL to which the board relays."""
         self._fetch_servers = ask or server_fetcher(settings)
         self.development = False
         """Whether the platform is in development mode."""
@@ -81,14 +91,25 @@ class BoardNodes:
     async def learn(self) -> None:
         """Fetch the list of servers once and update the URLs. Raises EdgoraError if no node answers."""
         reply = await self._fetch_servers()
+        relayed = {}
         for server in reply.servers[:_MAX_SERVERS]:
-            if server.keys is not None:
+            if server.keys is None:  # it is replacing them, or this node has not heard from it yet
+                if server.id in self.relayed:
+                    relayed[server.id] = self.relayed[server.id]
+            else:
                 try:
                     self._urls[server.id] = origin_of(server.keys.public_url)
+                    url = origin_of(server.keys.network_url) if self._is_inside else self._urls[server.id]
+                    if url in self._given or self._is_for_phones:
+                        relayed[server.id] = url
+                    elif server.signer in reply.validators:
+                        is_given = len(self._given) >= max(len(reply.validators), server.id + 1)
+                        relayed[server.id] = self._given[server.id] if is_given else url
                 except Refused as error:
                     _log.warning(
                         "a server's public URL is left out", extra={"server": server.id, "detail": error.detail}
                     )
+        self.relayed = relayed or self.relayed
         self.development = reply.development
         self.learned.set()
 

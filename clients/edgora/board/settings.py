@@ -1,15 +1,26 @@
 """The startup settings of the board, the live web page of a platform."""
 
+import os
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from edgora.client.models.cards import CARD, DEFAULTS
+from edgora.own_hosts import NAMES_VARIABLE
 from edgora.wire.errors import Refused
 from edgora.wire.urls import shown_url
 
-__all__ = ["CLIENT_HEADER", "BoardSettings", "Rival", "board_origins", "origin_of", "ready_models"]
+__all__ = [
+    "CLIENT_HEADER",
+    "BoardSettings",
+    "Rival",
+    "board_origins",
+    "origin_of",
+    "proxy_names",
+    "proxy_origins",
+    "ready_models",
+]
 
 CLIENT_HEADER = "X-Real-IP"
 """The header that passes a phone's address to the nodes, for per-client limits (node.settings, client_header)."""
@@ -39,6 +50,16 @@ def board_origins(host: str, port: int) -> tuple[str, ...]:
     return tuple(f"http://[{name}]:{port}" if ":" in name else f"http://{name}:{port}" for name in hosts)
 
 
+def proxy_names() -> list[str]:
+    """Return the host names under which a proxy, such as a cloud workspace's, may serve the board."""
+    return os.environ.get(NAMES_VARIABLE, "").lower().replace(",", " ").split()
+
+
+def proxy_origins() -> list[str]:
+    """Return the page's origins behind such a proxy, which ends TLS and may rewrite the header Host."""
+    return [f"https://{name}" for name in proxy_names()]
+
+
 def ready_models(sources: Iterable[str]) -> tuple[str, ...]:
     """Return those of a scenario's models that the page can use: the defaults' tasks, and folders with a card."""
     return tuple(source for source in sources if source in DEFAULTS or (Path(source) / CARD).is_file())
@@ -64,7 +85,7 @@ class BoardSettings:
     nodes: tuple[str, ...] = ()
     """The base URLs of nodes, in the order of their server ids. The board discovers the other nodes from these."""
     inside: bool = False
-    """Whether `nodes` holds URLs internal to the deployment. If so, browsers get only the nodes' public URLs."""
+    """Whether `nodes` holds URLs internal to the deployment. If so, the board calls all nodes by such URLs."""
     host: str = "127.0.0.1"
     port: int = 8080
     scenario: str = ""
@@ -74,19 +95,24 @@ class BoardSettings:
     phones_url: str = ""
     """The URL at which phones open the page, shown as a QR code. If empty, no code is shown."""
     certificate: Path | None = None
-    """A PEM file with key and certificate. If set, the board uses TLS and is the phones' proxy to the nodes."""
+    """A PEM file with key and certificate. If set, the board uses TLS, as phones need it."""
     models: tuple[str, ...] = ()
     """What Try it offers first: classify, detect or embed for their default models, or folders of ready models."""
     rivals: tuple[Rival, ...] = ()
     """The scenario's own policy, and then others, for the market's view."""
     chain_rpc: str = ""
     """The chain's URL for visitors' wallets. All visitors see it. If empty, the page cannot add the chain to a wallet."""
+    allocator: str = ""
+    """The base URL of the allocator on which visitors try solvers. If empty, they cannot."""
 
     def __post_init__(self) -> None:
         if not self.nodes:
             raise Refused("the board needs a node to ask", field="node", fix="give --node http://127.0.0.1:8100")
         for url in self.nodes:
             origin_of(url)  # raises Refused for a malformed URL
+        if self.allocator and not _ORIGIN.fullmatch(self.allocator):
+            detail = f"{shown_url(self.allocator)!r} is not a base URL of an allocator"
+            raise Refused(detail, field="allocator", fix="give it as http://127.0.0.1:8190")
         if self.chain_rpc and not re.fullmatch(r"https?://[^\s@/][^\s@]*", self.chain_rpc):
             detail = f"{shown_url(self.chain_rpc)!r} is not a URL that every visitor may see"
             raise Refused(detail, field="chain_rpc", fix="give it as http://127.0.0.1:8545, without a password")

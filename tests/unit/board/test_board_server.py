@@ -22,12 +22,13 @@ GIVEN = ("http://127.0.0.1:8100", "http://127.0.0.1:8110/")
 
 def server(number: int, public_url: str | None) -> Any:
     """As much of a rest.Server as the board reads."""
-    return SimpleNamespace(id=number, keys=None if public_url is None else SimpleNamespace(public_url=public_url))
+    keys = SimpleNamespace(public_url=public_url, network_url=f"http://node{number}:8000")
+    return SimpleNamespace(id=number, signer=f"signer {number}", keys=None if public_url is None else keys)
 
 
 def said(*servers: Any, development: bool = True) -> Any:
     async def ask() -> ServerListing:
-        return ServerListing(servers=servers, development=development)
+        return ServerListing(servers=servers, development=development, validators=["signer 0", "signer 1"])
 
     return ask
 
@@ -48,14 +49,13 @@ async def test_every_answer_carries_the_strict_headers(browser: httpx2.AsyncClie
     paths = ["/", "/board.json", "/healthz", "/nothing-here", "/static/nothing", "/faults"]
     paths += [f"/static/{file.relative_to(STATIC).as_posix()}" for file in STATIC.rglob("*") if file.is_file()]
     assert len(paths) > 10
-    nodes = ["http://127.0.0.1:8100", "http://127.0.0.1:8110", "ws://127.0.0.1:8100", "ws://127.0.0.1:8110"]
     for path in paths:
         headers = (await browser.get(path)).headers
         found = directives(headers["content-security-policy"])
         assert found["default-src"] == ["'none'"], path
         assert found["script-src"] == ["'self'", "'wasm-unsafe-eval'"], path
         assert found["style-src"] == ["'self'"], path
-        assert found["connect-src"] == ["'self'", *nodes], path
+        assert found["connect-src"] == ["'self'"], path
         assert found["base-uri"] == found["form-action"] == found["frame-ancestors"] == ["'none'"], path
         assert "'unsafe-" not in headers["content-security-policy"], path
         assert headers["x-content-type-options"] == "nosniff", path
@@ -258,3 +258,64 @@ async def test_a_node_is_told_which_phone_asks_and_not_what_the_phone_says() -> 
     assert [(str(r.url), r.headers.get_list("x-real-ip")) for r in seen] == [
         ("http://127.0.0.1:8110/v1/info?a=b", ["192.0.2.7"])
     ]
+
+
+@pytest.fixture
+async def relaying(monkeypatch: pytest.MonkeyPatch):
+    """A board as compose starts it, behind a workspace's proxy, and the requests that it makes. Server 2 only sells."""
+    seen = []
+
+    def answer(request):
+        seen.append(str(request.url))
+        return httpx2.Response(200, headers={"Content-Type": "text/html"}, stream=httpx2.ByteStream(b"<script>"))
+
+    monkeypatch.setenv("EDGORA_HOST_NAMES", "work.test")
+    monkeypatch.setattr("edgora.board.app.HttpRelay", lambda: HttpRelay(httpx2.MockTransport(answer)))
+    settings = BoardSettings(nodes=("http://node0:8000",), inside=True, allocator="http://allocator:8190")
+    nodes = BoardNodes(settings, said(*(server(i, f"http://public{i}.test") for i in range(3))))
+    await nodes.learn()
+    transport = httpx2.ASGITransport(build_board(settings, nodes))
+    async with httpx2.AsyncClient(transport=transport, base_url="http://work.test") as client:
+        yield client, seen
+
+
+async def test_the_board_calls_only_validators_and_one_route_of_its_allocator(relaying) -> None:
+    page, seen = relaying
+    for path in ("/nodes/2/v1/info", "/nodes/0/v1/%2e%2e/metrics", "/allocator/jobs"):
+        assert (await page.get(path)).status_code == 404
+    for path in ("/nodes/0/v1/tx", "/allocator/plan"):
+        assert (await page.post(path)).status_code == 404
+    answer = await page.get("/nodes/1/v1/info")
+    await page.post("/allocator/decisions/solve")
+    assert seen == ["http://node1:8000/v1/info", "http://allocator:8190/decisions/solve"]
+    assert answer.headers["content-type"] == "application/octet-stream", "no server's markup runs as the board's"
+    assert "connect-src 'self' http://public2.test ws://public2.test;" in answer.headers["content-security-policy"]
+
+
+@pytest.mark.parametrize("host", ["work.test", "localhost:8080"])
+async def test_a_named_proxys_page_may_write_and_no_other(relaying, host: str) -> None:
+    page, _ = relaying
+    for origin, status in (("https://work.test", 200), ("https://other.test", 403)):
+        assert (await page.post("/nodes/0/v1/tasks", headers={"Host": host, "Origin": origin})).status_code == status
+
+
+async def test_a_validator_that_was_given_cannot_send_the_board_elsewhere() -> None:
+    nodes = BoardNodes(BoardSettings(nodes=GIVEN), said(server(0, GIVEN[0]), server(1, "http://elsewhere.test")))
+    await nodes.learn()
+    assert nodes.relayed == {0: "http://127.0.0.1:8100", 1: "http://127.0.0.1:8110"}
+
+
+async def test_a_visitor_who_leaves_ends_the_request_to_a_node_that_hangs() -> None:
+    asked, hanging = asyncio.Event(), asyncio.Future()
+
+    async def node(_):
+        asked.set()
+        await hanging
+
+    async def leave():
+        await asked.wait()
+        return {"type": "http.disconnect"}
+
+    route = relay_route(BoardNodes(BoardSettings(nodes=GIVEN)), HttpRelay(httpx2.MockTransport(node)))
+    await route({"type": "http", "method": "GET", "path": "/nodes/0/v1/info", "headers": []}, leave, None)
+    assert hanging.cancelled()

@@ -21,7 +21,7 @@ def board(
         bool,
         typer.Option(
             "--inside",
-            help="The --node URLs work only inside the deployment's network, so give browsers the nodes' public URLs.",
+            help="The --node URLs work only inside the deployment's network, so call the other nodes there too.",
         ),
     ] = False,
     scenario: Annotated[str, typer.Option("--scenario", help="Name to show on the page.")] = "",
@@ -41,10 +41,11 @@ def board(
     chain_rpc: Annotated[
         str, typer.Option(help="URL of the chain that the page offers to add to a wallet. Every visitor sees it.")
     ] = "",
+    allocator: Annotated[str, typer.Option(help="URL of an allocator, on which every visitor may try solvers.")] = "",
 ) -> None:
     """Serve a web page that shows a running platform, until Ctrl-C.
 
-    Browsers query the nodes directly, so each node must list the page's address in EDGORA_CORS_ORIGINS.
+    It relays the page's requests to the validators, so browsers need only its port.
     """
     from edgora.board.app import parse_listen_address, run_board
     from edgora.board.settings import BoardSettings, board_origins
@@ -60,6 +61,7 @@ def board(
         faults=faults,
         models=tuple(model or ()),
         chain_rpc=chain_rpc,
+        allocator=allocator,
     )
     [page, *_] = board_origins(host, port)
     announce_server(f"board: {page}; Ctrl-C ends it", {"board": page}, as_json=as_json)

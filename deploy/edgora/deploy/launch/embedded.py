@@ -155,6 +155,7 @@ class Cluster:
         """The scenario's sole policy. A wrong name is refused here, before anything has started."""
         self._deciding: asyncio.Task[None] | None = None
         self._first_allocator: AllocatorWorker | None = None
+        self._allocator_url = ""
         self._on_answer: Callable[[Answer], None] = lambda _: None
         self._board_port = free_port() if board == 0 else board
         own_page = () if self._board_port is None else board_origins("127.0.0.1", self._board_port)
@@ -330,7 +331,8 @@ class Cluster:
         own_chain = "" if self.scenario.chain.kind == "rpc" else self.chain.url  # a provider's URL may have a secret
         settings = replace(common, port=port, phones_url=self.phones_url, chain_rpc=own_chain or "")
         fault_panel = () if self.faults is None else fault_routes(self.faults)
-        page = await WebServer.start(port, build_board(settings, BoardNodes(settings), fault_panel), lifespan="on")
+        board = build_board(settings, BoardNodes(settings), fault_panel, lambda: self._allocator_url)
+        page = await WebServer.start(port, board, lifespan="on")
         self._cleanup.push_async_callback(page.stop, at_once=True)
 
     def _open_tracing(self, service: str, instance: str) -> Tracing:
@@ -393,7 +395,8 @@ class Cluster:
         listener = self._cleanup.enter_context(listen_for_allocator(port, report))
         web = await WebServer.serve(app, listener, has_websockets=False)
         self._cleanup.push_async_callback(web.stop, at_once=True)
-        return f"http://127.0.0.1:{listener.getsockname()[1]}"
+        self._allocator_url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        return self._allocator_url
 
     async def unless_policy_fails(self, work: Coroutine[Any, Any, T]) -> T:
         """Return what `work` returns. If the sole policy fails first, cancel the work and raise its PolicyError."""

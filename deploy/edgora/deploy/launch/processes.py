@@ -395,6 +395,7 @@ def run_platform(
         local_args = [*board_args, "--listen", f"127.0.0.1:{board_port}", "--phones", phones]
         if not _external_chain_url(setup.scenario):  # a provider's URL may have a secret
             local_args.append(f"--chain-rpc={services.chain_url}")
+        local_args.append(f"--allocator={services.allocator_url or ''}")
         parts = {
             **services.child_factories,
             "the board": _single_process(Child("board", "edgora.board.app", local_args)),

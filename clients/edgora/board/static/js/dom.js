@@ -72,7 +72,7 @@ export function taskLink(id) {
 export function table(caption, headings, rows, attrs) {
   const heads = headings.map((heading) => (typeof heading === "string" ? { text: heading } : heading));
   const body = h("tbody", {}, rows.map((row) => tableRow(heads, row)));
-  return h("div", { class: "table-frame", tabindex: "0", role: "region", "aria-label": caption },
+  return h("div", { class: "table-frame", tabindex: "0", role: "group", "aria-label": caption },
     h("table", attrs, h("caption", {}, caption),
       h("thead", {}, h("tr", {}, heads.map(({ text, ...rest }) => h("th", { scope: "col", ...rest }, text)))),
       body));
@@ -161,6 +161,8 @@ export function formatInteger(value) {
   const text = String(value);
   return text.startsWith("-") ? `-${groupDigits(text.slice(1))}` : groupDigits(text);
 }
+
+export const formatCount = (number, one, many = `${one}s`) => `${formatInteger(number)} ${number === 1 ? one : many}`;
 
 // Shorten a long hex value to its two ends: 0x123456..cdef.
 export function shortHex(hex, head = 6, tail = 4) {

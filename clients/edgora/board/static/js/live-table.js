@@ -9,7 +9,7 @@ import { h, setChildren, setText, table, tableRow } from "./dom.js";
 export class LiveTable {
   #rows = new Map();
 
-  // `empty` is the text shown when there are no rows.
+  // `empty` is what is shown when there are no rows.
   constructor(caption, headings, { empty = "nothing yet", ...attrs } = {}) {
     this.heads = headings.map((heading) => (typeof heading === "string" ? { text: heading } : heading));
     this.element = table(caption, this.heads, [], attrs);
@@ -21,6 +21,8 @@ export class LiveTable {
 
   show(rows) {
     if (!rows.length) {
+      if (!this.#rows.size && this.shownEmpty === this.empty) return; // a link in it keeps the focus
+      this.shownEmpty = this.empty;
       this.#rows.clear();
       setChildren(this.body, h("tr", { class: "no-rows" }, h("td", { colspan: this.heads.length, class: "muted" }, this.empty)));
       return;

@@ -2,7 +2,7 @@
 //
 // The URL fragment is #/<view> or #/<view>/<id>, optionally followed by ?key=value pairs for that view. A view is a
 // module that is loaded on demand. Its `mount(root, platform, params)` returns a function that unmounts the view.
-// `platform` is the connection to the nodes. `params` is {route, id, query: URLSearchParams, setQuery(pairs)}.
+// `platform` is the connection to the nodes. `params` is {route, id, query: URLSearchParams, setQuery, withQuery}.
 
 import { announce, h, link, setChildren } from "./dom.js";
 import { registerKernels } from "./kernel-names.js";
@@ -12,20 +12,35 @@ import { mountFooter } from "./shell/footer.js";
 import { mountPhoneButton } from "./shell/phone-button.js";
 import { mountThemeButton } from "./shell/theme-switch.js";
 
-// A view with a `parent` has no link in the navigation; its parent's link is marked instead.
+const NUMBER = { pattern: /^\d{1,15}$/, words: "a whole number" };
+const HASH = { pattern: /^0x[0-9a-f]{64}$/i, words: "0x and 64 hex digits" };
+const ADDRESS = { pattern: /^0x[0-9a-f]{40}$/i, words: "0x and 40 hex digits" };
+const NAME = { pattern: /^\w[\w.-]*$/, words: "a name such as tcr" };
+
+// A view with a `parent` has no link in the navigation; its parent's link is marked instead. `id` is the form of its id.
 const VIEWS = {
   city: { title: "City", load: () => import("./views/city.js") },
-  task: { title: "Task", load: () => import("./views/task.js"), parent: "city" },
+  papers: { title: "Papers", load: () => import("./views/papers.js") },
+  paper: { title: "Paper", load: () => import("./views/papers.js"), parent: "papers", id: NAME },
+  tasks: { title: "Tasks", load: () => import("./explorer/tasks.js") },
+  task: { title: "Task", load: () => import("./views/task.js"), parent: "tasks" },
+  account: { title: "Account", load: () => import("./explorer/accounts.js"), parent: "tasks", id: ADDRESS },
+  search: { title: "Search", load: () => import("./explorer/search.js"), parent: "search" },
   ledger: { title: "Ledger", load: () => import("./views/ledger.js") },
   block: { title: "Block", load: () => import("./views/ledger.js"), parent: "ledger" },
+  tx: { title: "Ledger transaction", load: () => import("./explorer/transactions.js"), parent: "ledger", id: HASH },
   market: { title: "Market", load: () => import("./views/market.js") },
   round: { title: "Round", load: () => import("./views/market.js"), parent: "market" },
   servers: { title: "Servers", load: () => import("./views/servers.js") },
+  server: { title: "Server", load: () => import("./explorer/accounts.js"), parent: "servers", id: NUMBER },
+  results: { title: "Results", load: () => import("./explorer/checks.js") },
+  audits: { title: "Audits", load: () => import("./explorer/checks.js") },
+  batches: { title: "Payments", load: () => import("./explorer/batches.js") },
+  batch: { title: "Batch", load: () => import("./explorer/batches.js"), parent: "batches", id: NUMBER },
+  chain_tx: { title: "Ethereum transaction", load: () => import("./explorer/transactions.js"), parent: "batches", id: HASH },
   try: { title: "Try it", load: () => import("./views/tryit.js") },
   faults: { title: "Faults", load: () => import("./views/faults.js"), isEnabled: (config) => config.faults },
 };
-
-const PRELOAD_AFTER_MS = 20_000;
 
 const isEnabled = (view, config) => !view.isEnabled || view.isEnabled(config);
 
@@ -42,20 +57,23 @@ function decodeOrKeep(text) {
 
 function parseFragment() {
   const [path, query] = location.hash.replace(/^#\/?/, "").split("?", 2);
-  const [route, ...idParts] = path.split("/");
+  const [route, ...idParts] = path.replace(/\/$/, "").split("/");
   return { route: route || DEFAULT_ROUTE, id: decodeOrKeep(idParts.join("/")) || null, query: new URLSearchParams(query ?? "") };
 }
 
-// Store a view's settings in the URL, so that it can be shared. This adds no entry to the browser history.
-function setQuery(pairs) {
+// Return the present fragment with these settings. An empty value removes one.
+function withQuery(pairs) {
   const { query } = parseFragment();
   for (const [name, value] of Object.entries(pairs)) {
     if (value === null || value === "") query.delete(name);
     else query.set(name, value);
   }
   const path = location.hash.split("?", 1)[0] || `#/${DEFAULT_ROUTE}`;
-  history.replaceState(null, "", query.size ? `${path}?${query}` : path);
+  return query.size ? `${path}?${query}` : path;
 }
+
+// Store a view's settings in the URL, so that it can be shared. This adds no entry to the browser history.
+const setQuery = (pairs) => history.replaceState(null, "", withQuery(pairs));
 
 class Router {
   #unmount = null;
@@ -70,7 +88,7 @@ class Router {
 
   async show({ moveFocus }) {
     const navigation = ++this.#navigation;
-    const params = { ...parseFragment(), setQuery };
+    const params = { ...parseFragment(), setQuery, withQuery };
     const view = Object.hasOwn(VIEWS, params.route) ? VIEWS[params.route] : null;
     this.#unmountView();
     this.root.dataset.view = params.route;
@@ -79,6 +97,7 @@ class Router {
     setChildren(this.root, h("p", { class: "muted" }, "Loading the view."));
     try {
       if (!view) throw new Error(`there is no view named ${params.route} here`);
+      if (view.id && !view.id.pattern.test(params.id ?? "")) throw new Error(`this page needs ${view.id.words} after #/${params.route}/`);
       const module = await view.load();
       if (navigation !== this.#navigation) return; // the user navigated away while the view was loading
       setChildren(this.root);
@@ -104,10 +123,8 @@ class Router {
 
   #markCurrentLink(route) {
     for (const anchor of this.nav.querySelectorAll("a")) {
-      if (anchor.dataset.route === route) {
-        anchor.setAttribute("aria-current", "page");
-        anchor.scrollIntoView({ block: "nearest", inline: "center" });
-      } else anchor.removeAttribute("aria-current");
+      if (anchor.dataset.route === route) anchor.setAttribute("aria-current", "page");
+      else anchor.removeAttribute("aria-current");
     }
   }
 }
@@ -119,6 +136,11 @@ async function start() {
     event.preventDefault();
     root.focus();
   });
+  document.getElementById("search").addEventListener("submit", (event) => {
+    event.preventDefault();
+    location.hash = `#/search?${new URLSearchParams(new FormData(event.target))}`;
+    event.target.reset();
+  });
   let config;
   let needsReload = false; // true if the server knew no node yet when it wrote this page's Content Security Policy
   for (let errorShown = false; !config; ) {
@@ -127,7 +149,7 @@ async function start() {
       if (!response.ok) throw new Error(`the board's server answered ${response.status}`);
       config = await response.json();
       needsReload ||= !config.nodes.length;
-      if (!config.nodes.length) throw new Error("the board's server knows no node yet");
+      if (!config.nodes.length || !config.relayed.length) throw new Error("the board's server knows no node yet");
     } catch (error) {
       config = null;
       if (!errorShown) setChildren(root, h("h1", {}, "Waiting for the board's server"), h("p", {}, `${error.message}; trying again each second.`));
@@ -135,7 +157,7 @@ async function start() {
       await sleep(1_000);
     }
   }
-  if (needsReload) return location.reload(); // get a Content Security Policy that allows the nodes
+  if (needsReload) return location.reload(); // get a Content Security Policy that allows the sellers
   document.getElementById("scenario").textContent = config.scenario;
   const nav = document.getElementById("nav");
   for (const [route, view] of Object.entries(VIEWS)) {
@@ -147,10 +169,6 @@ async function start() {
   mountBanner(platform, document.getElementById("link-state"), document.getElementById("banner"));
   mountFooter(platform, document.getElementById("foot"));
   await new Router(platform, root, nav).show({ moveFocus: false });
-  // Preload the other views, so that they open at once and still work if the board's server goes away. That waits, to
-  // leave a phone's link and processor to the first view.
-  await sleep(PRELOAD_AFTER_MS);
-  for (const view of Object.values(VIEWS)) if (isEnabled(view, config)) view.load().catch(() => {});
 }
 
 start();

@@ -1,4 +1,5 @@
-// The page's connection to the platform. It reads from one node, watches all nodes, and follows one event stream.
+// The page's connection to the platform. It reads from one node, watches all validators, and follows one event stream,
+// all through the board's relay.
 //
 // Every node serves the same public REST API and streams the same events with the same ids, so any node will do. `node`
 // is the current one. The page polls each node's /v1/status once a second. If the current node stops answering or falls
@@ -62,10 +63,11 @@ class Platform {
   #clockOffset = 0;
   #lastEventId = null;
   #previousNode = null;
+  #probing = Promise.resolve();
 
   constructor(config) {
     this.config = config;
-    this.nodes = config.nodes;
+    this.nodes = config.relayed.map((index) => ({ index, url: new URL(`nodes/${index}`, document.baseURI).href }));
     this.node = this.nodes[0];
     this.history = new EventHistory();
     this.notice = { kind: "connecting", node: this.node, sentence: `connecting to node ${this.node.index}` };
@@ -136,7 +138,7 @@ class Platform {
   async #request(node, path, signal) {
     const signals = [this.#stop.signal, AbortSignal.timeout(TIMEOUT_MS), ...(signal ? [signal] : [])];
     const response = await fetch(node.url + path, { signal: AbortSignal.any(signals), cache: "no-store" });
-    // Phones reach the nodes through the board's proxy, which returns 502 for an unreachable node.
+    // The board's relay returns 502 for an unreachable node.
     // Throw a TypeError then, as fetch itself does when a host does not answer.
     if (response.status === 502) throw new TypeError("it does not answer");
     const text = await readText(response);
@@ -163,7 +165,8 @@ class Platform {
 
   async #watch(node) {
     while (!this.#stop.signal.aborted) {
-      await this.#poll(node);
+      // All nodes share the six connections to the board. Those that hang take turns on one of them.
+      await (this.#isReachable(node) ? this.#poll(node) : this.#probing = this.#probing.then(() => this.#poll(node)));
       this.#switchIfNeeded(node);
       await sleep(document.hidden ? POLL_MS * HIDDEN_SLOWDOWN : POLL_MS);
     }

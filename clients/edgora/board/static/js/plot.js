@@ -133,7 +133,7 @@ class Plot {
     this.slider.setAttribute("aria-valuetext", text);
     // Never let the readout shrink. The content below it could move between the press and the release of a click.
     if (this.readout.offsetHeight) this.readout.style.minHeight = `${this.readout.getBoundingClientRect().height}px`;
-    setText(this.readout, xIndex < 0 || this.selected !== null ? text : idleText);
+    setText(this.readout, xIndex < 0 ? "" : this.selected !== null ? text : idleText);
     this.chart.setCursor(this.selected);
   }
 

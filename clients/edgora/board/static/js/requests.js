@@ -8,9 +8,9 @@ const TIMEOUT_MS = 2_500;
 const RETRY_MS = 1_000;
 
 // Fetch `path` from every node. Return [{index, value}] in node order, where `value` is the parsed JSON. Nodes that
-// time out or return an error are left out; `platform.statuses` shows which nodes are down.
+// are down, time out or return an error are left out; `platform.statuses` shows which nodes are down.
 export async function getFromAllNodes(platform, path, signal) {
-  const requests = platform.nodes.map(async ({ index, url }) => {
+  const requests = platform.nodes.filter(({ index }) => platform.statuses.get(index).ok !== false).map(async ({ index, url }) => {
     const response = await fetch(url + path, { signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]), cache: "no-store" });
     return response.ok ? { index, value: parseLosslessJson(await readText(response)) } : null;
   });

@@ -1,8 +1,9 @@
-// The city map's task filters: by UE, server, kernel and phase. They are kept in the URL (`params`, see main.js), so a
-// filtered view can be shared. The phase filter's key is `state`.
+// The city map's task filters: by UE, server, kernel and state. They are kept in the URL (`params`, see main.js), so a
+// filtered view can be shared. There, `state` may also name a phase.
 
 import { addRovingFocus, append, h, setText, shortHex, svg } from "../dom.js";
-import { PHASES, tokenClasses } from "./phases.js";
+import { deviceName } from "../links.js";
+import { PHASE_BY_NAME, STATES, tokenClasses } from "./phases.js";
 
 export class Filters {
   #kernelName;
@@ -22,7 +23,7 @@ export class Filters {
     const serverId = server === "" ? null : Number(server);
     return (track, pose) => (ue === "" || track.ue === ue) && (kernel === "" || track.kernel === kernel)
       && (serverId === null || track.source === serverId || track.executor === serverId)
-      && (state === "" || pose === null || pose.phase === state);
+      && (state === "" || pose === null || pose.phase === state || PHASE_BY_NAME[pose.phase].state === state);
   }
 
   get isActive() {
@@ -40,11 +41,11 @@ export class Filters {
     this.set(name, this.selection[name] === value ? "" : value);
   }
 
-  // Update the options of the drop-down lists and the task count of each phase.
+  // Update the options of the drop-down lists and the task count of each state.
   updateOptions({ ues, servers, kernels, counts }) {
-    this.#fillSelect(this.selects.ue, "every device", ues.map((ue) => [ue, shortHex(ue)]));
+    this.#fillSelect(this.selects.ue, "every device", ues.map((ue) => [ue, deviceName(ue)]));
     this.#fillSelect(this.selects.server, "every server", servers.map((id) => [String(id), `server ${id}`]));
-    this.#fillSelect(this.selects.kernel, "every kernel", kernels.map((digest) => [digest, this.#kernelName(digest)]));
+    this.#fillSelect(this.selects.kernel, "every program", kernels.map((digest) => [digest, this.#kernelName(digest)]));
     for (const [name, { count, button }] of this.phaseButtons) {
       const taskCount = counts.get(name) ?? 0;
       setText(count, taskCount);
@@ -78,17 +79,17 @@ export class Filters {
     };
     const [ue, ueBox] = makeSelect("ue", "Device");
     const [server, serverBox] = makeSelect("server", "Server");
-    const [kernel, kernelBox] = makeSelect("kernel", "Kernel");
+    const [kernel, kernelBox] = makeSelect("kernel", "Program");
     this.selects = { ue, server, kernel };
-    this.phaseButtons = new Map(PHASES.map((phase) => {
+    this.phaseButtons = new Map(STATES.map((phase) => {
       const count = h("b", { class: "count" }, "0");
-      const button = h("button", { type: "button", class: "phase", "aria-pressed": "false", "data-phase": phase.name, onclick: () => this.toggle("state", phase.name) },
+      const button = h("button", { type: "button", class: "phase", "aria-pressed": "false", "data-phase": phase.state, onclick: () => this.toggle("state", phase.state) },
         svg("svg", { viewBox: "-11 -11 22 22", width: 22, height: 22, "aria-hidden": "true", class: tokenClasses(phase) }, svg("path", { class: "shape", d: phase.shape })),
-        h("span", { class: "phase-name" }, phase.name), h("span", { class: "phase-words" }, phase.description), count);
-      return [phase.name, { count, button }];
+        h("span", { class: "phase-name" }, phase.state), count);
+      return [phase.state, { count, button }];
     }));
     this.clearButton = h("button", { type: "button", class: "quiet", onclick: () => { for (const name of Object.keys(this.selection)) this.set(name, ""); } }, "Show all");
-    this.element = append(h("section", { class: "city-side", "aria-label": "Filter" }),
+    this.element = append(h("section", { class: "city-filters", "aria-label": "Filter" }),
       h("div", { class: "city-selects" }, ueBox, serverBox, kernelBox),
       addRovingFocus(h("div", { class: "city-phases", role: "group", "aria-label": "Filter by state" }, [...this.phaseButtons.values()].map(({ button }) => button))),
       this.clearButton);

@@ -5,16 +5,15 @@
 // a server, running tasks right of it, and those with a filed result below it. Tasks back at their UE are below the UE.
 // A task is a {track, pose} of model.js: its history, and its state at the time shown.
 
-import { LINGER_MS } from "./model.js";
-import { END_PHASES } from "./phases.js";
-
 export const NARROW_WIDTH = 560; // a narrower picture is laid out more tightly
-const UE_MARGIN_X = 34; // the least distance of a moved UE from the picture's left and right edges
+const UE_MARGIN_X = 48; // the least distance of a moved UE from the picture's left and right edges
 // Tasks drawn per grid. The rest are shown as "+n".
-const MAX_PER_GRID = { waiting: 12, running: 12, filed: 8, ue: 6 };
-const SERVER_AREA = { x: 105, y: 82 }; // semi-axes of the ellipse kept free for a server and its tasks
-const UES_PER_ROW = 3; // UEs per row when several share a position
-const UE_SPACING = { x: 60, y: 58 }; // space for each UE in such a row, with its name and its tasks
+const MAX_PER_GRID = { waiting: 12, running: 12, filed: 8, ue: 3 };
+const SERVER_AREA = { x: 92, y: 66 }; // how far the area reaches that is kept free for a server and its tasks
+const UE_SPACING = { x: 94, y: 62 }; // space for each UE, with its name and its tasks
+export const MAX_NAMED_UES = 40; // with more, their names would hide the map
+// The moves that are tried for a UE, shortest first: 16 directions at every 12 points.
+const NUDGES = Array.from({ length: 16 * 14 }, (_, index) => [Math.cos, Math.sin].map((part) => 12 * Math.floor(index / 16) * part((index * Math.PI) / 8)));
 const RING_RADIUS = 0.34; // UEs without a position go on a ring with this radius, as a share of the servers' spread
 
 export class Layout {
@@ -49,7 +48,7 @@ export class Layout {
     this.#extent = corners([...this.#extent, ...this.world.ues.values()]);
     const positions = [...serverPositions.values(), ...uePositions.values(), ...this.#extent];
     if (!positions.length) return;
-    const pad = { x: this.size.width < NARROW_WIDTH ? 46 : 84, top: 44, bottom: 64 };
+    const pad = { x: this.size.width < NARROW_WIDTH ? 52 : 84, top: 44, bottom: 64 };
     const xs = positions.map(([x]) => x);
     const ys = positions.map(([, y]) => y);
     const [left, top] = [Math.min(...xs), Math.min(...ys)];
@@ -58,7 +57,7 @@ export class Layout {
     this.scale = { x: (this.size.width - 2 * pad.x) / spanX, y: (this.size.height - pad.top - pad.bottom) / spanY };
     const project = ([x, y]) => ({ x: pad.x + (x - left) * this.scale.x, y: pad.top + (y - top) * this.scale.y });
     this.servers = new Map([...serverPositions].map(([id, point]) => [id, project(point)]));
-    this.ues = this.#spreadOut([...uePositions].map(([ue, point]) => [ue, this.#avoidServers(project(point))]));
+    this.ues = this.#spreadOut([...uePositions].map(([ue, point]) => [ue, project(point)]));
   }
 
   // Return each server's [x, y] in metres.
@@ -100,59 +99,41 @@ export class Layout {
     return uePositions;
   }
 
-  // Move a UE that is too close to a server out of that server's area, so that both and their tasks stay legible.
-  #avoidServers(point) {
-    for (const server of this.servers.values()) {
-      const [dx, dy] = [(point.x - server.x) / SERVER_AREA.x, (point.y - server.y) / SERVER_AREA.y];
-      const distance = Math.hypot(dx, dy);
-      if (distance >= 1) continue;
-      // The unit vector away from the server. A UE right on the server takes a fixed direction.
-      const [ux, uy] = distance < 0.01 ? [0.8, 0.6] : [dx / distance, dy / distance];
-      const [maxX, maxY] = [this.size.width - UE_MARGIN_X, this.size.height - 50];
-      return { x: Math.min(maxX, Math.max(UE_MARGIN_X, server.x + ux * SERVER_AREA.x)), y: Math.min(maxY, Math.max(24, server.y + uy * SERVER_AREA.y)) };
-    }
-    return point;
-  }
-
-  // Spread out UEs that share a position, so that each can be read and clicked.
+  // Move each UE to the nearest place where it covers no server and no other UE, so that all can be read and clicked.
+  // In a crowd, where there is no such place nearby, it stays.
   #spreadOut(uePositions) {
-    const groups = new Map();
-    for (const [ue, at] of uePositions) {
-      const key = `${Math.round(at.x)} ${Math.round(at.y)}`;
-      const group = groups.get(key) ?? { at, ues: [] };
-      groups.set(key, group);
-      group.ues.push(ue);
-    }
-    const positions = new Map();
-    for (const { at, ues } of groups.values()) {
-      const gaps = Math.min(ues.length, UES_PER_ROW) - 1;
-      const halfWidth = (gaps * UE_SPACING.x) / 2;
-      const left = ues.length === 1 ? at.x : Math.max(UE_MARGIN_X, Math.min(this.size.width - UE_MARGIN_X - 2 * halfWidth, at.x - halfWidth));
-      ues.sort().forEach((ue, index) => positions.set(ue, { x: left + UE_SPACING.x * (index % UES_PER_ROW), y: at.y + UE_SPACING.y * Math.floor(index / UES_PER_ROW) }));
-    }
-    return positions;
+    const { width, height } = this.size;
+    const taken = [...this.servers.values()].map((at) => [at, SERVER_AREA]);
+    const isFree = ({ x, y }) => x >= UE_MARGIN_X && x <= width - UE_MARGIN_X && y >= 30 && y <= height - 36
+      && taken.every(([at, area]) => Math.abs(x - at.x) >= area.x || Math.abs(y - at.y) >= area.y);
+    if (uePositions.length > MAX_NAMED_UES) return new Map(uePositions);
+    return new Map(uePositions.sort(([a], [b]) => (a < b ? -1 : 1)).map(([ue, { x, y }]) => {
+      const [dx, dy] = NUDGES.find((nudge) => isFree({ x: x + nudge[0], y: y + nudge[1] })) ?? [0, 0];
+      const at = { x: x + dx, y: y + dy };
+      taken.push([at, UE_SPACING]);
+      return [ue, at];
+    }));
   }
 
-  // Place the tasks at time `t`. Return {spots: [{track, pose, x, y, fade, moving}], overflow: [{x, y, count}], links}.
+  // Place the tasks. Return {spots: [{track, pose, x, y, moving}], overflow: [{x, y, count}], links}.
   // `overflow` holds the "+n" labels. `links` maps a key such as "s0>s1" to {from, to, phase} for each link that
   // carries a task. Each end in the key is "u<ue>" or "s<id>".
-  placeTasks(tasks, t) {
+  placeTasks(tasks) {
     const spots = [];
     const links = new Map();
     const grids = new Map();
     for (const { track, pose } of tasks) {
       const placement = this.#placement(track, pose);
       if (placement === null) continue;
-      const fade = END_PHASES.has(pose.phase) ? Math.max(0.15, 1 - (t - pose.since) / LINGER_MS) : 1;
       if (placement.to) {
         links.set(`${placement.fromKey}>${placement.toKey}`, { from: placement.from, to: placement.to, phase: pose.phase });
         const eased = ease(pose.progress);
-        spots.push({ track, pose, fade, moving: true, x: placement.from.x + (placement.to.x - placement.from.x) * eased,
+        spots.push({ track, pose, moving: true, x: placement.from.x + (placement.to.x - placement.from.x) * eased,
           y: placement.from.y + (placement.to.y - placement.from.y) * eased });
       } else {
         const grid = grids.get(placement.key) ?? { ...placement, tasks: [] };
         grids.set(placement.key, grid);
-        grid.tasks.push({ track, pose, fade });
+        grid.tasks.push({ track, pose });
       }
     }
     const overflow = [];
@@ -193,14 +174,14 @@ export class Layout {
     shown.forEach((task, index) => {
       let x;
       let y;
-      if (side === "left") [x, y] = [-44 - cell * Math.floor(index / 3), -cell + cell * (index % 3)];
-      else if (side === "right") [x, y] = [44 + cell * Math.floor(index / 3), -cell + cell * (index % 3)];
+      if (side === "left") [x, y] = [-56 - cell * Math.floor(index / 3), -cell + cell * (index % 3)];
+      else if (side === "right") [x, y] = [56 + cell * Math.floor(index / 3), -cell + cell * (index % 3)];
       else if (side === "below") [x, y] = [-1.5 * cell + cell * (index % 4), 38 + cell * Math.floor(index / 4)];
-      else [x, y] = [-cell + cell * (index % 3), 18 + cell * Math.floor(index / 3)];
+      else [x, y] = [-cell + cell * (index % 3), 24 + cell * Math.floor(index / 3)];
       spots.push({ ...task, moving: false, x: at.x + x, y: at.y + y });
     });
     if (shown.length < tasks.length) {
-      const labelOffsets = { left: [-44, 2.1 * cell], right: [44, 2.1 * cell], below: [0, 38 + 2 * cell], ue: [0, 22 + 2 * cell] };
+      const labelOffsets = { left: [-56, 2.1 * cell], right: [56, 2.1 * cell], below: [0, 38 + 2 * cell], ue: [2.3 * cell, 28] };
       const [x, y] = labelOffsets[side];
       overflowLabels.push({ x: at.x + x, y: at.y + y, count: tasks.length - shown.length });
     }

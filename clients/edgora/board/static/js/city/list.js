@@ -1,9 +1,10 @@
 // The table of the tasks in view: the text equivalent of the animated city map.
 
-import { formatDuration, h, setText, shortHex, taskLink } from "../dom.js";
-import { PHASE_BY_NAME } from "./phases.js";
+import { formatDuration, h, setChildren, setText, taskLink } from "../dom.js";
+import { accountLink, serverLink } from "../links.js";
+import { END_PHASES, PHASE_BY_NAME } from "./phases.js";
 
-const HEADINGS = ["Task", "State", "Device", "Kernel", "Source", "Executor", "For", "Why"];
+const HEADINGS = ["Task", "State", "Device", "Program", "Sent to", "Run by", "Since", "Why"];
 const MAX_ROWS = 60;
 
 export class TaskList {
@@ -41,9 +42,10 @@ export class TaskList {
         row.state.title = PHASE_BY_NAME[pose.phase].description;
       }
       setText(row.state, pose.phase === "ended" ? track.endState : pose.phase);
-      setText(row.executor, pose.executor === null ? "none yet" : `server ${pose.executor}`);
-      setText(row.since, formatDuration(t - pose.since));
-      setText(row.why, isLive ? track.why || PHASE_BY_NAME[pose.phase].description : PHASE_BY_NAME[pose.phase].description);
+      if (row.shownExecutor !== pose.executor) setChildren(row.executor, pose.executor === null ? "" : serverLink(pose.executor));
+      row.shownExecutor = pose.executor;
+      setText(row.since, END_PHASES.has(pose.phase) ? "" : formatDuration(t - pose.since));
+      setText(row.why, isLive && pose.phase !== "paid" ? track.why || PHASE_BY_NAME[pose.phase].description : PHASE_BY_NAME[pose.phase].description);
     });
     const omitted = newestFirst.length - shown.length;
     setText(this.caption, `${newestFirst.length} ${newestFirst.length === 1 ? "task" : "tasks"} in view${omitted > 0 ? `, the newest ${MAX_ROWS} listed` : ""}`);
@@ -52,8 +54,8 @@ export class TaskList {
   #newRow(track) {
     const cells = { state: h("td", {}), executor: h("td", {}), since: h("td", { class: "num" }), why: h("td", { class: "why" }) };
     const element = h("tr", { "data-task": track.id },
-      h("td", {}, taskLink(track.id)), cells.state, h("td", { class: "mono", title: track.ue }, shortHex(track.ue)), h("td", {}, this.kernelName(track.kernel)),
-      h("td", {}, `server ${track.source}`), cells.executor, cells.since, cells.why);
+      h("td", {}, taskLink(track.id)), cells.state, h("td", {}, accountLink(track.ue)), h("td", {}, this.kernelName(track.kernel)),
+      h("td", {}, serverLink(track.source)), cells.executor, cells.since, cells.why);
     return { element, ...cells };
   }
 }

@@ -14,8 +14,7 @@ const ALLOCATED_MS = 350; // how long a task is shown as allocated before it is 
 const RETURN_MS = 900;
 const MIN_FORWARD_MS = 500;
 const MAX_FORWARD_MS = 3_000;
-export const LINGER_MS = 6_000; // how long a paid or ended task stays visible
-const KEEP_MS = 5 * 60_000; // how far back the timeline reaches
+const KEEP_MS = 5 * 60_000; // how far back the timeline reaches, and how long a paid or ended task stays visible
 
 export class Track {
   constructor(id, offer) {
@@ -99,7 +98,7 @@ export class Track {
 
   get hiddenAt() {
     const last = this.marks.at(-1);
-    return last && END_PHASES.has(last.phase) ? last.at + LINGER_MS : Infinity;
+    return last && END_PHASES.has(last.phase) ? last.at + KEEP_MS : Infinity;
   }
 
   // Return the task's pose at time `t`, {phase, since, progress, executor, previousPhase}, or null if the task is
@@ -112,7 +111,7 @@ export class Track {
       previous = current;
       current = mark;
     }
-    if (current === null || (END_PHASES.has(current.phase) && t > current.at + LINGER_MS)) return null;
+    if (current === null || (END_PHASES.has(current.phase) && t > current.at + KEEP_MS)) return null;
     const progress = current.until ? Math.min(1, (t - current.at) / Math.max(1, current.until - current.at)) : 1;
     return { phase: current.phase, since: current.at, progress, executor: current.executor, previousPhase: previous?.phase ?? null };
   }
@@ -170,7 +169,7 @@ export class CityModel {
   }
 
   prune(now) {
-    const horizon = now - KEEP_MS - LINGER_MS;
+    const horizon = now - KEEP_MS;
     for (const [id, track] of this.tracks) if (track.hiddenAt < horizon) this.tracks.delete(id);
     this.rounds = this.rounds.filter((round, index) => round.at >= horizon || index === this.rounds.length - 1);
   }

@@ -1,20 +1,28 @@
-// The phases of a task in the city. Each has a name, a description and its own shape, so colour is never the only cue.
+// The phases of a task in the city, and the few states that the map draws for them.
 //
 // Phases are finer than the ledger's states where a task moves: an OPEN task that was just sealed and uploaded, or an
-// ASSIGNED task on its way to the executor. A shape is an SVG path within 8 units of 0,0; `solid` fills it, `bold`
-// thickens its line, and `tone` names its colour in city.css.
+// ASSIGNED task on its way to the executor. Each state has its own shape, so colour is never the only cue. A shape is an
+// SVG path within 8 units of 0,0; `solid` fills it, `bold` thickens its line, and `tone` names its colour in city.css.
 
-export const PHASES = [
-  { name: "sealed", description: "sealed input on its way to the source", shape: "M-5-1h10v7h-10zM-3-1v-2.5a3 3 0 0 1 6 0v2.5", tone: "move" },
-  { name: "ordered", description: "on the ledger, waits for a round", shape: "M6 0a6 6 0 1 1-12 0a6 6 0 1 1 12 0z", tone: "wait" },
-  { name: "allocated", description: "a round gave it to a server", shape: "M0-7.5 7.5 0 0 7.5-7.5 0z", tone: "move" },
-  { name: "forwarded", description: "source forwards it to the executor", shape: "M-6-6.5 7.5 0-6 6.5-2.5 0z", tone: "move", solid: true },
-  { name: "running", description: "runs on its executor", shape: "M-3.5-6 6.5 0-3.5 6z", tone: "run", solid: true },
-  { name: "filed", description: "result filed, audit not decided", shape: "M-5.5-5.5h11v11h-11z", tone: "run", solid: true },
-  { name: "final", description: "result final, waits for its batch", shape: "M-3.2-6.5h6.4l5.3 6.5-5.3 6.5h-6.4l-5.3-6.5z", tone: "wait" },
-  { name: "certified", description: "batch certified, waits for the chain", shape: "M6.5 0a6.5 6.5 0 1 1-13 0a6.5 6.5 0 1 1 13 0zM-3 0l2.2 2.4 4-4.6", tone: "good" },
-  { name: "paid", description: "paid on the chain", shape: "M6.5 0a6.5 6.5 0 1 1-13 0a6.5 6.5 0 1 1 13 0zM-3-1.6h6M-3 1.6h6", tone: "good", bold: true },
-  { name: "ended", description: "ended without pay", shape: "M-5.5-5.5 5.5 5.5M5.5-5.5-5.5 5.5", tone: "bad", bold: true },
+export const STATES = [
+  { state: "waiting", shape: "M-4.5-6.5h9l-9 13h9z", tone: "wait" },
+  { state: "running", shape: "M-3.5-6 6.5 0-3.5 6z", tone: "run", solid: true },
+  { state: "done", shape: "M-6 0l4 4.5M-2 4.5l8-9.5", tone: "good", bold: true },
+  { state: "unpaid", shape: "M-5.5-5.5 5.5 5.5M5.5-5.5-5.5 5.5", tone: "bad", bold: true },
+];
+const [WAITING, RUNNING, DONE, UNPAID] = STATES;
+
+const PHASES = [
+  { name: "sealed", description: "sealed input on its way to the source", ...WAITING },
+  { name: "ordered", description: "on the ledger, waits for a round", ...WAITING },
+  { name: "allocated", description: "a round gave it to a server", ...WAITING },
+  { name: "forwarded", description: "source forwards it to the executor", ...WAITING },
+  { name: "running", description: "runs on its executor", ...RUNNING },
+  { name: "filed", description: "result filed, audit not decided", ...DONE },
+  { name: "final", description: "result final, waits for its batch", ...DONE },
+  { name: "certified", description: "batch certified, waits for the chain", ...DONE },
+  { name: "paid", description: "paid on the chain", ...DONE },
+  { name: "ended", description: "ended without pay", ...UNPAID },
 ];
 
 export const PHASE_BY_NAME = Object.fromEntries(PHASES.map((phase) => [phase.name, phase]));

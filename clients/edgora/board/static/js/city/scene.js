@@ -7,8 +7,11 @@
 // pose is its state at one instant (model.js), and its spot is where it belongs then (layout.js).
 
 import { formatFinePrice, formatSpeed, h, setChildren, setText, shortHex, svg } from "../dom.js";
+import { deviceName } from "../links.js";
 import { fineAsk } from "../market/terms.js";
-import { NARROW_WIDTH } from "./layout.js";
+import { solverName } from "../papers/texts.js";
+import { coverageOf } from "./coverage.js";
+import { MAX_NAMED_UES, NARROW_WIDTH } from "./layout.js";
 import { PHASE_BY_NAME, tokenClasses } from "./phases.js";
 
 const GLIDE_MS = 110; // time constant of gliding
@@ -49,7 +52,7 @@ export class Scene {
 
   resize() {
     const width = Math.max(300, this.element.clientWidth);
-    const height = Math.round(Math.min(640, Math.max(width < NARROW_WIDTH ? 420 : 380, width * 0.46)));
+    const height = Math.round(Math.min(640, Math.max(width < NARROW_WIDTH ? 480 : 380, width * 0.46)));
     this.picture.setAttribute("viewBox", `0 0 ${width} ${height}`);
     this.picture.setAttribute("height", height);
     this.layout.resize(width, height);
@@ -66,6 +69,7 @@ export class Scene {
       const marker = this.#servers.get(id);
       const record = records.get(id);
       move(marker.element, point);
+      marker.slots = record?.advert?.slots ?? 0;
       const state = serverState(record);
       setAttr(marker.element, "data-state", state);
       setText(marker.state, state === "gone" ? "does not answer" : state === "idle" ? "sells nothing" : "");
@@ -74,14 +78,15 @@ export class Scene {
         : `server ${id}: no advert; pick to filter by it`);
     }
     for (const [ue, point] of ues) move(this.#ues.get(ue).element, point);
+    setAttr(this.layers.ues, "data-crowd", ues.size > MAX_NAMED_UES);
     this.#drawNetwork();
     this.#drawScale();
   }
 
   // Draw the picture at time `t`. `frameMs` is the time since the last frame and sets how far tasks glide. Return true
-  // if a task is moving or gliding. Fading and progress rings do not count: they need no high frame rate.
+  // if a task is moving or gliding. Progress rings do not count: they need no high frame rate.
   draw({ tasks, t, round, frameMs }) {
-    const { spots, overflow, links } = this.layout.placeTasks(tasks, t);
+    const { spots, overflow, links } = this.layout.placeTasks(tasks);
     const glide = this.prefersReducedMotion() || frameMs > MAX_GLIDE_FRAME_MS ? 1 : 1 - Math.exp(-frameMs / GLIDE_MS);
     const frame = ++this.#frame;
     let animating = false;
@@ -127,7 +132,6 @@ export class Scene {
       if (Math.abs(spot.x - token.x) + Math.abs(spot.y - token.y) < SNAP_DISTANCE) [token.x, token.y] = [spot.x, spot.y];
     }
     move(token.element, token);
-    setAttr(token.element, "opacity", spot.fade === 1 ? "1" : spot.fade.toFixed(2));
     const progress = pose.phase === "running" && track.expectedMs ? Math.min(1, (t - pose.since) / track.expectedMs) : 0;
     setAttr(token.ring, "stroke-dasharray", progress ? `${(progress * RING_LENGTH).toFixed(1)} 60` : "0 60");
     return spot.moving || token.x !== spot.x || token.y !== spot.y;
@@ -144,32 +148,38 @@ export class Scene {
 
   #newServer(id) {
     const title = svg("title", {});
-    const state = svg("text", { class: "server-state", y: -27 });
-    const load = svg("text", { class: "server-load", y: 13 });
+    const state = svg("text", { class: "server-state", y: -33 });
+    const load = svg("text", { class: "server-load", y: 7 });
+    const bar = svg("path", { class: "load-bar" });
     const element = svg("g", { class: "server", "data-pick": "server", "data-id": id }, title,
-      svg("rect", { x: -31, y: -21, width: 62, height: 42, rx: 7 }), svg("text", { class: "server-name", y: -3 }, `server ${id}`), load, state);
-    return { element, title, state, load };
+      svg("rect", { x: -44, y: -26, width: 88, height: 52, rx: 7 }), svg("text", { class: "server-name", y: -8 }, `server ${id}`),
+      svg("path", { class: "load-track", d: "M-34 17h68" }), bar, load, state);
+    return { element, title, state, load, bar };
   }
 
   #newUe(ue) {
     const element = svg("g", { class: "ue", "data-pick": "ue", "data-id": ue }, svg("title", {}, `device ${ue}; pick to filter by it`),
-      svg("circle", { class: "grip", r: 11 }), svg("circle", { class: "ue-dot", r: 4.5 }), svg("text", { y: -9 }, ue.slice(0, 6)));
+      svg("circle", { class: "grip", r: 11 }), svg("rect", { class: "ue-dot", x: -7, y: -11, width: 14, height: 23, rx: 3 }),
+      svg("path", { class: "ue-dot", d: "M-2 8h4" }), svg("text", { y: -16 }, deviceName(ue)));
     return { element };
   }
 
-  // Draw the static lines. Node statuses arrive every second but seldom move anything, so redraw only after a change.
+  // Draw coverage and links. Node statuses arrive every second but seldom move anything, so redraw only after a change.
   #drawNetwork() {
     const segments = [];
     const servers = [...this.layout.servers.values()];
-    servers.forEach((one, index) => servers.slice(index + 1).forEach((other) => segments.push([one, other, "backhaul"])));
     for (const [ue, source] of this.layout.world.sources) {
       const [from, to] = [this.layout.ues.get(ue), this.layout.servers.get(source)];
       if (from && to) segments.push([from, to, "access"]);
     }
-    const key = JSON.stringify(segments);
+    const key = JSON.stringify([servers, segments, this.layout.size]);
     if (key === this.#networkKey) return;
     this.#networkKey = key;
-    this.layers.base.replaceChildren(...segments.map(([from, to, name]) => createLine(from, to, name)));
+    const cells = servers.map((site, index) => svg("polygon", {
+      class: "coverage", style: { fill: `var(--plot-${index % 6})` },
+      points: coverageOf(site, servers, this.layout.size, this.layout.scale).map(({ x, y }) => `${x.toFixed(1)},${y.toFixed(1)}`).join(" "),
+    }));
+    this.layers.base.replaceChildren(...cells, ...segments.map(([from, to, name]) => createLine(from, to, name)));
   }
 
   #drawLinks(links) {
@@ -210,7 +220,11 @@ export class Scene {
   #drawLoads(tasks) {
     const running = new Map();
     for (const { pose } of tasks) if (pose.phase === "running") running.set(pose.executor, (running.get(pose.executor) ?? 0) + 1);
-    for (const [id, marker] of this.#servers) setText(marker.load, running.has(id) ? `runs ${running.get(id)}` : "idle");
+    for (const [id, { load, bar, slots }] of this.#servers) {
+      const count = running.get(id) ?? 0;
+      setText(load, !count ? "idle" : count <= slots ? `runs ${count} of ${slots}` : `has ${count} tasks`);
+      setAttr(bar, "d", `M-34 17h${(68 * Math.min(1, count / (slots || 1))).toFixed(1)}`);
+    }
   }
 
   // Draw the scale bar. The axes are scaled independently, so it has two arms that show the same distance.
@@ -234,7 +248,7 @@ function serverState(record) {
 }
 
 function describeRound({ round, winner, policy, placed, tasks, isBound }) {
-  const allocator = isBound ? "the devices' plan" : winner === null ? "built-in greedy" : `${policy} of server ${winner}`;
+  const allocator = isBound ? "the devices' plan" : winner === null ? "built-in greedy" : `${solverName(policy)} on server ${winner}`;
   return `round ${round}: ${allocator} placed ${placed} of ${tasks} ${tasks === 1 ? "task" : "tasks"}`;
 }
 
@@ -278,6 +292,6 @@ function setEnds(element, from, to) {
 // Return an end point just short of `to`, so that the target does not hide the arrowhead.
 function shorten(from, to) {
   const length = Math.hypot(to.x - from.x, to.y - from.y) || 1;
-  const share = Math.max(0, length - 30) / length;
+  const share = Math.max(0, length - 44) / length;
   return { x: from.x + (to.x - from.x) * share, y: from.y + (to.y - from.y) * share };
 }

@@ -111,9 +111,9 @@ export class Timeline {
     this.lagLabel = h("span", { class: "tag", id: "city-behind" }, "live");
     this.element = h("div", { class: "city-time", role: "group", "aria-label": "Time shown" });
     append(this.element,
-      h("div", { class: "city-buttons" }, this.pauseButton, button("-10 s", "back 10 seconds", () => this.step(-10_000)),
+      h("div", { class: "city-buttons" }, this.pauseButton, button("-10 s", null, () => this.step(-10_000)),
         button("Previous", "back to the previous change", () => this.jumpToChange(-1)),
-        button("Next", "on to the next change", () => this.jumpToChange(1)), button("+10 s", "on 10 seconds", () => this.step(10_000))),
+        button("Next", "on to the next change", () => this.jumpToChange(1)), button("+10 s", null, () => this.step(10_000))),
       h("label", { class: "city-slide" }, h("span", { class: "visually-hidden" }, "instant within the last five minutes"), this.slider),
       h("p", { class: "city-clock" }, this.lagLabel, " ", this.localTime, " ", this.ledgerTime));
   }

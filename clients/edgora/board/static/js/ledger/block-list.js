@@ -1,17 +1,16 @@
 // The block list: new blocks as they are committed and older ones on demand, each with the validators that voted.
 //
-// A certificate holds only the first quorum of votes to arrive, so a missing validator was either late or silent. The
-// list just says "Not in it". The bar chart over many blocks tells the two cases apart.
+// A certificate holds only the first quorum of votes, so it says nothing about the other validators. Blocks without
+// transactions are folded away.
 
 import { append, h, link, setText, timeWithUtc } from "../dom.js";
+import { linkList, nodeLink } from "../links.js";
 import { getWithRetry } from "../requests.js";
-import { bars } from "../plot.js";
 import { LiveTable } from "../live-table.js";
-import { fetchValidators, splitVoters } from "./validators.js";
+import { fetchValidators, votersOf } from "./validators.js";
 
 const REFRESH_LIMIT = 40;
 const OLDER_PAGE_SIZE = 100;
-const PLOTTED_BLOCKS = 200;
 
 // Format transaction counts by kind: "3 TASK, 1 ALLOCATION".
 export function kindCountsText(kinds) {
@@ -24,22 +23,20 @@ export class BlockList {
   #epochs = []; // the validators of each epoch; null where no node could tell them
   #newestHeight = -1;
   #paused = false;
+  #showsEmpty = false;
   #loading = false;
 
   constructor(platform) {
     this.platform = platform;
     this.table = new LiveTable("Blocks, newest first", [
-      { text: "Height", class: "num" }, "Committed at", "Proposer", "Transactions",
-      { text: "Refused", class: "num" }, "Votes in its certificate", "Not in it", { text: "View", class: "num" },
-    ], { class: "blocks" });
+      { text: "Height", class: "num" }, "Committed at", "Proposed by", "Transactions",
+      { text: "Refused", class: "num" }, "Votes in its certificate", { text: "View", class: "num" },
+    ], { class: "blocks", empty: "The newest blocks are all empty." });
     this.pauseButton = h("button", { type: "button", onclick: () => this.#togglePause() }, "Hold the list");
     this.olderButton = h("button", { type: "button", onclick: () => this.#loadOlder() }, "Older blocks");
-    this.note = h("p", { class: "muted" }, "A certificate holds the first votes that suffice: who is not in it was late or silent.");
-    this.votesPlot = bars({
-      title: "Votes in certificates", xLabel: "node", yLabel: "certificates it is in", whole: true, names: [], series: [{ name: "votes", values: [] }], empty: "no certificate yet",
-      csv: { name: "votes.csv", headings: ["height", "time_ms", "view", "proposer", "signers", "not_in_it"], rows: () => this.#csvRows() },
-    });
-    this.element = append(h("div", {}), h("div", { class: "tools" }, this.pauseButton, this.olderButton), this.note, this.table.element, this.votesPlot.element);
+    this.emptyButton = h("button", { type: "button", "aria-pressed": "false", onclick: () => this.#toggleEmpty() }, "Show empty blocks");
+    this.note = h("p", { class: "muted" }, "A certificate holds only as many votes as are needed, so even a healthy node may not be in it. An empty block certifies the results of earlier ones.");
+    this.element = append(h("div", {}), h("div", { class: "tools" }, this.pauseButton, this.olderButton, this.emptyButton), this.note, this.table.element);
   }
 
   // Fetch the blocks committed since the last refresh.
@@ -90,47 +87,41 @@ export class BlockList {
     return [...this.#blocks.values()].sort((a, b) => b.height - a.height);
   }
 
-  // Return {proposer, voted, absent} as server numbers, or null if the validators of the block's epoch are not known.
+  // Return {proposer, voted} as server numbers, or null if the validators of the block's epoch are not known.
   #participants(block) {
     const epoch = this.#epochs.findLastIndex((validators) => validators && validators.firstHeight <= block.height);
     if (epoch < 0 || this.#epochs[epoch + 1] === null) return null; // an unknown next epoch may have begun before this block
     const validators = this.#epochs[epoch];
-    return { proposer: validators.servers[block.proposer], ...splitVoters(block, validators) };
+    return { proposer: validators.servers[block.proposer], voted: votersOf(block, validators) };
   }
 
-  #csvRows() {
-    return this.#newestFirst().reverse().map((block) => {
-      const { proposer, voted = [], absent = [] } = this.#participants(block) ?? {};
-      return [block.height, block.time_ms, block.view, proposer, voted.join(" "), voted.length ? absent.join(" ") : ""];
-    });
+  #toggleEmpty() {
+    this.#showsEmpty = !this.#showsEmpty;
+    this.emptyButton.setAttribute("aria-pressed", String(this.#showsEmpty));
+    this.#paint();
   }
 
   #paint() {
-    const entries = this.#newestFirst().map((block) => ({ block, participants: this.#participants(block) }));
+    const entries = this.#newestFirst().filter(({ kinds }) => this.#showsEmpty || Object.keys(kinds).length)
+      .map((block) => ({ block, participants: this.#participants(block) }));
     this.table.show(entries.map(({ block, participants }) => ({
       key: block.height, version: JSON.stringify([block.hash, block.certified, block.signers, participants]),
       cells: () => blockCells(block, participants), attrs: { "data-height": block.height },
     })));
-    const plotted = entries.map(({ participants }) => participants).filter((participants) => participants?.voted.length).slice(0, PLOTTED_BLOCKS);
-    const servers = [...new Set(plotted.flatMap(({ voted, absent }) => [...voted, ...absent]))].sort((a, b) => a - b);
-    this.votesPlot.update({
-      title: `Votes in the newest ${plotted.length} certificates`, names: servers.map((server) => `node ${server}`),
-      series: [{ name: "votes", values: servers.map((server) => plotted.filter(({ voted }) => voted.includes(server)).length) }],
-    });
+    const folded = this.#blocks.size - entries.length;
+    this.table.setCaption(`Blocks, newest first${folded ? `; ${folded} empty ${folded === 1 ? "one is" : "ones are"} folded away` : ""}`);
   }
 }
 
 function blockCells(block, participants) {
   const proposer = participants?.proposer;
   return [
-    link(`#/block/${block.height}`, String(block.height)), timeWithUtc(block.time_ms), proposer === undefined ? "unknown" : `node ${proposer}`,
-    kindCountsText(block.kinds), block.refused, ...voteCells(block, participants), block.view ?? "",
+    link(`#/block/${block.height}`, String(block.height)), timeWithUtc(block.time_ms), proposer === undefined ? "unknown" : nodeLink(proposer),
+    kindCountsText(block.kinds), block.refused, votesCell(block, participants), block.view ?? "",
   ];
 }
 
-// Return the cells "Votes in its certificate" and "Not in it".
-function voteCells({ signers, certified }, participants) {
-  if (!signers.length) return [certified ? "covered by a later block's" : "not certified yet", ""];
-  if (!participants) return [`${signers.length} votes`, "unknown"];
-  return [participants.voted.join(", "), participants.absent.join(", ") || "nobody"];
+function votesCell({ signers, certified }, participants) {
+  if (!signers.length) return certified ? "covered by a later block's" : "not certified yet";
+  return participants ? linkList(participants.voted, nodeLink) : `${signers.length} votes`;
 }

@@ -1,18 +1,20 @@
 // The page of one block: its header, its certificate's signers, and its transactions by kind with their outcomes.
 
-import { append, copyableHex, factList, formatInteger, h, link, setChildren, table, timeWithUtc } from "../dom.js";
+import { append, copyableHex, factList, formatInteger, h, link, setChildren, table, taskLink, timeWithUtc } from "../dom.js";
+import { accountLink, addressLink, batchLink, linkList, nodeLink, roundLink, txLink } from "../links.js";
 import { Poller } from "../requests.js";
 import { kindCountsText } from "./block-list.js";
-import { fetchValidators, splitVoters } from "./validators.js";
+import { fetchValidators, votersOf } from "./validators.js";
 
 const POLL_MS = 1_000;
-const KIND_DESCRIPTIONS = {
+export const KIND_DESCRIPTIONS = {
   ADVERT: "servers' speeds and prices", TASK: "tasks offered", ALLOCATION: "plans proposed for a round", RESULT_HASH: "results filed", SETTLEMENT: "batches to be paid",
   CHAIN_FACT: "what validators saw on the chain", RECONFIG: "changes of the validator set",
   EVIDENCE: "evidence of misbehaviour", NOOP: "nothing", DRAW: "audit draws", CANCEL: "tasks called off",
   DISPUTE: "results disputed", WORK: "proofs of work", ABSENT: "reports of servers that went away",
   UNREACHED: "reports of closed ports", RAISE: "votes for more credit",
-  GAS: "measurements of the chain's gas", ADMIT: "votes on who audits",
+  GAS: "measurements of the chain's gas", ADMIT: "votes on who audits", GRANTS: "hash power proposed for a mining race",
+  POOL: "money for mining rewards", SILENT: "reports of silent channels", REFUTE: "proofs of wrong answers",
 };
 
 export function mountBlock(root, platform, params) {
@@ -66,7 +68,7 @@ function blockSections(block, validators) {
       ["parent", [header.height > 1 ? [link(`#/block/${header.height - 1}`, String(header.height - 1)), " "] : null, copyableHex(header.parent, "hash")]],
       ["transaction root", copyableHex(header.tx_root, "transaction root")],
       // Execution lags behind ordering, so a header carries the state root of an earlier block.
-      ["results of height", String(header.exec_height)], ["their state root", copyableHex(header.state_root, "state root")],
+      ["results of height", header.exec_height ? link(`#/block/${header.exec_height}`, String(header.exec_height)) : "none"], ["their state root", copyableHex(header.state_root, "state root")],
       ["state root after it", copyableHex(block.state_root, "state root")], ["epoch", String(header.epoch)],
     ]),
     h("h2", {}, "Transactions by kind"),
@@ -77,22 +79,28 @@ function blockSections(block, validators) {
 function certificateText(block, validators) {
   if (!block.signers.length) return block.certified ? "This block has no certificate of its own: that of a later block covers it, since blocks are linked by hash." : "No certificate covers this block yet.";
   if (!validators) return `Voted in view ${block.view} by ${block.signers.length} validators of epoch ${block.header.epoch}. No node tells who the validators of that epoch were.`;
-  const { voted, absent } = splitVoters(block, validators);
-  const absentNote = absent.length ? `; the vote of ${absent.length === 1 ? "node" : "nodes"} ${absent.join(", ")} is not in it: late or silent` : "";
-  return `Voted in view ${block.view}: nodes ${voted.join(", ")} (${validators.quorum} of ${validators.servers.length} are needed)${absentNote}.`;
+  return [`Voted in view ${block.view}: `, linkList(votersOf(block, validators), nodeLink), ` (${validators.quorum} of ${validators.servers.length} are needed).`];
 }
 
 function nodeOrAddress(address, validators) {
   const position = validators?.addresses.indexOf(address) ?? -1;
-  return position < 0 ? copyableHex(address, "address") : `node ${validators.servers[position]}`;
+  return position < 0 ? addressLink(address) : nodeLink(validators.servers[position]);
+}
+
+// Return a link to what a transaction is about, or null.
+export function subjectLink({ task, round, batch, account }) {
+  if (task) return ["task ", taskLink(task)];
+  if (Number.isInteger(round)) return roundLink(round);
+  if (Number.isInteger(batch)) return batchLink(batch);
+  return account ? accountLink(account) : null;
 }
 
 function transactionTable(name, items, validators) {
   const refusedCount = items.filter(([, receipt]) => receipt.code !== 0).length;
   return [
     h("h3", {}, `${items.length} ${name}`, h("small", { class: "muted" }, ` ${KIND_DESCRIPTIONS[name] ?? ""}${refusedCount ? `; ${refusedCount} refused` : ""}`)),
-    table(`${name} transactions of this block`, ["Hash", "Sender", { text: "Lane", class: "num" }, { text: "Sequence", class: "num" }, "Outcome", "In words"], items.map(([tx, receipt]) => [
-      copyableHex(tx.hash, "transaction hash"), nodeOrAddress(tx.sender, validators), formatInteger(tx.lane), formatInteger(tx.seq),
+    table(`${name} transactions of this block`, ["Hash", "About", "Sender", { text: "Lane", class: "num" }, { text: "Sequence", class: "num" }, "Outcome", "In words"], items.map(([tx, receipt]) => [
+      txLink(tx.hash), subjectLink(tx), nodeOrAddress(tx.sender, validators), formatInteger(tx.lane), formatInteger(tx.seq),
       receipt.code === 0 ? "accepted" : `refused: ${receipt.rule}`, receipt.code === 0 ? "" : receipt.sentence,
     ])),
   ];

@@ -2,6 +2,7 @@
 // Each `rest.X` is a reply type of wire/rest. `index` is the node that gave the reply.
 
 import { copyableHex, h, link, setChildren, setText, table, timeWithUtc } from "../dom.js";
+import { nodeLink } from "../links.js";
 import { LiveTable } from "../live-table.js";
 
 // A table of the views that each validator left and entered, merged over all nodes, newest first.
@@ -23,7 +24,7 @@ export class ViewChangeTable {
     steps.sort((a, b) => b.at_ms - a.at_ms || b.node - a.node);
     this.table.show(steps.map((step) => ({
       key: `${step.node} ${step.at_ms} ${step.step} ${step.view}`, version: "", attrs: { "data-step": step.step },
-      cells: () => [timeWithUtc(step.at_ms), `node ${step.node}`, step.step === "LEFT" ? "left" : "entered",
+      cells: () => [timeWithUtc(step.at_ms), nodeLink(step.node), step.step === "LEFT" ? "left" : "entered",
         step.reason || (step.asked.length ? `asked for by nodes ${step.asked.join(", ")}` : ""), step.sentence],
     })));
   }
@@ -75,10 +76,10 @@ export class EvidenceTable {
     setChildren(this.element,
       heldEvidence.size ? table("Held by the nodes: two signed items that no correct validator signs both; each proves itself",
         ["Accused", "Offence", "In words", "Held by", "Proof"],
-        [...heldEvidence.values()].map(({ item, holders }) => [`node ${item.server ?? item.accused}`, item.offence,
+        [...heldEvidence.values()].map(({ item, holders }) => [nodeLink(item.server ?? item.accused), item.offence,
           item.sentence, `nodes ${holders.join(", ")}`, copyableHex(item.proof, "proof")])) : null,
       onLedger.length ? table("On the ledger", [{ text: "Height", class: "num" }, "Kind", "Accused", "Payload"],
         onLedger.map((item) => [link(`#/block/${item.height}`, String(item.height)), item.kind,
-          item.accused === null ? "in the payload" : `node ${item.accused}`, copyableHex(item.payload, "payload")])) : null);
+          item.accused === null ? "in the payload" : nodeLink(item.accused), copyableHex(item.payload, "payload")])) : null);
   }
 }

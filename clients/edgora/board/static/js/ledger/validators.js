@@ -23,7 +23,5 @@ function serverNumbers(handover) {
   return members.map(([, server]) => server);
 }
 
-// Return the server numbers of the validators whose votes are in a block's certificate, and of the others.
-export function splitVoters({ signers }, { servers }) {
-  return { voted: servers.filter((_, position) => signers.includes(position)), absent: servers.filter((_, position) => !signers.includes(position)) };
-}
+// Return the server numbers of the validators whose votes are in a block's certificate.
+export const votersOf = ({ signers }, { servers }) => servers.filter((_, position) => signers.includes(position));

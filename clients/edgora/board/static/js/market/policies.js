@@ -54,7 +54,7 @@ function rivalTable(rivals) {
 export class PolicyComparison {
   constructor(rounds, rivals = []) {
     this.rounds = rounds;
-    const empty = "no policy has proposed a plan yet";
+    const empty = "No policy has had a valid plan yet. To let one decide every round, start with --set policy=qlearning, and send tasks.";
     this.plot = lines({ title: "Gain over greedy, summed", xLabel: "time of the close", yLabel: "utility, gwei", unit: "gwei", time: true, step: true, series: [], empty });
     const numbers = ["Rounds", "Won", "Better", "Worse", "Utility", "Against greedy"].map((text) => ({ text, class: "num" }));
     this.table = new LiveTable("Each policy against greedy, in the rounds in which its plan was valid", ["Policy", ...numbers], { empty, class: "policies" });

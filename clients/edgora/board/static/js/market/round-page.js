@@ -2,7 +2,8 @@
 // the instance (tasks and servers) that the allocators were given. "Ordered" means included in a block.
 
 import { append, copyableHex, factList, formatDuration, formatFinePrice, formatFuel, formatMoney, formatInteger,
-  formatBytes, formatSpeed, h, link, money, setChildren, table, taskLink, timeWithUtc } from "../dom.js";
+  formatBytes, formatCount, formatSpeed, h, link, money, setChildren, table, taskLink, timeWithUtc } from "../dom.js";
+import { accountLink, nodeLink, serverLink } from "../links.js";
 import { getFromAllNodes, Poller } from "../requests.js";
 import { bars } from "../plot.js";
 import { formatGainOverGreedy, formatPercent, weiToGwei } from "./amounts.js";
@@ -45,6 +46,7 @@ export function mountRound(root, platform, params) {
 function roundSections(round, skipped) {
   const closed = round.closed_ms !== null;
   return [
+    closed ? h("p", {}, `A round gives waiting tasks to servers. The plan of ${winnerText(round)} was taken:`) : null,
     h("p", { class: "verdict" }, round.verdict?.sentence ?? "The round is open: proposals are being taken."),
     factList([
       ["opened", [timeWithUtc(round.opened_ms), " in ", link(`#/block/${round.opened_height}`, `block ${round.opened_height}`)]],
@@ -53,7 +55,7 @@ function roundSections(round, skipped) {
       ["greedy's value", closed ? formatMoney(round.greedy_value) : null], ["against greedy", closed ? formatGainOverGreedy(round.value, round.greedy_value) : null],
       ["proven bound", closed ? (round.bound === null ? "no proposal proved one" : formatMoney(round.bound)) : null],
       ["of the bound", closed && round.bound !== null ? formatPercent(round.value, round.bound) : null],
-      ["asked about", `${round.tasks} tasks, ${round.servers} servers`], ["instance", copyableHex(round.digest, "instance digest")],
+      ["asked about", `${formatCount(round.tasks, "task")}, ${formatCount(round.servers, "server")}`], ["instance", copyableHex(round.digest, "instance digest")],
     ]),
     closed ? valuePlot(round) : null,
     h("h2", {}, "Proposals"), proposalTable(round), skippedTable(skipped),
@@ -80,22 +82,22 @@ function proposalTable({ proposals: submitted }) {
   if (!submitted.length) return h("p", {}, "None was ordered.");
   return table("All that were ordered", ["Node", "Policy", "Outcome", { text: "Value", class: "num" }, { text: "Proven bound", class: "num" },
     { text: "Solver time", class: "num" }, "Why it was refused"], submitted.map((proposal) => (proposal.accepted
-    ? [`node ${proposal.validator}`, proposal.policy, "accepted", formatMoney(proposal.value),
+    ? [nodeLink(proposal.validator), proposal.policy, "accepted", formatMoney(proposal.value),
       proposal.bound === null ? "none" : formatMoney(proposal.bound), formatDuration(proposal.solver_ms), ""]
-    : [`node ${proposal.validator}`, proposal.policy, "refused", "", "", "", h("span", { title: proposal.reason.code }, proposal.reason.sentence)])));
+    : [nodeLink(proposal.validator), proposal.policy, "refused", "", "", "", h("span", { title: proposal.reason.code }, proposal.reason.sentence)])));
 }
 
 function skippedTable(skipped) {
   if (!skipped.length) return null;
   return table("Allocators that made no proposal", ["Node", "Policy", "Why"],
-    skipped.map(({ node, policy, reason }) => [`node ${node}`, policy, h("span", { title: reason.code }, reason.sentence)]));
+    skipped.map(({ node, policy, reason }) => [nodeLink(node), policy, h("span", { title: reason.code }, reason.sentence)]));
 }
 
 function choiceTable({ task, server, alternatives }) {
   return h("div", { class: "choice" },
-    h("p", {}, taskLink(task), server === null ? " went nowhere in this round." : ` went to server ${server}.`),
+    h("p", {}, taskLink(task), server === null ? " went nowhere in this round." : [" went to ", serverLink(server), "."]),
     alternatives.length ? table("The best alternatives, and what made them worse", ["Server", { text: "Worth", class: "num" }, "Why not"],
-      alternatives.map((alternative) => [`server ${alternative.server}`, formatMoney(alternative.value),
+      alternatives.map((alternative) => [serverLink(alternative.server), formatMoney(alternative.value),
         h("span", { title: alternative.reason.code }, alternative.reason.sentence)])) : h("p", { class: "muted" }, "There was no alternative."));
 }
 
@@ -104,13 +106,13 @@ function instanceTables(instance) {
   return [
     table("Tasks, in order of arrival", ["Task", "Device", "Source", { text: "Fuel limit", class: "num" },
       { text: "Price, gwei/Mfuel", class: "num" }, { text: "Input", class: "num" }, "Deadline"], instance.tasks.map((task) => [
-      taskLink(task.offer_id), copyableHex(task.ue, "address"), `server ${task.source}`, formatFuel(task.fuel_limit),
+      taskLink(task.offer_id), accountLink(task.ue), serverLink(task.source), formatFuel(task.fuel_limit),
       formatFinePrice(finePrice(task)), formatBytes(task.input_octets + (task.file_bytes ?? 0)), timeWithUtc(task.deadline_ms),
     ])),
     table("Servers", ["Server", { text: "Speed", class: "num" }, { text: "Cores", class: "num" },
       { text: "Slots", class: "num" }, { text: "Ask, gwei/Mfuel", class: "num" },
       { text: "Capacity, fuel", class: "num" }, { text: "Credit, fuel", class: "num" }, { text: "Used, fuel", class: "num" }], instance.servers.map((server) => [
-      `server ${server.id}`, formatSpeed(server.speed), coresText(server.cores), server.slots, formatFinePrice(fineAsk(server)),
+      serverLink(server.id), formatSpeed(server.speed), coresText(server.cores), server.slots, formatFinePrice(fineAsk(server)),
       formatInteger(server.capacity), formatInteger(server.credit), formatInteger(server.used),
     ])),
   ];

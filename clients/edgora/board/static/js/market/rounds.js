@@ -3,6 +3,7 @@
 // `bound` is an upper bound on any plan's value. The ledger's own greedy plan wins unless a proposal beats it.
 
 import { formatMoney, h, link, timeWithUtc } from "../dom.js";
+import { nodeLink } from "../links.js";
 import { getFromAllNodes } from "../requests.js";
 import { lines } from "../plot.js";
 import { LiveTable } from "../live-table.js";
@@ -75,12 +76,12 @@ export class UtilityPlots {
   constructor(rounds) {
     this.rounds = rounds;
     this.utility = lines({
-      title: "Utility of each round", xLabel: "time of the close", yLabel: "utility, gwei", unit: "gwei", time: true, series: [], empty: "no round has closed yet",
+      title: "Utility of each round", xLabel: "time of the close", yLabel: "utility, gwei", unit: "gwei", time: true, series: [], empty: "No round has closed yet. Send a task under Try it.",
       csv: { name: "utility.csv", headings: ["round"], rows: () => [] },
     });
     this.share = lines({
       title: "Share of the proven bound", xLabel: "time of the close", yLabel: "share of the bound, %",
-      unit: "%", time: true, zero: false, series: [], empty: "no proposal with a proven bound yet",
+      unit: "%", time: true, zero: false, series: [], empty: "No plan has proved a bound. The solvers exact and priced do: start with --set policy=exact.",
       csv: { name: "bound.csv", headings: ["round", "closed_ms", "winner", "value_wei", "greedy_wei", "bound_wei"],
         rows: () => this.#roundsWithBound().map((r) => [r.round, r.closed_ms, r.winner, r.value, r.greedy_value, r.bound]) },
     });
@@ -158,7 +159,7 @@ export class RefusedTable {
     this.rounds = rounds;
     this.table = new LiveTable(`Refused proposals and allocators that made none (the newest ${MAX_ROWS})`, [
       { text: "Round", class: "num" }, "Node", "Policy", "What", "Why",
-    ], { empty: "none: every allocator proposed, and every proposal was accepted", class: "refused" });
+    ], { empty: "No proposal was refused, and no allocator has reported a skipped round.", class: "refused" });
     this.element = this.table.element;
   }
 
@@ -170,7 +171,7 @@ export class RefusedTable {
     const shown = [...refused, ...skipped].sort((a, b) => b.round - a.round || (a.key < b.key ? -1 : 1)).slice(0, MAX_ROWS);
     this.table.show(shown.map(({ key, round, node, policy, what, reason }) => ({
       key, version: reason.code, attrs: { "data-code": reason.code },
-      cells: () => [link(`#/round/${round}`, String(round)), `node ${node}`, policy, what, h("span", { title: reason.code }, reason.sentence)],
+      cells: () => [link(`#/round/${round}`, String(round)), nodeLink(node), policy, what, h("span", { title: reason.code }, reason.sentence)],
     })));
   }
 }

@@ -1,7 +1,7 @@
 // Plots of UEs' spending and of settlement gas, from the tasks and batches that the nodes still hold.
 // A batch pays `lines` tasks, a set that was fixed at `frozen_ms`. Its `gas` is the gas model's estimate.
 
-import { shortHex } from "../dom.js";
+import { deviceName } from "../links.js";
 import { getFromAllNodes } from "../requests.js";
 import { bars, lines } from "../plot.js";
 import { weiToGwei } from "./amounts.js";
@@ -23,18 +23,18 @@ export class SpendingPlots {
     this.platform = platform;
     this.totalsPlot = bars({
       title: "Devices' spending", xLabel: "device", yLabel: "gwei", unit: "gwei", names: [],
-      series: [{ name: "charged", values: [] }, { name: "reserved", values: [] }], empty: "no device has offered a task yet",
+      series: [{ name: "charged", values: [] }, { name: "reserved", values: [] }], empty: "No device has offered a task yet. Send a task under Try it.",
       csv: { name: "spending.csv", headings: ["ue", "tasks", "charged_wei", "reserved_wei"],
         rows: () => this.#ueTotals().map(({ ue, tasks, charged, reserved }) => [ue, tasks, charged, reserved]) },
     });
     this.chargesPlot = lines({
       title: `Charged so far, the ${MAX_LINES} largest spenders`, xLabel: "time of the result",
-      yLabel: "gwei", unit: "gwei", time: true, series: [], empty: "no task was charged yet",
+      yLabel: "gwei", unit: "gwei", time: true, series: [], empty: "No task was charged yet. Send a task under Try it.",
       csv: { name: "charges.csv", headings: ["done_ms", "ue", "task", "amount_wei"],
         rows: () => this.#chargedTasks().map((task) => [task.done_ms, task.offer.ue, task.id, task.amount]) },
     });
     this.gasPlot = lines({
-      title: "Gas of settling, for each task", xLabel: "time of the batch", yLabel: "gas for each task", unit: "gas", time: true, series: [], empty: "no batch was settled yet",
+      title: "Gas of settling, for each task", xLabel: "time of the batch", yLabel: "gas for each task", unit: "gas", time: true, series: [], empty: "No batch was paid yet. Send a task under Try it.",
       csv: { name: "gas.csv", headings: ["batch", "frozen_ms", "state", "lines", "gas_by_model", "gas_used"],
         rows: () => this.#nonEmptyBatches().map((b) => [b.id, b.frozen_ms, b.state, b.lines, b.gas, b.gas_used]) },
     });
@@ -65,11 +65,11 @@ export class SpendingPlots {
     const ues = this.#ueTotals();
     const shown = ues.slice(0, MAX_BARS);
     this.totalsPlot.update({
-      title: ues.length > MAX_BARS ? `Devices' spending, the ${MAX_BARS} largest of ${ues.length}` : "Devices' spending", names: shown.map(({ ue }) => shortHex(ue, 4, 2)),
+      title: ues.length > MAX_BARS ? `Devices' spending, the ${MAX_BARS} largest of ${ues.length}` : "Devices' spending", names: shown.map(({ ue }) => deviceName(ue)),
       series: [{ name: "charged", values: shown.map(({ charged }) => weiToGwei(charged)) }, { name: "reserved", values: shown.map(({ reserved }) => weiToGwei(reserved)) }],
     });
     const charges = this.#chargedTasks();
-    this.chargesPlot.update({ series: ues.filter(({ charged }) => charged > 0n).slice(0, MAX_LINES).map(({ ue }) => ({ name: shortHex(ue, 4, 4), points: cumulativePoints(charges.filter(({ offer }) => offer.ue === ue)) })) });
+    this.chargesPlot.update({ series: ues.filter(({ charged }) => charged > 0n).slice(0, MAX_LINES).map(({ ue }) => ({ name: deviceName(ue), points: cumulativePoints(charges.filter(({ offer }) => offer.ue === ue)) })) });
     const batches = this.#nonEmptyBatches();
     this.gasPlot.update({
       series: [

@@ -2,6 +2,7 @@
 // in a round, and an orphan a valid proof that came after the winner's. Hidden unless the consortium uses work rounds.
 
 import { formatMoney, h } from "../dom.js";
+import { batchLink, serverLink } from "../links.js";
 import { LiveTable } from "../live-table.js";
 
 const MAX_ROWS = 20;
@@ -32,13 +33,13 @@ export class WorkRounds {
 
 function minerCells({ server, reputation, power, limit, wins, orphans, published, reward, reasons }) {
   const recentReasons = reasons.slice(-3).map(({ sentence }) => sentence).reverse().join("; ");
-  return [server, reputation.toFixed(2), `${power} of ${limit}`, wins, orphans, published, formatMoney(reward), recentReasons || "no task yet"];
+  return [serverLink(server, server), reputation.toFixed(2), `${power} of ${limit}`, wins, orphans, published, formatMoney(reward), recentReasons || "no task yet"];
 }
 
 function roundCells({ round, grants, policy, proposer, winner, took_ms, orphans, published }) {
   return [
     round, grants.map(({ server, power }) => `${server}: ${power}`).join(", "), proposer === null ? `${policy} (built in)` : `${policy}, by node ${proposer}`,
-    winner === null ? "still open" : `server ${winner}`, took_ms === null ? "" : `${(took_ms / 1000).toFixed(1)} s`,
-    orphans.map((server) => `server ${server}`).join(", "), published ?? "",
+    winner === null ? "still open" : serverLink(winner), took_ms === null ? "" : `${(took_ms / 1000).toFixed(1)} s`,
+    orphans.map((server) => `server ${server}`).join(", "), published === null ? "" : batchLink(published, published),
   ];
 }

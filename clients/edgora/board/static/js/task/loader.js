@@ -37,6 +37,8 @@ export class TaskLoader {
   start() {
     this.#repeat(WHY_POLL_MS, () => this.#fetchWhy());
     this.#repeat(PROOF_POLL_MS, () => this.#fetchProofs());
+    // No event tells when the node has found the Ethereum transaction.
+    this.#repeat(PROOF_POLL_MS, () => this.task?.state === "SETTLED" && this.batch?.chain_tx === null && this.#fetchTask());
     this.#followEvents();
   }
 
@@ -91,7 +93,7 @@ export class TaskLoader {
       if (firstLoad) this.#fetchProofs(); // do not wait for the next poll
       if (this.tx === null && task.tx_hash) this.tx = await this.#tryGet(`/v1/tx/${task.tx_hash}`);
       if (task.round !== null && this.round?.round !== task.round) this.round = await this.#tryGet(`/v1/allocations/${task.round}`);
-      if (task.batch !== null && this.batch?.state !== "SETTLED") await this.#fetchBatch(task.batch);
+      if (task.batch !== null && (this.batch?.id !== task.batch || !this.batch.chain_tx)) await this.#fetchBatch(task.batch);
     }
     this.onChange();
   }

@@ -4,6 +4,7 @@
 // pair's value are computed here from the round's instance, with the same integer formulas that the replicas use.
 
 import { formatDuration, formatFinePrice, h, link, money, table } from "../dom.js";
+import { serverLink } from "../links.js";
 import { fineAsk, finePrice, isBound } from "../market/terms.js";
 
 const ceilDiv = (numerator, denominator) => (numerator + denominator - 1n) / denominator;
@@ -23,8 +24,8 @@ function evaluatePair(task, server, source) {
 
 function verdictText(round) {
   if (!round?.verdict) return "";
-  const winner = round.winner_validator === null ? "Built-in greedy" : `${round.winner} of server ${round.winner_validator}`;
-  return `${winner} won the round: ${round.verdict.sentence}.`;
+  const winner = round.winner_validator === null ? "The built-in greedy plan" : `The plan of ${round.winner} on server ${round.winner_validator}`;
+  return `${winner} was taken: ${round.verdict.sentence}.`;
 }
 
 // The round of a task that only one server may run decides nothing.
@@ -36,7 +37,7 @@ function chosenText(task, why, round) {
 // List what algorithms have decided beside the server: the share of the work, and the clock.
 function drawCredits(why) {
   const credits = [why?.decided_by?.share, why?.decided_by?.clock].filter((credit) => credit?.algorithm);
-  return credits.length ? h("ul", { id: "credits" }, credits.map((credit) => h("li", {}, `${credit.sentence}.`))) : null;
+  return credits.length ? h("ul", { id: "credits" }, credits.map((credit) => h("li", {}, `${credit.sentence}. `, credit.paper && link(`#/paper/${credit.paper}`, `The paper ${credit.paper}`)))) : null;
 }
 
 // `why` is the answer of /v1/tasks/{id}/why. It and `round` may be null.
@@ -54,7 +55,7 @@ export function drawServerChoice({ task, why, round }) {
     const metrics = pairMetrics(id);
     const server = servers.get(id);
     return [
-      { cell: [link("#/servers", `server ${id}`), isChosen ? " " : null, isChosen ? h("span", { class: "tag", "data-kind": "good" }, "chosen") : null] },
+      { cell: [serverLink(id), isChosen ? " " : null, isChosen ? h("span", { class: "tag", "data-kind": "good" }, "chosen") : null] },
       { cell: server ? formatFinePrice(fineAsk(server)) : "" }, { cell: metrics ? formatDuration(metrics.timeMs) : "" },
       { cell: value === null ? "" : money(value) }, reason,
     ];
@@ -67,6 +68,6 @@ export function drawServerChoice({ task, why, round }) {
       ["Server", { text: "Ask, gwei/Mfuel", class: "num" }, { text: "Time T", class: "num" }, { text: "Worth W", class: "num" }, "Why, or what made it worse"],
       rows, { id: "alternatives" }),
     drawCredits(why),
-    h("p", { class: "muted" }, "W is what the pair is worth to the market: fuel limit times (price - ask), less what forwarding costs. A server asks its price; the plan with the most W in all wins the round."),
+    h("p", { class: "muted" }, "W is what the pair is worth to the market: fuel limit times (price - ask), less what forwarding costs. The plan with the most W in all wins a round, unless the consortium prefers a policy."),
     task.round === null ? null : h("p", {}, link(`#/round/${task.round}`, `All of round ${task.round}: its proposals, and how each compares with greedy`)));
 }

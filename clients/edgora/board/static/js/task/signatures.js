@@ -4,6 +4,7 @@
 
 import { decodeMsgpack } from "../msgpack.js";
 import { copyableHex, formatInteger, formatMoney, h, link, table, timeWithUtc } from "../dom.js";
+import { addressLink, serverLink } from "../links.js";
 
 // `tx` is a node's answer about the TASK transaction; `proofs` lists the task's proofs of inclusion. Either may be null.
 // Return {task, stored, voucher, result, held, settlement, certificates}. Parts that are not known yet are null or
@@ -52,20 +53,20 @@ export function drawSignatures(signed, { offer, executor }) {
   const rows = [];
   const addRow = (what, signer, when, signature) => rows.push([what, signer, when, copyableHex(signature, "signature")]);
   const blockLink = (height) => (height === null || height === undefined ? "" : link(`#/block/${height}`, `block ${formatInteger(height)}`));
-  if (signed.stored) addRow("Stored: the sealed input is kept", `server ${offer.source}`, "", signed.stored);
+  if (signed.stored) addRow("Stored: the sealed input is kept", serverLink(offer.source), "", signed.stored);
   if (signed.voucher) {
     addRow(`Voucher up to ${formatMoney(signed.voucher.cap)} in all`, "device", ["valid until ", timeWithUtc(signed.voucher.valid_until_s * 1000)], signed.voucher.signature);
   }
-  if (signed.task) addRow("TASK: the offer", ["device ", copyableHex(signed.task.sender, "device's address")], blockLink(signed.task.height), signed.task.signature);
+  if (signed.task) addRow("TASK: the offer", ["device ", addressLink(signed.task.sender)], blockLink(signed.task.height), signed.task.signature);
   for (const { server, seen_ms: seenMs, signature } of signed.held) {
     const isHolder = server !== executor;
-    addRow(isHolder ? "Held: the sealed result is kept" : "Computed: proof of the run", `server ${server}`, isHolder ? timeWithUtc(seenMs) : "", signature);
+    addRow(isHolder ? "Held: the sealed result is kept" : "Computed: proof of the run", serverLink(server), isHolder ? timeWithUtc(seenMs) : "", signature);
   }
   if (signed.result) {
-    addRow("RESULT_HASH: code, digest, fuel", ["executor ", copyableHex(signed.result.sender, "executor's address")], blockLink(signed.result.height), signed.result.signature);
+    addRow("RESULT_HASH: code, digest, fuel", ["executor ", addressLink(signed.result.sender)], blockLink(signed.result.height), signed.result.signature);
   }
   if (signed.settlement) {
-    addRow("SETTLEMENT: the batch to be paid", ["validator ", copyableHex(signed.settlement.sender, "validator's address")], blockLink(signed.settlement.height), signed.settlement.signature);
+    addRow("SETTLEMENT: the batch to be paid", ["validator ", addressLink(signed.settlement.sender)], blockLink(signed.settlement.height), signed.settlement.signature);
   }
   return rows.length
     ? table("What was signed for this task, and by whom", ["What", "By", "When", "Signature"], rows, { id: "signatures" })

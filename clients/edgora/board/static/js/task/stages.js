@@ -3,7 +3,8 @@
 // A stage's time is the header time of its block. The exception is "Run ended", which is when the executor and the
 // result's holders signed (market.md 5). Steps that the ledger does not record are listed without a time.
 
-import { copyableHex, formatBytes, formatDuration, formatFinePrice, formatFuel, formatInteger, formatMoney, h, link } from "../dom.js";
+import { copyableHex, formatBytes, formatCount, formatDuration, formatFinePrice, formatFuel, formatInteger, formatMoney, h, link } from "../dom.js";
+import { batchLink, chainTxLink, txLink, withLinks } from "../links.js";
 import { kernelName } from "../kernel-names.js";
 import { finePrice } from "../market/terms.js";
 
@@ -18,20 +19,20 @@ export function buildStages(loader, signed) {
 
   add("sealed", "Sealed and stored", null, {
     notes: [
-      `Input sealed by its device and uploaded to server ${offer.source}, which signed that it keeps the ${formatBytes(offer.input_octets)}.`,
+      `Input sealed with RSA by its device and uploaded to server ${offer.source}, which signed that it keeps the ${formatBytes(offer.input_octets)}.`,
       signed.stored ? ["Stored signature ", copyableHex(signed.stored, "Stored signature")] : null,
     ],
   });
-  for (const event of events) STAGE_BUILDERS[event.type]?.(event, add, { task, round, signed });
+  for (const event of events) STAGE_BUILDERS[event.type]?.(event, add, { task, round, batch, signed });
   if (!events.some((event) => event.type === "TaskOpened")) add("ordered", "Ordered on the ledger", task.opened_ms);
   if (batch) {
     add("frozen", `Batch ${batch.id} frozen`, batch.frozen_ms, {
       height: batch.frozen_height, rank: 1,
-      notes: [`${batch.lines} ${batch.lines === 1 ? "receipt" : "receipts"}: ${batch.reason.sentence}.`, ["batch hash ", copyableHex(batch.batch_hash, "batch hash")]],
+      notes: [`${batch.lines} ${batch.lines === 1 ? "receipt" : "receipts"}: ${batch.reason.sentence}.`, [batchLink(batch.id), ", hash ", copyableHex(batch.batch_hash, "batch hash")]],
     });
     if (settlement) {
       add("certified", "Settlement certified", settlement.time_ms, {
-        height: settlement.height, rank: 2, notes: ["A quorum signed the block that orders the payment.", ["SETTLEMENT ", copyableHex(batch.settlement_tx, "SETTLEMENT hash")]],
+        height: settlement.height, rank: 2, notes: ["A quorum signed the block that orders the payment.", ["SETTLEMENT ", txLink(batch.settlement_tx)]],
       });
     }
   }
@@ -43,7 +44,7 @@ const STAGE_BUILDERS = {
     add("ordered", "Ordered on the ledger", event.time_ms, {
       height: event.height, notes: [
         `${kernelName(task.offer.module_digest)}, at most ${formatFuel(task.offer.fuel_limit)} at ${formatFinePrice(finePrice(task.offer))} gwei/Mfuel; ${formatMoney(task.maximum)} reserved.`,
-        signed.task ? ["signed by the device ", copyableHex(signed.task.signature, "device's signature"), ", transaction ", copyableHex(task.tx_hash, "TASK hash")] : null,
+        signed.task ? ["signed by the device ", copyableHex(signed.task.signature, "device's signature"), ", transaction ", txLink(signed.task.hash)] : null,
       ],
     });
   },
@@ -51,7 +52,7 @@ const STAGE_BUILDERS = {
     const { executor, expected_ms, file_by_ms } = event.data;
     if (round?.round === event.data.round) {
       add("opened", `Round ${round.round} opened`, round.opened_ms, {
-        height: round.opened_height, notes: [`${round.tasks} ${round.tasks === 1 ? "task" : "tasks"}, ${round.servers} servers, ${round.proposals.length} proposals.`],
+        height: round.opened_height, notes: [`${formatCount(round.tasks, "task")}, ${formatCount(round.servers, "server")}, ${formatCount(round.proposals.length, "proposal")}.`],
       });
     }
     add("allocated", `Allocated to server ${executor}`, event.time_ms, {
@@ -145,9 +146,10 @@ const STAGE_BUILDERS = {
     add(`requeued-${event.id}`, "Waits for a further batch", event.time_ms,
       { height: event.height, kind: "bad", notes: [`The chain skipped its line in batch ${event.data.batch_id}.`] });
   },
-  TaskSettled(event, add) {
+  TaskSettled(event, add, { batch }) {
     add("paid", "Paid on the chain", event.time_ms, {
-      height: event.height, rank: 3, notes: [`${formatMoney(event.data.paid)} moved, ${formatMoney(event.data.free)} free again.`],
+      height: event.height, rank: 3, notes: [`${formatMoney(event.data.paid)} moved, ${formatMoney(event.data.free)} free again.`,
+        batch?.chain_tx ? ["Ethereum transaction ", chainTxLink(batch.chain_tx), `, ${formatInteger(batch.gas_used)} gas for the whole batch`] : null],
     });
   },
   TaskEnded(event, add) {
@@ -199,6 +201,6 @@ export function drawStages(stages, formatTime) {
         stage.height === null ? null : link(`#/block/${stage.height}`, `block ${formatInteger(stage.height)}`, { class: "stage-block" })),
       tookMs === null ? null : h("div", { class: "stage-bar", "aria-hidden": "true" },
         h("span", { style: { "margin-left": `${(100 * offsetMs) / totalMs}%`, width: `${Math.max(0.4, (100 * tookMs) / totalMs)}%` } })),
-      stage.notes.filter(Boolean).map((note) => h("p", { class: "stage-note" }, note)));
+      stage.notes.filter(Boolean).map((note) => h("p", { class: "stage-note" }, withLinks(note))));
   }));
 }

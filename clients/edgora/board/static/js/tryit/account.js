@@ -1,6 +1,7 @@
 // The visitor's key and balance: save or restore the key, use it in a terminal, deposit from a wallet, and withdraw.
 
 import { copyableCommand, copyableHex, download, formatMoney, h, setChildren, setText, timeElement } from "../dom.js";
+import { accountLink } from "../links.js";
 import { addChain } from "./browser-wallet.js";
 import { errorText } from "./rpc.js";
 
@@ -36,7 +37,7 @@ export class AccountPanel {
     const { free } = await this.client.call("balance").catch(() => ({}));
     if (free === undefined) return;
     setText(this.balanceText, !this.isDevelopment ? formatMoney(free) : free ? `${formatMoney(free)} of play money` : "play money comes by itself");
-    if (!this.address.hasChildNodes()) this.address.append(copyableHex(address, "address"));
+    if (!this.address.hasChildNodes()) this.address.append(accountLink(address), " ", copyableHex(address, "address"));
     if (this.element.open) await this.#showWithdrawal();
   }
 

@@ -213,7 +213,7 @@ export class TaskForm {
   }
 
   #commandLine({ kernel, name, args, model, texts }) {
-    const nodes = this.platform.nodes.map(({ url }) => url);
+    const nodes = this.platform.config.nodes.map(({ url }) => url);
     if (model) return modelCommand({ task: model, path: name, texts, nodes });
     return submitCommand({ kernel: this.#selectedKernel, path: name, options: args, nodes, out: resultName(kernel, name) });
   }

@@ -1,10 +1,10 @@
-// The city view: a map of servers and UEs, the links in use, and the tasks as they move from sealing to payment.
+// The first view: the steps of a task with their totals, and a map of servers, UEs and tasks on their way.
 //
 // city/model folds ledger events into one track per task, city/timeline picks the time, and city/filters selects tasks.
 // city/layout places those tasks, city/scene draws them, and city/list shows them as a table. While the page is
-// visible, it draws at the screen's refresh rate if a task is moving, and at ten frames a second otherwise.
+// visible, it draws at the screen's refresh rate if a task is moving, and at four frames a second otherwise.
 
-import { append, h, setText } from "../dom.js";
+import { append, h, link, setText } from "../dom.js";
 import { kernelName } from "../kernel-names.js";
 import { isRequestFailure } from "../platform.js";
 import { Filters } from "../city/filters.js";
@@ -13,16 +13,19 @@ import { TaskList } from "../city/list.js";
 import { CityModel } from "../city/model.js";
 import { Movement } from "../city/movement.js";
 import { PaperActivity } from "../city/paper-activity.js";
+import { PHASE_BY_NAME } from "../city/phases.js";
+import { Steps } from "../city/steps.js";
 import { Scene } from "../city/scene.js";
 import { Timeline } from "../city/timeline.js";
 
 const LIST_REFRESH_MS = 500;
 const MAP_POLL_MS = 5_000;
 const MOVING_POLL_MS = 1_000; // less than the picture lags, so a device is drawn between two reports
+const TOTALS_POLL_MS = 2_000;
 const TASKS_POLL_MS = 3_000;
 const LISTED_TASKS = 60; // as many as the table lists; each task's `why`, a node's explanation of its state, is fetched
 const REDUCED_MOTION_MS = 500; // frame interval with reduced motion; #draw also uses it for two time limits
-const IDLE_FRAME_MS = 100; // frame interval while nothing moves
+const IDLE_FRAME_MS = 250; // frame interval while nothing moves
 const FRAME_MS = 17; // frame interval of a 60 Hz screen
 const ACTIVE_STATES = new Set(["OPEN", "ASSIGNED", "DONE", "FINAL", "CERTIFIED"]);
 // These elements handle keys themselves, so the timeline's shortcuts do not apply in them.
@@ -58,18 +61,19 @@ class CityView {
     });
     this.list = new TaskList(kernelName);
     this.scene = new Scene(this.layout, { prefersReducedMotion: () => this.reducedMotion.matches, onPick: (kind, id) => this.#onPick(kind, id) });
-    this.papers = new PaperActivity(platform);
+    this.papers = new PaperActivity();
+    this.steps = new Steps();
     this.note = h("p", { class: "muted city-note" }, "Reading where servers and devices stand.");
     append(root,
-      h("div", { class: "view-head" }, h("h1", {}, "City"),
-        h("p", { class: "muted" }, "Each task from its device to the server that runs it, and to its payment. The picture lags the ledger by 1.2 s.")),
-      this.papers.element,
+      h("div", { class: "view-head" }, h("h1", {}, "Phones pay edge servers to compute"),
+        h("p", { class: "muted" }, "Seven steps lead to the payment. ", link("#/try", "Send one yourself"), ".")),
+      this.steps.element,
       h("div", { class: "city" },
-        h("section", { class: "city-stage", "aria-label": "Map and time" }, this.scene.element, this.timeline.element,
+        h("div", { class: "city-side" }, this.steps.figures, this.papers.element, this.steps.note),
+        h("section", { class: "city-stage", "aria-label": "Map and time" }, this.scene.element, this.note, this.timeline.element,
           h("p", { class: "muted city-keys" }, "Keys: ", h("kbd", {}, "Space"), " pauses, ", h("kbd", {}, "Left"), " and ",
-            h("kbd", {}, "Right"), " step 1 s, with ", h("kbd", {}, "Shift"), " to the next change, ", h("kbd", {}, "End"), " goes live."), this.note),
-        this.filters.element),
-      h("h2", {}, "Tasks in view"), this.list.element);
+            h("kbd", {}, "Right"), " step 1 s, with ", h("kbd", {}, "Shift"), " to the next change, ", h("kbd", {}, "End"), " goes live. The map lags by 1.2 s."))),
+      h("h2", {}, "Tasks of the last five minutes"), this.filters.element, this.list.element, h("p", {}, link("#/tasks", "All tasks")));
   }
 
   start() {
@@ -85,6 +89,7 @@ class CityView {
     this.#repeat(MAP_POLL_MS, () => this.#fetchMap());
     this.#repeat(MOVING_POLL_MS, () => this.#movement.isUnderWay(this.platform.now()) && this.#fetchPositions());
     this.#repeat(TASKS_POLL_MS, () => this.#fetchTasks());
+    this.#repeat(TOTALS_POLL_MS, () => this.#fetchTotals());
     this.#runFrame();
   }
 
@@ -142,7 +147,10 @@ class CityView {
     const visibleTasks = this.model.tasksAt(t);
     this.list.show(visibleTasks.filter(({ track, pose }) => this.filters.matches(track, pose)), t, this.timeline.isLive);
     const counts = new Map();
-    for (const { pose } of visibleTasks) counts.set(pose.phase, (counts.get(pose.phase) ?? 0) + 1);
+    for (const { pose } of visibleTasks) {
+      const { state } = PHASE_BY_NAME[pose.phase];
+      counts.set(state, (counts.get(state) ?? 0) + 1);
+    }
     const tracks = [...this.model.tracks.values()];
     this.filters.updateOptions({
       ues: unique(tracks.map((track) => track.ue)), kernels: unique(tracks.map((track) => track.kernel)),
@@ -174,8 +182,13 @@ class CityView {
     const positions = await this.#fetchPositions();
     if (!positions) return;
     this.#updateMap();
-    // `parts` is the simulated UEs' report of what each research paper's algorithms did for them.
-    await this.papers.refresh(positions.parts ?? [], (path) => this.#tryGet(path));
+    const papers = await this.#tryGet("/v1/papers");
+    if (papers) this.papers.show(papers.items);
+  }
+
+  async #fetchTotals() {
+    const totals = await this.#tryGet("/v1/totals");
+    if (totals) this.steps.show(totals, this.platform);
   }
 
   async #fetchPositions() {
@@ -216,10 +229,9 @@ class CityView {
       const pollState = this.platform.statuses.get(server.id);
       return [server.id, { ...server, reachable: pollState ? pollState.ok : null }];
     })));
-    setText(this.note, this.layout.hasGuessedPositions
-      ? "Devices that told no position stand on a ring around the server that they upload to. "
-        + "The ledger does not record uploads: one is drawn over the 0.9 s before its task is ordered."
-      : "The ledger does not record uploads: one is drawn over the 0.9 s before its task is ordered.");
+    const devices = !sources.size ? " Phones appear when they send tasks."
+      : this.layout.hasGuessedPositions ? " A device that told no position is drawn near its server." : "";
+    setText(this.note, `Each colour is the area nearest to one server.${devices}`);
   }
 
   #onPick(kind, id) {

@@ -4,8 +4,9 @@
 // public REST API and events. Each action needs confirmation in a dialog that explains its effect. Elements are updated
 // in place, so that focus and selection are kept.
 
-import { announce, append, formatClockSeconds, formatDuration, formatInteger, formatMoney, h, link, setChildren, setText, shortHex, taskLink, timeElement } from "../dom.js";
+import { announce, append, formatClockSeconds, formatDuration, formatInteger, formatMoney, h, link, setChildren, setText, taskLink, timeElement } from "../dom.js";
 import { ACTION_NAMES, describeAction, describeFault, isFaulty, LIES, NODE_STATES, stateText } from "../faults/texts.js";
+import { accountLink, nodeLink } from "../links.js";
 import { sleep } from "../platform.js";
 import { FINISHED_STATES } from "../task/loader.js";
 
@@ -321,13 +322,14 @@ class TaskRow {
     this.why = h("td", { "data-label": "Why", class: "fault-why" });
     this.server = h("td", { "data-label": "Server" });
     this.element = h("tr", { "data-task": task.id },
-      h("td", { "data-label": "Task" }, taskLink(task.id)), h("td", { "data-label": "User", class: "mono", title: task.offer.ue }, shortHex(task.offer.ue)),
+      h("td", { "data-label": "Task" }, taskLink(task.id)), h("td", { "data-label": "User" }, accountLink(task.offer.ue)),
       h("td", { "data-label": "Pays at most", class: "num" }, formatMoney(task.maximum)), this.server, this.state, this.why);
   }
 
   draw(task, now) {
     setText(this.state, task.state);
-    setText(this.server, task.executor === null ? "none yet" : `node ${task.executor}`);
+    if (this.executor !== task.executor) setChildren(this.server, task.executor === null ? "none yet" : nodeLink(task.executor));
+    this.executor = task.executor;
     setText(this.why, task.why);
     if (FINISHED_STATES.has(task.state)) this.endedMs ??= now;
   }

@@ -2,6 +2,7 @@
 // module also mounts the page of a single block.
 
 import { announce, append, h, setText } from "../dom.js";
+import { nodeLink } from "../links.js";
 import { getFromAllNodes, Poller } from "../requests.js";
 import { mountBlock } from "../ledger/block-page.js";
 import { BlockList } from "../ledger/block-list.js";
@@ -27,7 +28,7 @@ function mountLedger(root, platform) {
   const evidence = new EvidenceTable();
   append(root,
     h("div", { class: "view-head" }, h("h1", {}, "Ledger"),
-      h("p", { class: "muted" }, "Who orders, who is silent, and what was ordered. Each figure comes from the nodes' public REST.")),
+      h("p", { class: "muted" }, "The servers keep their own blockchain. Under PBFT, one node proposes each block, and the others confirm it in two rounds of votes. If it fails, a view change replaces it.")),
     consensus.element,
     h("section", { "aria-labelledby": "blocks-title" }, h("h2", { id: "blocks-title" }, "Blocks"), blocks.element),
     h("section", { "aria-labelledby": "views-title" }, h("h2", { id: "views-title" }, "View changes"), views.element),
@@ -39,12 +40,9 @@ function mountLedger(root, platform) {
   const pollers = [
     new Poller(BLOCKS_POLL_MS, (signal) => blocks.refresh(signal)),
     new Poller(RECORDS_POLL_MS, async (signal) => {
-      const [viewHistories, checkpointList, evidenceLists] = await Promise.all([
-        getFromAllNodes(platform, "/v1/views", signal), platform.get("/v1/checkpoints", { signal }), getFromAllNodes(platform, "/v1/evidence", signal),
-      ]);
-      views.show(viewHistories);
-      checkpoints.show(checkpointList);
-      evidence.show(evidenceLists);
+      views.show(await getFromAllNodes(platform, "/v1/views", signal));
+      evidence.show(await getFromAllNodes(platform, "/v1/evidence", signal));
+      checkpoints.show(await platform.get("/v1/checkpoints", { signal }));
     }),
   ];
   return () => {
@@ -91,7 +89,7 @@ class ConsensusSection {
     this.table.show(quorum.nodes.map((node) => {
       const cells = [`node ${node.index}`, reachableText(node), heardText(node, now), node.height,
         node.view, roleText(node, quorum), nodeStatusText(node) ?? "nothing: it cannot be asked"];
-      return { key: node.index, version: cells.join("|"), cells: () => cells, attrs: { "data-heard": node.heard } };
+      return { key: node.index, version: cells.join("|"), cells: () => [nodeLink(node.index), ...cells.slice(1)], attrs: { "data-heard": node.heard } };
     }));
   }
 }

@@ -27,7 +27,7 @@ function mountMarket(root, platform) {
   const work = new WorkRounds(platform);
   append(root,
     h("div", { class: "view-head" }, h("h1", {}, "Market"),
-      h("p", { class: "muted" }, "Allocators compete in every round; the ledger checks each plan and takes the best, or that of the policy which the consortium prefers.")),
+      h("p", { class: "muted" }, "Each round gives the waiting tasks to servers. Policies may propose plans for it; the ledger takes the preferred policy's, or the best, or its own greedy plan. Utility is what servers earn above their lowest prices.")),
     policies.element,
     h("section", { "aria-label": "Utility" }, h("div", { class: "plots" }, plots.elements)),
     h("section", { "aria-labelledby": "rounds-title" }, h("h2", { id: "rounds-title" }, "Rounds"), list.element),

@@ -1,6 +1,7 @@
 // The servers view: each server's advert, load, earnings and reputation.
 
 import { append, copyableHex, formatDuration, formatFinePrice, formatMoney, formatInteger, formatBytes, formatRoundFuel, formatSpeed, h, setText, timeWithUtc } from "../dom.js";
+import { serverLink } from "../links.js";
 import { Poller } from "../requests.js";
 import { bars, lines } from "../plot.js";
 import { LiveTable } from "../live-table.js";
@@ -34,7 +35,7 @@ function standingText({ live, bonded, advert }) {
 
 function machineCells(id, { cores, memory_mib: memoryMib, runtimes, limits }) {
   return [
-    `server ${id}`, coresText(cores), memoryMib ? formatBytes(memoryMib * 2 ** 20) : "not allocated",
+    serverLink(id), coresText(cores), memoryMib ? formatBytes(memoryMib * 2 ** 20) : "not allocated",
     Object.entries(runtimes).map(([name, engine], index) => [index ? ", " : "", h("span", { title: `engine ${engine}` }, runtimeName(name))]),
     formatDuration(limits.run_ms), ...[limits.memory_pages * 65_536, limits.file_bytes, limits.output_bytes, limits.module_bytes].map(formatBytes),
   ];
@@ -46,7 +47,7 @@ class ServersView {
   constructor(root, platform) {
     this.platform = platform;
     const serverBars = ({ seriesNames, csv: { name, headings, row }, ...spec }) => bars({
-      ...spec, xLabel: "server", names: [], series: seriesNames.map((label) => ({ name: label, values: [] })), empty: "no server is registered yet",
+      ...spec, xLabel: "server", names: [], series: seriesNames.map((label) => ({ name: label, values: [] })), empty: "All are at zero. Send a task under Try it.",
       csv: { name, headings, rows: () => this.#servers.map(row) },
     });
     this.loadPlot = serverBars({
@@ -65,7 +66,7 @@ class ServersView {
     });
     this.outcomesPlot = serverBars({ title: "How tasks ended there", yLabel: "tasks", whole: true, seriesNames: OUTCOMES, csv: reputationCsv("ends.csv", OUTCOMES) });
     this.tasksPlot = lines({ title: "Tasks held, the last five minutes", xLabel: "ledger time",
-      yLabel: "tasks", unit: "", time: true, step: true, whole: true, series: [], empty: "nothing happened yet" });
+      yLabel: "tasks", unit: "", time: true, step: true, whole: true, series: [], empty: "No task in the last five minutes. Send a task under Try it." });
     this.table = new LiveTable("Servers", [
       "Server", "Standing", { text: "Tasks", class: "num" }, { text: "Load", class: "num" },
       { text: "Credit", class: "num" }, { text: "Ask, gwei/Mfuel", class: "num" }, { text: "Speed", class: "num" },
@@ -78,7 +79,7 @@ class ServersView {
     this.note = h("p", { class: "muted" }, "");
     append(root,
       h("div", { class: "view-head" }, h("h1", {}, "Servers"),
-        h("p", { class: "muted" }, "Reputation is desired time over actual time: 1 is exactly as promised, more is quicker; late and false results count as four times the desired time.")),
+        h("p", { class: "muted" }, "Servers run tasks in a sandbox that counts instructions as fuel. An ask is a server's lowest price. Reputation is desired time over actual time: 1 is exactly as promised, more is quicker; late and false results count as four times the desired time.")),
       this.table.element, this.note, this.machines.element,
       h("section", { "aria-label": "Plots" },
         h("div", { class: "plots" }, [this.tasksPlot, this.loadPlot, this.earnedPlot, this.scorePlot, this.outcomesPlot].map(({ element }) => element))));
@@ -95,7 +96,7 @@ class ServersView {
       { key: id, version: JSON.stringify(terms), cells: () => machineCells(id, terms), attrs: { "data-server": id } })));
     setText(this.note, `As of height ${formatInteger(height)}. Earned: over the settled tasks that the answering node has seen.`);
     const names = items.map(({ id }) => `server ${id}`);
-    const updateBars = (plot, values) => plot.update({ names, series: plot.spec.series.map((series, index) => ({ ...series, values: values[index] })) });
+    const updateBars = (plot, values) => plot.update({ names: values.flat().some(Boolean) ? names : [], series: plot.spec.series.map((series, index) => ({ ...series, values: values[index] })) });
     updateBars(this.loadPlot, [items.map(loadPercent)]);
     updateBars(this.earnedPlot, [items.map(({ earned }) => weiToGwei(earned))]);
     updateBars(this.scorePlot, [items.map(({ reputation }) => reputation.score ?? undefined)]);
@@ -108,7 +109,7 @@ class ServersView {
   #cells(server) {
     const { advert, reputation } = server;
     return [
-      `server ${server.id}`, standingText(server), server.tasks, `${loadPercent(server).toFixed(1)} %`, { cell: formatRoundFuel(server.credit), title: `${formatInteger(server.credit)} fuel` },
+      serverLink(server.id), standingText(server), server.tasks, `${loadPercent(server).toFixed(1)} %`, { cell: formatRoundFuel(server.credit), title: `${formatInteger(server.credit)} fuel` },
       advert ? formatFinePrice(fineAsk(advert)) : "", advert ? formatSpeed(advert.speed) : "", advert?.slots ?? "",
       formatMoney(server.earned), reputation.score === null ? "no task yet" : reputation.score.toFixed(3),
       advert ? timeWithUtc(advert.until_ms) : "", copyableHex(server.signer, "address"),

@@ -5,7 +5,8 @@
 
 import { announce, append, capitalize, copyableHex, factList, formatClock, formatDuration, formatFuel,
   formatBytes, h, link, setChildren, setText, shortHex, timeElement, timeWithUtc } from "../dom.js";
-import { kernelName } from "../kernel-names.js";
+import { accountLink, batchLink, chainTxLink, roundLink, serverLink } from "../links.js";
+import { programLink } from "../explorer/tasks.js";
 import { runtimeName } from "../market/terms.js";
 import { drawServerChoice } from "../task/server-choice.js";
 import { drawMoney } from "../task/money.js";
@@ -19,7 +20,7 @@ const VERIFY = 4; // the offer's flag
 
 export async function mount(root, platform, params) {
   if (!TASK_ID.test(params.id ?? "")) {
-    append(root, h("h1", {}, "No task"), h("p", {}, "A task's address is #/task/ and its id: 0x and 64 hex digits. "), h("p", {}, link("#/city", "The tasks in view")));
+    append(root, h("h1", {}, "No task"), h("p", {}, "A task's address is #/task/ and its id: 0x and 64 hex digits. "), h("p", {}, link("#/tasks", "All tasks")));
     return () => {};
   }
   const view = new TaskView(root, platform, params.id);
@@ -49,17 +50,18 @@ class TaskView {
     this.progress = h("p", { id: "task-progress", class: "task-progress", hidden: true },
       this.progressBar = h("progress", { "aria-label": "How far the task is" }), this.progressText = h("span", { class: "muted" }));
     this.waited = h("span", {}, "");
-    this.parts = Object.fromEntries(["summary", "stages", "choice", "money", "signed", "certificates"].map((name) => [name, h("div", { id: `task-${name}` })]));
+    this.parts = Object.fromEntries(["summary", "details", "stages", "choice", "money", "signed", "certificates"].map((name) => [name, h("div", { id: `task-${name}` })]));
     const section = (title, ...content) => h("section", { "aria-label": title }, h("h2", {}, title), content);
     this.body = h("div", { class: "task-body", hidden: true },
       this.parts.summary,
       h("div", { class: "task-columns" },
         h("div", {}, section("Timeline", this.parts.stages)),
         h("div", {}, section("Why this server", this.parts.choice), section("Fuel and money", this.parts.money), section("Proof", this.proof.element))),
+      section("Limits and hashes", this.parts.details),
       section("Signatures", this.parts.signed, this.parts.certificates));
     this.loadingNote = h("p", { class: "muted" }, "Reading the task.");
     append(root,
-      h("p", { class: "crumb" }, link("#/city", "City"), " / task"),
+      h("p", { class: "crumb" }, link("#/tasks", "Tasks"), " / task"),
       h("h1", { class: "task-title" }, "Task ", h("code", { title: id }, shortHex(id, 8, 6))),
       h("div", { class: "panel task-now" }, h("p", { class: "task-now-head" }, this.state, " ", this.since), this.sentence, this.progress),
       this.loadingNote, this.body);
@@ -83,7 +85,8 @@ class TaskView {
     this.body.hidden = false;
     const signed = decodeSignatures(loader);
     const info = this.platform.info;
-    this.#updatePart("summary", [task.state, task.executor, task.result, task.confirmed_by], () => this.#summary(task));
+    this.#updatePart("summary", [task.state, task.executor, task.result, task.confirmed_by, task.batch, loader.batch?.chain_tx], () => this.#summary(task));
+    this.#updatePart("details", [task.result, task.reopened], () => this.#details(task));
     this.#updatePart("stages", [loader.events.length, loader.round?.closed_ms, loader.batch, loader.settlement, signed.task?.hash, signed.result?.hash],
       () => drawStages(buildStages(loader, signed), timeWithUtc));
     this.#updatePart("choice", [loader.round?.round, loader.round?.closed_ms, why?.choice, task.round], () => drawServerChoice(loader));
@@ -129,22 +132,31 @@ class TaskView {
 
   #summary(task) {
     const { offer } = task;
-    const { runtime, run_ms: runMs, files = [] } = offer.long ?? {};
     const confirmedBy = task.confirmed_by?.map((id) => `server ${id}`).join(" and ");
     return factList([
       ["Task id", copyableHex(task.id, "task id")],
-      ["Device", copyableHex(offer.ue, "device's address")],
-      ["Kernel", [kernelName(offer.module_digest), " ", copyableHex(offer.module_digest, "module digest")]],
-      ["Runtime", offer.long ? runtimeName(runtime) : null],
-      ["Source", `server ${offer.source}`],
-      ["Executor", task.executor === null ? "none yet" : `server ${task.executor}`],
+      ["Device", [accountLink(offer.ue), " ", copyableHex(offer.ue, "device's address")]],
+      ["Program", [programLink(offer.module_digest), " ", copyableHex(offer.module_digest, "module digest")]],
+      ["Runtime", offer.long ? runtimeName(offer.long.runtime) : null],
+      ["Source", serverLink(offer.source)],
+      ["Executor", task.executor === null ? "none yet" : serverLink(task.executor)],
+      ["Allocated in", task.round === null ? null : roundLink(task.round)],
+      ["Payment", task.batch === null ? null : batchLink(task.batch)],
+      ["On Ethereum", task.state === "SETTLED" && this.loader.batch?.chain_tx ? chainTxLink(this.loader.batch.chain_tx) : null],
+      ["Result", task.result ? [h("code", {}, task.result.code), " ", copyableHex(task.result.result_digest, "result digest")] : "none yet"],
+      ["Verified", confirmedBy ? `the same on ${confirmedBy}` : offer.flags & VERIFY ? "asked for" : null],
+    ]);
+  }
+
+  #details(task) {
+    const { offer } = task;
+    const { run_ms: runMs, files = [] } = offer.long ?? {};
+    return factList([
       ["Input", [formatBytes(offer.input_octets), ", sealed: ", copyableHex(offer.input_digest, "digest of the sealed input")]],
       ["Files", files.length ? `${files.length}, ${formatBytes(files.reduce((sum, { size }) => sum + size, 0))} in all` : null],
       ["Deadline", timeWithUtc(offer.deadline_ms)],
       ["Desired", formatDuration(offer.desired_ms)],
       ["Limits", `${formatFuel(offer.fuel_limit)}, ${runMs ? `${formatDuration(runMs)} of processor time, ` : ""}${formatBytes(offer.memory_pages * 65_536)} of memory, ${formatBytes(offer.output_octets)} out`],
-      ["Result", task.result ? [h("code", {}, task.result.code), " ", copyableHex(task.result.result_digest, "result digest")] : "none yet"],
-      ["Verified", confirmedBy ? `the same on ${confirmedBy}` : offer.flags & VERIFY ? "asked for" : null],
       ["Sealed result", task.result?.cipher_digest ? [copyableHex(task.result.cipher_digest, "digest of the sealed result"),
         ` kept by servers ${task.result.holders.join(", ")} too`] : null],
       ["Result key", copyableHex(offer.result_key, "hash of the result key")],

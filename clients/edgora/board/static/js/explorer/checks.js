@@ -1,0 +1,53 @@
+// The two checks of a result: the certificates that a quorum signed, and the audits that computed it again.
+
+import { append, copyableHex, h, taskLink, timeElement } from "../dom.js";
+import { fetchValidators } from "../ledger/validators.js";
+import { blockLink, linkList, serverLink } from "../links.js";
+import { Problem } from "../platform.js";
+import { decodeSignatures } from "../task/signatures.js";
+import { pageHead, sendOne, showList, showRecord, stopAll } from "./pages.js";
+
+export const mount = (root, platform, params) => (params.route === "audits" ? mountAudits : mountResults)(root, platform, params);
+
+function mountResults(root, platform, params) {
+  const validators = [];
+  let certificates = new Map(); // of the tasks that are shown
+  const fetchCertificate = async (id, signal) => {
+    const proofs = await platform.get(`/v1/tasks/${id}/proof`, { signal }).catch((error) => {
+      if (!(error instanceof Problem)) throw error;
+      return { items: [] }; // its blocks are no longer stored
+    });
+    for (const { epoch } of proofs.items) validators[epoch] ??= await fetchValidators(platform, epoch, signal);
+    return decodeSignatures({ proofs, validators }).certificates.findLast(({ name }) => name === "RESULT_HASH");
+  };
+  append(root, pageHead("Certified results", "A quorum of servers signs the hash of each result. That proves what its server reported; only an audit shows that it is right."));
+  return stopAll(showList(root, platform, params, {
+    name: "results", path: "/v1/tasks", limit: 12, caption: "The results of the newest tasks", empty: ["No task yet. ", sendOne(), "."],
+    headings: ["Task", "Run by", "Hash of the result", "Reported in", "Signed by"],
+    async complete(tasks, signal) {
+      const found = new Map();
+      for (const { id, result } of tasks) if (result) found.set(id, certificates.get(id) ?? await fetchCertificate(id, signal));
+      certificates = found;
+    },
+    cells({ id, executor, result, state }) {
+      const certificate = certificates.get(id);
+      return [taskLink(id), executor === null ? "" : serverLink(executor), result ? copyableHex(result.result_digest, "result's hash") : state === "OPEN" || state === "ASSIGNED" ? "not yet" : "no result",
+        certificate ? blockLink(certificate.height) : "", linkList(certificate?.signers ?? [], serverLink)];
+    },
+  }));
+}
+
+function mountAudits(root, platform, params) {
+  append(root, pageHead("Audits", "Other servers compute a sample of the results again. If they outvote a server, its user pays nothing and the server is fined."));
+  return stopAll(
+    showRecord(root, platform, "/v1/info", ({ params: { audit_bps } }) => h("p", {}, `The ledger draws ${audit_bps / 100} % of the repeatable results at random. Native Python runs may differ without a lie: nobody is fined for them, and they are counted here only if confirmed.`)),
+    showList(root, platform, params, {
+      name: "audits", path: "/v1/audits", caption: "Verdicts, newest first",
+      empty: ["No audit yet. Send more tasks, or ask for one with ", h("code", {}, "edgora submit --verify"), "."],
+      headings: ["Task", "Verdict", "Run by", "The majority", "Outvoted", "When", "On the ledger"],
+      cells: ({ task, upheld, executor, agreeing, against, time_ms, height }) => [
+        taskLink(task), h("span", { class: "tag", "data-kind": upheld ? "good" : "bad" }, upheld ? "confirmed" : "refuted"), executor === null ? "" : serverLink(executor),
+        linkList(agreeing, serverLink), against.length ? linkList(against, serverLink) : "nobody", timeElement(time_ms), blockLink(height),
+      ],
+    }));
+}

@@ -1,0 +1,59 @@
+// What the explorer's pages are made of: a heading, a record that stays current, and a list with pages.
+
+import { append, capitalize, h, link, setChildren } from "../dom.js";
+import { LiveTable } from "../live-table.js";
+import { Problem } from "../platform.js";
+import { Poller } from "../requests.js";
+
+const POLL_MS = 2_000;
+const PAGE_SIZE = 25;
+
+export const pageHead = (title, ...about) => h("div", { class: "view-head" }, h("h1", {}, title), h("p", { class: "muted" }, about));
+export const problemText = ({ message, body }) => `${capitalize(message)}.${body?.fix ? ` ${capitalize(body.fix)}.` : ""}`;
+export const sendOne = () => link("#/try", "Send one");
+
+// Return the function that unmounts a view with these pollers.
+export const stopAll = (...pollers) => () => { for (const poller of pollers) poller.stop(); };
+
+// Append `draw(record)` for the resource at `path`, and replace it when it would look different. Return its poller.
+export function showRecord(root, platform, path, draw) {
+  let shown = h("div", {}, h("p", {}, "Asking the node."));
+  append(root, shown);
+  return new Poller(POLL_MS, async (signal) => {
+    const drawn = h("div", {}, await platform.get(path, { signal }).then(draw, (error) => {
+      if (!(error instanceof Problem)) throw error;
+      return h("p", {}, `${capitalize(error.message)}.`);
+    }));
+    if (drawn.isEqualNode(shown)) return;
+    shown.replaceWith(drawn);
+    shown = drawn;
+  });
+}
+
+// Append one page of the list at `path`, and return its poller. The page's cursor stands in the URL under `name`, which
+// is also the table's class. `cells(item)` makes a row. `complete(items, signal)` may first fetch what their rows need.
+export function showList(root, platform, params, { name, path, filters = {}, caption, headings, cells, empty, limit = PAGE_SIZE, complete }) {
+  const cursor = params.query.get(name);
+  const query = new URLSearchParams({ ...filters, limit, ...(cursor ? { cursor } : {}) });
+  const pageLink = (text) => link("#", text, { class: "button", hidden: true });
+  const [newest, older] = [pageLink("Newest"), pageLink("Older")];
+  Object.assign(newest, { hidden: !cursor, href: params.withQuery({ [name]: null }) });
+  const table = new LiveTable(caption, headings, { empty: "Asking the node.", class: name });
+  append(root, table.element, h("p", { class: "tools" }, newest, older));
+  return new Poller(POLL_MS, async (signal) => {
+    let page = { items: [], cursor: null };
+    try {
+      page = await platform.get(`${path}?${query}`, { signal });
+      table.empty = empty;
+    } catch (error) {
+      if (!(error instanceof Problem)) throw error;
+      table.empty = `${capitalize(error.message)}.`;
+    }
+    await complete?.(page.items, signal);
+    table.show(page.items.map((item, index) => {
+      const row = cells(item);
+      return { key: item.id ?? index, version: h("p", {}, row).textContent, cells: () => row };
+    }));
+    Object.assign(older, { hidden: page.cursor === null, href: params.withQuery({ [name]: page.cursor }) });
+  });
+}

@@ -1,0 +1,36 @@
+// The page of a transaction of the ledger, and that of a transaction on Ethereum.
+
+import { append, copyableHex, factList, formatInteger, h, link, money, table } from "../dom.js";
+import { KIND_DESCRIPTIONS, subjectLink } from "../ledger/block-page.js";
+import { addressLink, batchLink, blockLink, linkList } from "../links.js";
+import { TRANSFER_TABLE } from "./accounts.js";
+import { pageHead, showRecord, stopAll } from "./pages.js";
+
+export function mount(root, platform, { route, id }) {
+  if (route === "tx") {
+    append(root, pageHead("Ledger transaction", "A signed message that the servers have ordered by PBFT. It costs no gas."));
+    return stopAll(showRecord(root, platform, `/v1/tx/${id.toLowerCase()}`, ledgerTransaction));
+  }
+  append(root, pageHead("Ethereum transaction", "A call of the contract that holds the deposits. Gas is Ethereum's measure of what a call costs."));
+  return stopAll(showRecord(root, platform, `/v1/chain/tx/${id.toLowerCase()}`, chainTransaction));
+}
+
+function ledgerTransaction({ tx, tx_hash, receipt, height, level }) {
+  if (!tx) return h("p", {}, "No block on this node has this transaction. ", link(`#/search?q=${tx_hash}`, "Search on Ethereum too"), ".");
+  return factList([
+    ["Hash", copyableHex(tx.hash, "hash")], ["Kind", [tx.kind_name, " ", h("span", { class: "muted" }, KIND_DESCRIPTIONS[tx.kind_name])]],
+    ["About", subjectLink(tx)], ["Sender", addressLink(tx.sender)], ["Ordered in", blockLink(height)],
+    ["Outcome", receipt.code === 0 ? "accepted" : `refused: ${receipt.sentence}`], ["Certified", level === "CERTIFIED" ? "yes, by a quorum" : "not yet"],
+    ["Signature", copyableHex(tx.signature, "signature")], ["Payload", copyableHex(tx.payload, "payload")],
+  ]);
+}
+
+function chainTransaction({ hash, block, gas_used, gas_fee, batches, transfers }) {
+  return [
+    factList([
+      ["Hash", copyableHex(hash, "hash")], ["Pays", batches.length ? linkList(batches, batchLink) : null], ["Ethereum block", formatInteger(block)],
+      ["Gas used", formatInteger(gas_used)], ["Fee for the gas", gas_fee && [money(gas_fee), ", paid by its sender"]],
+    ]),
+    transfers.length ? table("The money that it moved", TRANSFER_TABLE.headings, transfers.map(TRANSFER_TABLE.cells)) : null,
+  ];
+}

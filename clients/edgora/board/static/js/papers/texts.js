@@ -1,0 +1,44 @@
+// What the page says about the five papers and their solvers. Another paper gets its page too, without these words.
+
+// In the order in which they act on a task.
+export const PAPERS = new Map(Object.entries({
+  privacy: {
+    title: "Mine on the phone, or on a server?", source: "Nguyen, Pathirana, Ding and Seneviratne, 2019",
+    question: "A phone that sends its mining puzzles to a server saves energy, but shows the server where it is and how it is used. When should it send them?",
+  },
+  tcr: {
+    title: "The most trust for its cost", source: "Qian, Liu and Zhao, 2024",
+    question: "Phones share the servers' radio and processors, and a phone trusts a server more if it gets more of them. Which server and which share give the most trust for the delay and energy?",
+  },
+  dpe: {
+    title: "The most data for time and energy", source: "Qian and Zhao, 2025",
+    question: "A phone can compute a part of its task itself, and send the rest to a server. Which server and which share process the most data for the delay and energy?",
+  },
+  mta: {
+    title: "Which server runs which task?", source: "Wang, Hu, Xu and Jiang, 2022",
+    question: "Edge servers differ in price and room, and can pass tasks to each other. Which server should run each task, so that together they earn the most?",
+  },
+  baas: {
+    title: "Who gets tasks and hash power?", source: "Nguyen, Pathirana, Ding and Seneviratne, 2020",
+    question: "Edge servers compute for users, and also mine blocks with the hash power that they are granted. Who should get each task and how much hash power, so that quick and reliable servers are rewarded?",
+  },
+}));
+
+const SOLVERS = new Map(Object.entries({
+  qlearning: "Q-learning", ddqn: "double DQN", dqn: "DQN", dashf: "DASHF", daur: "DAUR", DRLO: "deep Q-network", RLO: "Q-learning",
+  greedy: "the paper's greedy", priced: "Edgora's solver", exact: "exact optimum", VI: "value iteration", myopic: "best for this slot", EO: "always send", NO: "never send",
+  gucaa: "greedy, equal shares", rucaa: "random, equal shares", aauco: "best servers, equal shares", gucro: "greedy, best shares",
+}));
+
+// Return the words for a policy such as "tcr:dashf".
+export const solverName = (policy) => SOLVERS.get(policy.replace(/^\w+:/, "")) ?? policy.replace(/^(baas|privacy):/, "");
+
+// What a visitor must know to read a decision of each kind.
+export const NOTES = {
+  round: "Utility is what the servers earn above their lowest prices. Latency is what the market expects.",
+  plan: "Each phone sends a share of its work, which its server computes at the given speed. Fuel counts instructions. Values are as planned, by the paper's model.",
+  grants: "The winner of a race may send the next payment to Ethereum. The value is the reputation that the winner is expected to have.",
+  slot: "The reward is privacy minus cost, for this slot alone. A policy may accept less now, so that less work waits later.",
+};
+
+export const KINDS = new Map(Object.entries({ round: "round", plan: "plan", grants: "mining race", slot: "time slot" }));
