@@ -140,7 +140,12 @@ def recovery(found: Any) -> Iterator[str]:
 def virtual(found: Any) -> Iterator[str]:
     yield table(
         "case | servers | phones | tasks | tasks a second | MiB",
-        columns(found, "case servers phones tasks tasks_per_s peak_mib"),
+        columns((row for row in found if row["share"] is None), "case servers phones tasks tasks_per_s peak_mib"),
+    )
+    rows = [row for row in found if row["share"] is not None]
+    yield table(
+        "{servers:,} servers, {phones:,} phones | tasks a second | %".format_map(rows[0]),
+        ([row["case"], row["tasks_per_s"], 100 * row["share"]] for row in rows),
     )
 
 

@@ -140,14 +140,17 @@ def bench_virtual(
         bool, typer.Option("--large", help="Also run 1,000 phones and 64 servers for ten virtual minutes.")
     ] = False,
 ) -> CommandResult:
-    """Measure the speed and memory of runs in virtual time."""
+    """Measure the speed and memory of runs in virtual time, and what policies cost in a large city."""
+    from edgora.deploy.benchmarks.virtual import bench_deciders
     from edgora.deploy.benchmarks.virtual import bench_virtual as measure
 
     results = []
-    for case in ("sparse", "busy", "large", "ideal") if large else ("sparse", "busy", "ideal"):
+    for case in ("sparse", "busy", *["large"] * large, "ideal", "walking"):
         with progress.status(f"running the case {case}"):
             results.append(measure(case))
-    columns = "case | servers | phones | virtual s | tasks | missed | processor s | tasks/s | peak MiB"
+    with progress.status("comparing policies"):
+        results += bench_deciders()
+    columns = "case | servers | phones | virtual s | tasks | missed | processor s | tasks/s | peak MiB | share"
     return CommandResult(results, build_table("virtual time", columns, map(astuple, results)))
 
 

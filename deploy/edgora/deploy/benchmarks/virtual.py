@@ -1,17 +1,32 @@
 """`edgora bench virtual`: the tasks a second and the memory of runs in virtual time."""
 
+import gc
 import math
 import resource
 import sys
 import time
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import msgspec
+import numpy as np
+from msgspec.structs import replace
 
 from edgora.deploy.scenario import Scenario, parse
 from edgora.deploy.virtual import run_virtual
+from edgora.deploy.virtual.run import VirtualRun
 
-__all__ = ["CASES", "Case", "VirtualSpeed", "bench_virtual", "scenario_of"]
+__all__ = [
+    "CASES",
+    "CITY",
+    "DECIDERS",
+    "Case",
+    "VirtualSpeed",
+    "bench_decider",
+    "bench_deciders",
+    "bench_virtual",
+    "scenario_of",
+]
 
 
 class Case(NamedTuple):
@@ -26,7 +41,19 @@ class Case(NamedTuple):
     platform: str = "market"
 
 
+CITY = Case(1_000, phones=10_000, seconds=2, rate_per_s=10_000, slots=4, run_s=0.25, mobility="stand", platform="ideal")
+"""The case in which policies are compared."""
+_OWN = "edgora.deploy.benchmarks.policies"
+DECIDERS = {
+    "no policy": ("", "any"),
+    "own device policy": ("", f"{_OWN}:Sooner"),
+    "device policy greedy": ("", "greedy"),
+    "Edf": (f"{_OWN}:Edf", "any"),
+    "Device-v0": ("", "any"),
+}
+"""The keys `policy` and `device.policy` of each. In `Device-v0` an agent decides."""
 CASES = {
+    "walking": CITY._replace(seconds=4, rate_per_s=1_000, mobility="walk"),
     "ideal": Case(4, phones=100, seconds=500, rate_per_s=200, slots=16, run_s=0.25, mobility="stand", platform="ideal"),
     "busy": Case(servers=4, phones=100, seconds=30, rate_per_s=200, slots=100, run_s=0.25, mobility="walk"),
     # The size of RayCloudSim's example with Topo4MEC 25N50E: 800 tasks of some 20 s each on 25 nodes, in 15 minutes.
@@ -48,6 +75,8 @@ class VirtualSpeed(msgspec.Struct, frozen=True):
     tasks_per_s: float
     peak_mib: int
     """The most memory that the process has held, in this case or an earlier one."""
+    share: float | None = None
+    """For one of `DECIDERS`: its rate as a share of that without a policy."""
 
 
 def scenario_of(case: Case) -> Scenario:
@@ -90,15 +119,61 @@ def bench_virtual(name: str) -> VirtualSpeed:
     began_s = time.process_time()
     tasks = run_virtual(scenario_of(case)).tasks
     cpu_s = time.process_time() - began_s
+    return _speed(name, case, len(tasks), sum(task.missed for task in tasks), cpu_s)
+
+
+def bench_deciders(case: Case = CITY) -> Iterator[VirtualSpeed]:
+    """Run the same tasks with each of `DECIDERS`."""
+    first = None
+    for name in DECIDERS:
+        speed = bench_decider(name, case)
+        first = first or speed
+        yield replace(speed, share=round(speed.tasks_per_s / first.tasks_per_s, 4))
+
+
+def bench_decider(name: str, case: Case = CITY) -> VirtualSpeed:
+    """Run one of `DECIDERS`. Building the city and its tasks is not timed: it would bring all shares nearer to 1."""
+    scenario, (policy, device_policy) = scenario_of(case), DECIDERS[name]
+    # Phones are slow, because a task that stays on its phone is less work to simulate.
+    device = replace(scenario.device, policy=device_policy, speed=_SPEED // 10)
+    play = _step_through if name == "Device-v0" else _run_through
+    return _speed(name, case, *play(replace(scenario, policy=policy, device=device)))
+
+
+def _run_through(scenario: Scenario) -> tuple[int, int, float]:
+    """Return the tasks, the missed ones, and the processor's seconds."""
+    run = VirtualRun(scenario)
+    gc.collect()  # an earlier run's garbage
+    began_s = time.process_time()
+    tasks = run.finish().tasks
+    cpu_s = time.process_time() - began_s
+    return len(tasks), sum(task.missed for task in tasks), cpu_s
+
+
+def _step_through(scenario: Scenario) -> tuple[int, int, float]:
+    """The same for an agent that takes the action with the least estimated time."""
+    from edgora.deploy.virtual.device_env import DeviceEnv  # only this case needs Gymnasium
+
+    env = DeviceEnv(scenario)
+    observation, info = env.reset(seed=scenario.seed)
+    gc.collect()
+    steps, is_over, began_s = 0, False, time.process_time()
+    while not is_over:
+        observation, _, is_over, _, info = env.step(np.int64(observation[:, 0].argmin()))
+        steps += 1
+    return steps, round(steps * info["figures"]["missed_share"]), time.process_time() - began_s
+
+
+def _speed(name: str, case: Case, tasks: int, missed: int, cpu_s: float) -> VirtualSpeed:
     peak_bytes = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
     return VirtualSpeed(
         case=name,
         servers=case.servers,
         phones=case.phones,
         virtual_s=case.seconds,
-        tasks=len(tasks),
-        missed=sum(task.missed for task in tasks),
+        tasks=tasks,
+        missed=missed,
         cpu_s=round(cpu_s, 2),
-        tasks_per_s=round(len(tasks) / cpu_s),
+        tasks_per_s=round(tasks / cpu_s),
         peak_mib=peak_bytes >> 20,
     )
