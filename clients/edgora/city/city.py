@@ -4,37 +4,36 @@ Times are milliseconds since the start of the run, and may be asked for in any o
 step before it. Servers are numbered as in the scenario.
 """
 
+import copy
 import math
 import threading
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import cached_property
-from itertools import count, islice
-from typing import NamedTuple
+from typing import Any, NamedTuple, Self
 
 import numpy as np
 
-from edgora.allocator.formats.arrays import Bools, Floats, Ints
-from edgora.allocator.radio import Channel, Fading, PathLoss, distances, shannon
-from edgora.city.channel import FADING, HANDOVER, PATH_LOSS, SHADOWING, Handover, Shadowing
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.city.energy import ENERGY, Batteries, Energy
 from edgora.city.groups import Profile
 from edgora.city.jobs import DecidedTask, draw_jobs
-from edgora.city.mobility import Point
+from edgora.city.mobility import Crowd, Point
 from edgora.city.models import make_model
 from edgora.city.settings import CitySettings, Group, Workload
+from edgora.city.steps import CHANNEL_MODELS, Step, Stepper
 from edgora.city.ways import Ways
 from edgora.wire.errors import Refused
 
 __all__ = ["MAX_PHONE_STEPS", "City", "Phones", "Site"]
 
 MAX_PHONE_STEPS = 20_000_000
-"""The most phones x steps of a run. Each takes 33 bytes."""
+"""The most phones x steps of a run. Each takes 11 bytes."""
 _KEPT_GAINS = 32
-"""The gains of all links are large, so only those of the newest steps are kept. Older ones are computed again."""
+_KEPT_BYTES = 16 * 2**20
+"""Positions, and the gains of all links, are kept only for the newest steps that fit. Older ones are computed again."""
 _GIVE_UP_MS = 60_000
 """A transmission that has not ended after this long goes on at its mean rate so far."""
-_SHADOWING, _FADING = 23, 29  # these separate the seed's streams of random numbers
 
 
 class Site(NamedTuple):
@@ -68,16 +67,6 @@ class Phones(NamedTuple):
     """A factor on each link's gain that never changes (ues, servers)."""
 
 
-class _Step(NamedTuple):
-    positions: Floats
-    serving: Ints
-    rate: Floats
-    changed: Bools
-    """Whether the phone has handed over at the start of this step."""
-    sharers: Ints
-    """For each server, the phones that divide its band; at least 1."""
-
-
 class City:
     """The phones and servers of one scenario with one seed. Raises Refused for a model that cannot be made."""
 
@@ -91,18 +80,41 @@ class City:
             raise Refused("no server has a radio", field="servers", fix="leave radio = true for at least one")
         self._check_size(int(1000 * settings.seconds) // settings.step_ms if workloads else 0)
         self.energy: Energy = make_model(ENERGY, settings.energy, "city.energy")
-        ways = Ways(settings, phones.groups, self.ues)
+        ways = self._ways = Ways(settings, phones.groups, self.ues)
         self.reading = ways.describe([(site.x_m, site.y_m) for site in sites], phones.area_m)
         """How the files of positions were read, if there are any."""
         self.profiles = list(phones.profiles)
         """Each phone, which is present only while both its group and its file of positions say so."""
         for ue, seconds in ways.presences():
             self.profiles[ue] = self.profiles[ue].within(*seconds)
-        self._steps: list[_Step] = []
-        self._gains: deque[Floats] = deque(maxlen=_KEPT_GAINS)
-        self._coming = self._play(ways)
+        self._present = phones._replace(profiles=self.profiles)
+        self._is_still = (
+            all(getattr(settings, name) == getattr(CitySettings(), name) for name in CHANNEL_MODELS)
+            and not any(phone.arrives_ms or phone.leaves_ms < math.inf for phone in self.profiles)
+            and not self.has_movement
+        )
+        """With the default models nobody moves and nothing fades, so all steps are the first."""
+        self._steps: list[Step] = []
+        self._gains: deque[Floats] = deque(maxlen=min(_KEPT_GAINS, _KEPT_BYTES // (8 * self.ues * len(sites))))
+        self._positions: deque[Floats] = deque(maxlen=max(1, _KEPT_BYTES // (16 * self.ues)))
+        self._stepper = Stepper(settings, sites, self._present, ways.crowd(phones.starts, phones.area_m, seed), seed)
+        self._past_gains: Stepper | None = None
+        self._past_positions: tuple[int, Crowd, Floats] | None = None
+        """Second passes through time for what is no longer kept. Each goes on from the step that was last asked for."""
         self._stepping = threading.Lock()  # a live policy asks from a thread of its own
         self._step(0)  # a wrong model is refused before anything runs
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> Self:
+        """Return a city that goes on by itself. The two share what never changes, such as past steps."""
+        with self._stepping:
+            twin = memo[id(self)] = copy.copy(self)
+            memo.update({id(part): part for part in (self._present, self.phones.starts, self.profiles, self.sites)})
+            vars(twin).update(
+                {name: copy.deepcopy(vars(self)[name], memo) for name in ("energy", "_stepper")}
+                | {name: vars(self)[name].copy() for name in ("_steps", "_gains", "_positions")}
+                | {"_past_gains": None, "_past_positions": None, "_stepping": threading.Lock()}
+            )
+        return twin
 
     @property
     def has_movement(self) -> bool:
@@ -125,10 +137,21 @@ class City:
 
     def positions(self, at_ms: float) -> Floats:
         """Return where all phones are, in metres (ues,2)."""
-        return self._step(at_ms).positions
+        self._step(at_ms)
+        index = self._index(at_ms)
+        with self._stepping:
+            if (age := len(self._steps) - index) <= len(self._positions):
+                return self._positions[-age]
+            if self._past_positions is None or self._past_positions[0] > index:
+                self._past_positions = -1, self._new_crowd(), self._positions[0]
+            reached, crowd, positions = self._past_positions
+            for step in range(reached + 1, index + 1):
+                positions = crowd.positions(step * self.settings.step_ms / 1000)
+            self._past_positions = index, crowd, positions
+            return positions
 
     def position(self, ue: int, at_ms: float) -> Point:
-        x, y = self._step(at_ms).positions[ue].tolist()
+        x, y = self.positions(at_ms)[ue].tolist()
         return x, y
 
     def serving(self, ue: int, at_ms: float) -> int:
@@ -136,13 +159,13 @@ class City:
         return self._step(at_ms).serving.item(ue)
 
     def all_serving(self, at_ms: float) -> Ints:
-        return self._step(at_ms).serving
+        return self._step(at_ms).serving.astype(np.int64)
 
     def rate(self, ue: int, at_ms: float, power_w: float | None = None) -> float:
         """Return the bit/s between the phone and its server, if the sender has this power or else the fleet's."""
         return self._rate(self._step(at_ms), ue, power_w)
 
-    def _rate(self, step: _Step, ue: int, power_w: float | None) -> float:
+    def _rate(self, step: Step, ue: int, power_w: float | None) -> float:
         rate = step.rate.item(ue)
         if power_w is None or power_w == self.phones.power_w or self.settings.rate_bits_s:
             return rate
@@ -159,7 +182,14 @@ class City:
             age = len(self._steps) - index
             if age <= len(self._gains):
                 return self._gains[-age]
-            return next(islice(self._play(Ways(self.settings, self.phones.groups, self.ues)), index, None))[1]
+            past = self._past_gains
+            if past is None or past.index > index:
+                past = self._past_gains = Stepper(
+                    self.settings, self.sites, self._present, self._new_crowd(), self._seed
+                )
+            while past.index < index:
+                past.advance(with_gains=past.index + 1 == index)
+            return past.gains
 
     def air_ms(self, ue: int, at_ms: float, bits: float, power_w: float | None = None) -> float:
         """Return how long `bits` take from `at_ms` on, through changes of rate and the silence of handovers."""
@@ -192,89 +222,22 @@ class City:
         return 0.0 if sender == receiver else self.delay_ms(sender, receiver) + 1000 * size / self.sites[sender].uplink
 
     def _index(self, at_ms: float) -> int:
-        return int(at_ms // self.settings.step_ms) if at_ms > 0 else 0
+        return int(at_ms // self.settings.step_ms) if at_ms > 0 and not self._is_still else 0
 
     def _check_size(self, steps: int) -> None:
         if steps * self.ues > MAX_PHONE_STEPS:
             detail = f"{self.ues:,} phones in {steps:,} steps are more than {MAX_PHONE_STEPS:,} positions"
             raise Refused(detail, field="city.step_ms", fix="raise city.step_ms, or shorten the run")
 
-    def _step(self, at_ms: float) -> _Step:
+    def _step(self, at_ms: float) -> Step:
         index = self._index(at_ms)
         while len(self._steps) <= index:
             self._check_size(index)
             with self._stepping:
-                step, gains = next(self._coming)
-                self._steps.append(step)
-                self._gains.append(gains)
+                self._steps.append(self._stepper.advance(with_gains=bool(self._gains.maxlen)))
+                self._gains.append(self._stepper.gains)
+                self._positions.append(self._stepper.positions)
         return self._steps[index]
 
-    def _play(self, ways: Ways) -> Iterator[tuple[_Step, Floats]]:
-        """Yield each step with the gains of all links. It makes its own models, since a user's may keep a state."""
-        settings, phones, seed = self.settings, self.phones, self._seed
-        path_loss: PathLoss = make_model(PATH_LOSS, settings.path_loss, "city.path_loss")
-        shadowing: Shadowing = make_model(SHADOWING, settings.shadowing, "city.shadowing")
-        fading: Fading = make_model(FADING, settings.fading, "city.fading")
-        handover: Handover = make_model(HANDOVER, settings.handover, "city.handover")
-        crowd = ways.crowd(phones.starts, phones.area_m, seed)
-        arrives_ms, leaves_ms = np.array([(phone.arrives_ms, phone.leaves_ms) for phone in self.profiles]).T
-        shadow_rng, fading_rng = (np.random.default_rng([seed, stream]) for stream in (_SHADOWING, _FADING))
-        places = [(site.x_m, site.y_m) for site in self.sites]
-        has_radio = np.array([site.radio for site in self.sites])
-        channel = Channel(phones.bandwidth_hz, settings.noise_w_per_hz)
-        shape = (self.ues, len(places))
-        shadow_db, everyone = np.zeros(shape), np.arange(self.ues)
-        # With the default models nobody moves and nothing fades, so all steps are the first.
-        models = ("path_loss", "shadowing", "fading", "handover")
-        is_still = all(getattr(settings, name) == getattr(CitySettings(), name) for name in models)
-        is_still &= not (arrives_ms.any() or leaves_ms.min() < math.inf or self.has_movement)
-        before: _Step | None = None
-        for index in count():
-            began_ms = index * settings.step_ms
-            is_there = np.maximum(arrives_ms, began_ms) < np.minimum(leaves_ms, began_ms + settings.step_ms)
-            has_stayed = is_there & (arrives_ms < began_ms)  # a newcomer takes the strongest server
-            positions = crowd.positions(began_ms / 1000)
-            moved_m = np.full(self.ues, math.inf) if before is None else np.hypot(*(positions - before.positions).T)
-            shadow_db = _checked(shadowing.decibels(shadow_db, moved_m[:, None], shadow_rng), shape, "shadowing")
-            mean = _checked(path_loss.gain(distances(positions, places)), shape, "path_loss", least=0.0)
-            mean = mean * has_radio * (10.0 ** (shadow_db / 10.0) if shadow_db.any() else 1.0)
-            gain_db = 10.0 * np.log10(mean, out=np.full(shape, -math.inf), where=mean > 0)
-            serving = gain_db.argmax(axis=1)
-            if before is not None:
-                chosen = _checked_servers(handover.choose(before.serving.copy(), gain_db), self.ues, has_radio)
-                serving = np.where(has_stayed, chosen, serving)
-            gains = mean * _checked(fading.factor(fading_rng, shape), shape, "fading", least=0.0)
-            if phones.fixed_fading is not None:
-                gains *= phones.fixed_fading
-            sharers = np.maximum(
-                1, np.bincount(serving[is_there], minlength=len(places)) * (settings.sharing == "even")
-            )
-            band, gain = 1.0 / sharers[serving], gains[everyone, serving]
-            if settings.rate_bits_s is not None:
-                rate = settings.rate_bits_s * band
-            elif settings.noise_w is not None:
-                rate = shannon(phones.bandwidth_hz * band, phones.power_w * gain / settings.noise_w)
-            else:
-                rate = channel.rate(phones.power_w, gain, band)
-            changed = np.zeros(self.ues, np.bool_) if before is None else has_stayed & (serving != before.serving)
-            before = _Step(positions, serving, np.maximum(rate, 1.0), changed, sharers)
-            yield before, gains
-            while is_still:
-                yield before, gains
-
-
-def _checked(answer: object, shape: tuple[int, int], model: str, least: float = -math.inf) -> Floats:
-    values = np.asarray(answer, dtype=np.float64)
-    if values.shape != shape or not (np.isfinite(values).all() and values.min() >= least):
-        fix = f"return finite numbers{', none negative,' if least == 0 else ''} of shape {shape}: phones by servers"
-        raise Refused(f"city.{model} gives {answer!r:.80}", field=f"city.{model}", fix=fix)
-    return values
-
-
-def _checked_servers(answer: object, ues: int, has_radio: Bools) -> Ints:
-    servers = np.asarray(answer)
-    is_index = servers.shape == (ues,) and servers.dtype.kind in "iu"
-    if not (is_index and servers.min() >= 0 and servers.max() < len(has_radio) and has_radio[servers].all()):
-        fix = f"return, for each of the {ues} phones, the number of a server that has a radio"
-        raise Refused(f"city.handover gives {answer!r:.80}", field="city.handover", fix=fix)
-    return servers.astype(np.int64)
+    def _new_crowd(self) -> Crowd:
+        return self._ways.anew().crowd(self.phones.starts, self.phones.area_m, self._seed)

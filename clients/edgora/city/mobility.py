@@ -1,10 +1,11 @@
 """How people move. A model gives each phone's waypoints; between two of them it moves straight and steadily."""
 
 import math
-from collections.abc import Iterable, Iterator, Sequence
+from array import array
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import Literal, Protocol
+from typing import Any, Literal, Protocol
 
 import numpy as np
 
@@ -203,7 +204,13 @@ MOBILITY = Kind({"stand": Stand, "walk": Walk, "drive": Drive, "nomadic": Nomadi
 class Crowd:
     """All phones on their ways. It holds only the leg that each is on, so its time cannot go back."""
 
-    def __init__(self, ways: Iterable[Iterable[Waypoint]]) -> None:
+    def __init__(
+        self, ways: Iterable[Iterable[Waypoint]], again: Callable[[], Iterable[Iterable[Waypoint]]] | None = None
+    ) -> None:
+        """`again` gives the same ways from their start. A copy needs that, because generators cannot be copied."""
+        self._again = again
+        self._asked = array("I")
+        """The phone of each waypoint so far. A user's model may depend on their order."""
         self._ways = [iter(way) for way in ways]
         firsts = [self._next(ue, -math.inf) for ue in range(len(self._ways))]
         if None in firsts:
@@ -211,7 +218,21 @@ class Crowd:
         self._to: Floats = np.array(firsts, dtype=np.float64)
         self._from: Floats = self._to.copy()
 
+    def __getstate__(self) -> dict[str, Any]:
+        return vars(self) if self._again is None else {**vars(self), "_ways": []}
+
+    def _resume(self, ways: Iterable[Iterable[Waypoint]]) -> None:
+        """Bring a copy's new generators to where those of its original were."""
+        self._ways = [iter(way) for way in ways]
+        for ue, last in {ue: next(self._ways[ue], None) for ue in self._asked}.items():
+            if tuple(self._to[ue]) != tuple((math.inf, *self._from[ue, 1:]) if last is None else last):
+                detail = f"the run cannot be copied: city.mobility gives phone {ue} another way when it is asked again"
+                raise Refused(detail, field="city.mobility", fix="draw only from the rng that waypoints() is given")
+
     def _next(self, ue: int, after_s: float) -> Waypoint | None:
+        if not self._ways and self._again is not None:
+            self._resume(self._again())
+        self._asked.append(ue)
         waypoint = next(self._ways[ue], None)
         if waypoint is not None and not (
             np.shape(waypoint) == (3,) and all(map(math.isfinite, waypoint)) and waypoint[0] >= after_s

@@ -1,11 +1,13 @@
 """Gives each phone the mobility of its group, or else that of the city, with all files of positions on one map."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from typing import Any, Self
 
 import numpy as np
 from msgspec.structs import replace
 
-from edgora.city.mobility import MOBILITY, Crowd, Follow, Mobility, Point
+from edgora.city.mobility import MOBILITY, Crowd, Follow, Mobility, Point, Waypoint
 from edgora.city.models import make_model
 from edgora.city.settings import CitySettings, Group, Model, members
 from edgora.wire.errors import Refused
@@ -21,7 +23,7 @@ class Ways:
     """The models of movement of one run. Each counts its own phones from 0. Raises Refused."""
 
     def __init__(self, settings: CitySettings, groups: Sequence[Group], ues: int) -> None:
-        self._origin = settings.origin
+        self._origin, self._stated = settings.origin, (settings, groups, ues)
         self._models: list[tuple[Mobility, Sequence[int]]] = [
             (self._make(group.mobility, f"groups.{index}.mobility"), phones)
             for index, (group, phones) in enumerate(zip(groups, members(groups).values(), strict=True))
@@ -34,6 +36,14 @@ class Ways:
         if len(centred := {model.file for model, _ in self._files if model.is_centred}) > 1:
             detail = f"{' and '.join(sorted(centred))} are in degrees, and each would be centred on its own middle"
             raise Refused(detail, field="city.origin", fix="give city.origin = [latitude, longitude]")
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> Self:
+        return self  # a copied crowd asks for the models `anew`, and no file needs to be read again
+
+    def anew(self) -> "Ways":
+        """Return the models as they were at the start. Only a user's can have a state."""
+        is_ours = all(type(model) in MOBILITY.built_in.values() for model, _ in self._models)
+        return self if is_ours else Ways(*self._stated)
 
     def _make(self, stated: Model, field: str) -> Mobility:
         model: Mobility = make_model(MOBILITY, stated, field)
@@ -60,9 +70,15 @@ class Ways:
                 yield ue, model.presence_s(member)
 
     def crowd(self, starts: Sequence[Point], area_m: float, seed: int) -> Crowd:
+        return Crowd(self.waypoints(starts, area_m, seed), partial(self._again, starts, area_m, seed))
+
+    def _again(self, starts: Sequence[Point], area_m: float, seed: int) -> list[Iterable[Waypoint]]:
+        return self.anew().waypoints(starts, area_m, seed)
+
+    def waypoints(self, starts: Sequence[Point], area_m: float, seed: int) -> list[Iterable[Waypoint]]:
         ways = {
             ue: model.waypoints(member, starts[ue], area_m, np.random.default_rng([seed, _STREAM, ue]))
             for model, phones in self._models
             for member, ue in enumerate(phones)
         }
-        return Crowd(ways[ue] for ue in range(len(starts)))
+        return [ways[ue] for ue in range(len(starts))]
