@@ -29,11 +29,13 @@ import time
 from collections.abc import Callable
 from fractions import Fraction
 from functools import cached_property
+from operator import attrgetter
 from typing import Any, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
+from edgora.allocator.columns import IdealInstance, columns_of
 from edgora.allocator.formats.arrays import Bools, Floats, Ints
 from edgora.allocator.solvers import Found
 from edgora.allocator.table import REJECTED, Plan, Table, fill_greedily
@@ -57,6 +59,9 @@ _RESOLUTION = 10**9
 """A floating-point solver cannot distinguish plans whose values differ by less than one part in this many."""
 _REPLY_SHARE = 0.15
 """The share of the time budget that is reserved for sending the answer."""
+_TASK_FIELDS = attrgetter(
+    "fuel_limit", "fine_price", "deadline_ms", "input_octets", "output_octets", "file_bytes", "run_ms", "cores"
+)
 
 Survey = Callable[[RoundInstance], Surroundings]
 """Looks up a round's surroundings. It is called only if a policy reads one of them."""
@@ -76,75 +81,68 @@ class LiveRound(RoundView):
     def __init__(self, instance: RoundInstance, survey: Survey | None = None) -> None:
         self._survey = survey
         tasks, servers = instance.tasks, instance.servers
-        for server in servers:
-            if not (server.speed and server.slots and server.uplink):
-                detail = f"server {server.id} of round {instance.round} has speed, slots or uplink 0"
-                raise Refused(detail, field="servers")
         self.instance = instance
-        index = {server.id: i for i, server in enumerate(servers)}
+        (speed, slots, used, uplink, ask, capacity, credit, cores, memory_mib), index, allowed = columns_of(instance)
         # Task arrays have shape (m,) and server arrays (n,1), so that they broadcast to (n,m).
         fuel, price, deadline, inputs, outputs, files, most_ms, wanted_cores = (
-            np.array([getattr(task, name) for task in tasks], dtype=np.int64)
-            for name in (
-                "fuel_limit",
-                "fine_price",
-                "deadline_ms",
-                "input_octets",
-                "output_octets",
-                "file_bytes",
-                "run_ms",
-                "cores",
-            )
-        )
-        speed, slots, used, uplink, ask, capacity, credit, cores = (
-            np.array([getattr(server, name) for server in servers], dtype=np.int64).reshape(-1, 1)
-            for name in ("speed", "slots", "used", "uplink", "fine_ask", "capacity", "credit", "cores")
+            np.array(list(map(_TASK_FIELDS, tasks)), np.int64).reshape(-1, 8).T.copy()
         )
         limit = np.minimum(capacity, credit)
         run_ms = _ceil_div(1000 * fuel, speed)
-        run_ms = np.where((cores > 0) & (most_ms > 0), np.minimum(run_ms, most_ms), run_ms)
-        weight = np.maximum(np.maximum(fuel, _ceil_div(limit, slots)), _memory_weights(instance))
-        seats, seat_weight = np.array([long_seats(server) for server in servers], np.int64).reshape(-1, 2).T[..., None]
-        seated = np.minimum(np.maximum(_ceil_div(weight, seat_weight), wanted_cores), seats) * seat_weight
-        needs_seat = (run_ms > LONG_MS) | (wanted_cores > 1)
-        self.weight: Ints = np.where((cores > 0) & needs_seat, np.maximum(weight, seated), weight)
+        weight = np.maximum(fuel, _ceil_div(limit, slots))
+        if np.count_nonzero(memory_mib):
+            weight = np.maximum(weight, _memory_weights(instance))
+        if np.count_nonzero(cores):
+            run_ms = np.where((cores > 0) & (most_ms > 0), np.minimum(run_ms, most_ms), run_ms)
+            seats, seat_weight = np.array([long_seats(server) for server in servers], np.int64).T[..., None]
+            seated = np.minimum(np.maximum(_ceil_div(weight, seat_weight), wanted_cores), seats) * seat_weight
+            needs_seat = (run_ms > LONG_MS) | (wanted_cores > 1)
+            weight = np.where((cores > 0) & needs_seat, np.maximum(weight, seated), weight)
+        self.weight: Ints = weight
         """The fuel that the task would take from the server's room (n,m)."""
         self.room: Ints = (limit - used)[:, 0]
         """Fuel each server can still take on (n,); negative after a loss of credit."""
-        self.home: Plan = np.array([index.get(task.source, REJECTED) for task in tasks], dtype=np.int64)
+        homes = [index.get(task.source, REJECTED) for task in tasks]
+        self.home: Plan = np.array(homes, dtype=np.int64)
         """The server that holds each task's input (m,), or REJECTED if that server is not in the round."""
         source_live = self.home != REJECTED
-        is_source = np.arange(len(servers))[:, None] == self.home
-        sent = np.tile(inputs + files, (len(servers), 1))
+        # The pairs of a task and its source are few, so they are corrected after all pairs are computed as forwarded.
+        at_home = self._at_home = [(o, j) for j, o in enumerate(homes) if o != REJECTED]
+        sent = inputs + files
+        if any(task.kept for task in tasks):
+            sent = np.tile(sent, (len(servers), 1))
         for j, task in enumerate(tasks):
             for keeper, kept_bytes in task.kept:
                 if keeper in index:
                     sent[index[keeper], j] -= kept_bytes
-        forward_ms = np.zeros_like(sent)
-        forward_ms[:, source_live] = _ceil_div(1000 * sent[:, source_live], uplink[self.home[source_live], 0])
+        forward_ms = _ceil_div(1000 * sent, uplink[self.home, 0]) * source_live if servers else 0
         output_ms = _ceil_div(1000 * outputs, uplink)
-        self.time_ms: Ints = run_ms + np.where(is_source, 0, forward_ms) + output_ms
+        self.time_ms: Ints = run_ms + forward_ms + output_ms
         """T_ij (n,m). It omits the forwarding time if the task's source is not live."""
-        in_time = instance.now_ms + self.time_ms + instance.slack_ms <= deadline
+        for pair in at_home:
+            self.time_ms[pair] = run_ms[pair] + output_ms[pair]
+        in_time = self.time_ms <= deadline - (instance.now_ms + instance.slack_ms)
         fits = self.weight <= self.room[:, None]
-        self.ok: Bools = (price >= ask) & fits & in_time & (is_source | source_live)
+        self.ok: Bools = (price >= ask) & fits & in_time & allowed
         """Whether the market accepts the pair (n,m)."""
-        for j, task in enumerate(tasks):
-            self.ok[[index[i] for i in task.excluded if i in index], j] = False
+        if REJECTED in homes:
+            self.ok &= source_live
         forward_cost = [
             0 if o == REJECTED else servers[o].forward * ((task.input_octets + 1023) // 1024)
-            for task, o in zip(tasks, self.home.tolist(), strict=True)
+            for task, o in zip(tasks, homes, strict=True)
         ]
-        max_margin = max(fuel.tolist(), default=0) * max([*price.tolist(), *ask[:, 0].tolist(), 0])
+        max_margin = max(fuel.tolist(), default=0) * max([*price.tolist(), int(ask.max(initial=0))])
         dtype: type[Any] = np.int64 if max_margin + max(forward_cost, default=0) < 2**63 else np.object_
-        margin = fuel.astype(dtype) * (price.astype(dtype) - ask.astype(dtype))
-        self.worth: Ints | NDArray[np.object_] = margin - np.where(is_source, 0, np.array(forward_cost, dtype=dtype))
+        margin = fuel.astype(dtype, copy=False) * (price - ask)
+        self.worth: Ints | NDArray[np.object_] = margin - np.array(forward_cost, dtype=dtype)
         """The exact W_ij in wei (n,m). The array holds Python integers if int64 could overflow."""
+        for pair in at_home:
+            self.worth[pair] = margin[pair]
         # The fields of a `RoundView`.
         self._fuel = fuel
         self._used = used[:, 0]
         self.deadline: Floats = (deadline - instance.now_ms) / 1000.0
-        self._is_source, self._output_ms = is_source, output_ms
+        self._output_ms = output_ms
         self.size: Floats = (inputs + files).astype(np.float64)
         self.price: Floats = price / FINE_PER_WHOLE
         self.origin: Plan = self.home
@@ -154,10 +152,11 @@ class LiveRound(RoundView):
     def time(self) -> Floats:
         """The seconds that each pair takes (n,m): T_ij, and what only the surroundings know of the links."""
         around = self.surroundings
-        seconds: Floats = (self.time_ms - self._output_ms * self._is_source * (not around.copies_results)) / 1000.0
-        if around.link_s is not None:
-            at_source = np.where(self.home == REJECTED, 0.0, around.link_s[self.home])
-            seconds += np.where(self._is_source, 0.0, around.link_s[:, None] + at_source)
+        seconds: Floats = self.time_ms / 1000.0
+        if (link_s := around.link_s) is not None:
+            seconds += link_s[:, None] + [0.0 if o == REJECTED else link_s.item(o) for o in self.home.tolist()]
+        for pair in self._at_home:
+            seconds[pair] = (self.time_ms.item(pair) - self._output_ms.item(pair) * (not around.copies_results)) / 1000
         return seconds
 
     @property
@@ -179,7 +178,7 @@ class LiveRound(RoundView):
     @cached_property
     def wanted(self) -> Bools:
         """Pairs that the market accepts and that lose no money."""
-        wanted: Bools = self.ok & (self.worth >= 0).astype(bool)
+        wanted: Bools = self.ok & (self.worth >= 0).astype(bool, copy=False)
         return wanted
 
     @cached_property
@@ -205,8 +204,7 @@ class LiveRound(RoundView):
 
     def value(self, plan: Plan) -> int:
         """Return the exact value of the plan in wei."""
-        tasks = np.flatnonzero(plan != REJECTED)
-        return sum(self.worth[plan[tasks], tasks].tolist())
+        return sum(self.worth.item(i, j) for j, i in enumerate(plan.tolist()) if i != REJECTED)
 
     def pairs(self, plan: Plan) -> tuple[tuple[int, int], ...]:
         """Return the plan as (task index, server id) pairs in ascending order."""
@@ -221,7 +219,8 @@ class LiveRound(RoundView):
         value = self.value(plan)
         return Allocation(
             round=self.instance.round,
-            digest=self.digest,
+            # Hashing a thousand servers takes longer than deciding.
+            digest=Digest(bytes(32)) if isinstance(self.instance, IdealInstance) else self.digest,
             pairs=self.pairs(plan),
             value=to_u128(value),
             bound=None if bound is None else to_u128(self.bound(bound, value)),

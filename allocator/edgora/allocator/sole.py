@@ -11,16 +11,15 @@ broken in favour of the task, where room is left. A user's policy decides it, to
 import time
 import traceback
 from collections.abc import Callable
-from dataclasses import replace
 
 import numpy as np
 
-from edgora.allocator.formats.arrays import Settings
+from edgora.allocator.formats.arrays import Bools, Ints, Settings
 from edgora.allocator.live import LiveRound, Survey
 from edgora.allocator.policies import policy_runner
 from edgora.allocator.registry import PolicyError
 from edgora.allocator.solvers import Search
-from edgora.allocator.table import REJECTED, Plan, Table, fill_greedily
+from edgora.allocator.table import REJECTED, Plan, Weights, fill_greedily
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
@@ -56,7 +55,8 @@ class SolePolicy:
         """
         started = self._clock()
         live = LiveRound(instance, self.survey)
-        table = replace(live.table, room=live.table.room.copy())  # a policy may count its own room down
+        table = live.table
+        room, feasible = table.room.copy(), table.feasible.copy()  # a policy may write to its own
         # With one seed for all rounds, `random` would send the first task of every round to the same server.
         seed = (self._seed * 1_000_003 + instance.round) % 2**63
         deadline = None if budget_s is None else started + _THINKING_SHARE * budget_s
@@ -64,7 +64,7 @@ class SolePolicy:
             found = self._runner.search(live, Search(seed, deadline, clock=self._clock))
         except Exception as error:  # a user's code may raise anything
             raise self._failure(instance, _described(error)) from error
-        if fault := _fault_of(found.plan, table):
+        if fault := _fault_of(found.plan, feasible, live.weight, room):
             raise self._failure(instance, fault)
         plan = found.plan
         if self._runner.stoppable:  # a solver of ours, and not a user's policy
@@ -90,18 +90,23 @@ def _described(error: Exception) -> str:
     return f"{type(cause).__name__}: {cause}\n{''.join(lines).rstrip()}"
 
 
-def _fault_of(plan: Plan, table: Table) -> str:
+def _fault_of(plan: Plan, feasible: Bools, weight: Ints, room: Weights) -> str:
     """Return why the market would refuse the plan, or "" if it would not."""
-    if np.shape(plan) != (table.m,):
-        return f"its plan has the shape {np.shape(plan)}; it needs one server for each of {table.m} tasks"
+    n, m = feasible.shape
+    taken: dict[int, int] = {}
+    if np.shape(plan) != (m,):
+        return f"its plan has the shape {np.shape(plan)}; it needs one server for each of {m} tasks"
     for task, server in enumerate(plan.tolist()):
-        if not REJECTED <= server < table.n:
-            return f"plan[{task}] is {server}; the servers are 0..{table.n - 1}, and -1 is none"
-        if server != REJECTED and not table.feasible[server, task]:
+        if not REJECTED <= server < n:
+            return f"plan[{task}] is {server}; the servers are 0..{n - 1}, and -1 is none"
+        if server == REJECTED:
+            continue
+        if not feasible[server, task]:
             return f"plan[{task}] is {server}, but table.feasible[{server}, {task}] is false"
-    left = table.left(plan)
-    if (left < 0).any():
-        server = int(left.argmin())
-        room = table.room[server]
-        return f"its plan puts a weight of {room - left[server]} on server {server}, but table.room[{server}] is {room}"
+        taken[server] = taken.get(server, 0) + weight.item(server, task)
+    left, server = min(((room.item(i) - fuel, i) for i, fuel in taken.items()), default=(0, 0))
+    if left < 0:
+        return (
+            f"its plan puts a weight of {taken[server]} on server {server}, but table.room[{server}] is {room[server]}"
+        )
     return ""

@@ -15,6 +15,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, ClassVar, Literal, Protocol
 
+import numpy as np
+
 from edgora.allocator.formats.arrays import Settings, StrictStruct
 from edgora.allocator.formats.files import check_writable, checked_indices, read_settings
 from edgora.allocator.table import Table
@@ -255,5 +257,9 @@ def read_table_answer(answer: object, table: Table) -> Found:
     if isinstance(answer, Found):
         return answer
     plan, bound = plan_and_bound(answer)
+    if type(plan) is np.ndarray and plan.dtype == np.int64 and plan.shape == (table.m,):
+        plan = plan.copy()  # the usual answer, whose conversion would take as long as a small policy
+        plan.flags.writeable = False
+        return Found(plan, bound)
     # The range is wide on purpose: whether the servers exist is checked later, with the rest of the plan.
     return Found(checked_indices("plan", plan, table.m, -(10**15), 10**15), bound)

@@ -68,6 +68,10 @@ class Table:
 
     def weights(self) -> Weights:
         """The weights with shape (n,m), without a copy."""
+        if not self.shared_weight:  # broadcasting takes ten times as long
+            view = self.weight.view()
+            view.flags.writeable = False
+            return view
         return cast("Weights", np.broadcast_to(self.weight, self.value.shape))
 
     def rejected(self) -> Plan:

@@ -1,9 +1,11 @@
 """The energy and the verdict of each task, and what a policy is told of the city. All kinds of run keep the same books."""
 
 from collections.abc import Sequence
+from functools import cached_property
 
 import numpy as np
 
+from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.outcomes import RunOutcome, TaskOutcome
 from edgora.allocator.view import Surroundings
 from edgora.city.city import City
@@ -20,6 +22,19 @@ _MARKET_ROUND_TRIPS = 3
 """A far executor hears of its task and files the result, fetches the input, and has the result copied."""
 
 
+class _ArrayUplinks(Uplinks):
+    """Uplinks whose queues can all be read at once."""
+
+    def __init__(self, servers: int) -> None:
+        super().__init__()
+        self.idle_from_ms = np.full(servers, -np.inf)
+
+    def send(self, sender: int, size: float, bytes_per_s: int, now_ms: float) -> float:
+        took_ms = super().send(sender, size, bytes_per_s, now_ms)
+        self.idle_from_ms[sender] = now_ms + took_ms
+        return took_ms
+
+
 class Accounts:
     """Books what each step of a task takes from its phone's battery and from the servers.
 
@@ -31,7 +46,7 @@ class Accounts:
         self._fleet, self._city = scenario.fleet, city
         self.batteries = city.batteries()
         self._scenario, self._misses, planning = scenario, Misses(scenario, city), scenario.fleet.planning
-        self.uplinks = Uplinks()
+        self.uplinks = _ArrayUplinks(len(city.sites))
         self.devices = Devices(city, self.batteries, self.uplinks, scenario.device, scenario.seed)
         self._device_j = self._server_j = 0.0
         self._warmup_ms = 1000 * scenario.city.warmup_s
@@ -75,17 +90,29 @@ class Accounts:
 
     def surroundings(self, at_ms: float, servers: Sequence[int], ues: Sequence[int]) -> Surroundings:
         """Return the surroundings of a round with these servers, whose tasks come from these phones."""
-        sites, is_market = self._city.sites, self._scenario.platform == "market"
+        is_market = self._scenario.platform == "market"
         trips = (_MARKET_ROUND_TRIPS if is_market else 1) * self._scenario.enforce
-        link_ms = [2 * trips * sites[server].delay_ms + self.uplinks.wait_ms(server, at_ms) for server in servers]
+        positions, delay_ms, joules_per_fuel = self._site_columns
+        rows = slice(len(servers)) if servers == range(len(servers)) else np.array(servers, np.int64)
+        link_ms = 2 * trips * delay_ms + np.maximum(self.uplinks.idle_from_ms - at_ms, 0.0)
         return Surroundings(
             now=at_ms / 1000,
-            server_position=np.array([(sites[server].x_m, sites[server].y_m) for server in servers]),
+            server_position=positions[rows].copy(),
             user_position=self._city.positions(at_ms)[list(ues)],
             battery=np.array([self.batteries.share(ue, at_ms) for ue in ues]),
-            joules_per_fuel=np.array([self._compute_j(server, 1.0, None) for server in servers]),
-            link_s=np.array(link_ms) / 1000,
+            joules_per_fuel=joules_per_fuel[rows].copy(),
+            link_s=link_ms[rows] / 1000,
             copies_results=is_market,
+        )
+
+    @cached_property
+    def _site_columns(self) -> tuple[Floats, Floats, Floats]:
+        """Each server's position, its delay in ms, and its joules for one fuel."""
+        sites = self._city.sites
+        return (
+            np.array([(site.x_m, site.y_m) for site in sites]),
+            np.array([site.delay_ms for site in sites], np.float64),
+            np.array([self._compute_j(server, 1.0, None) for server in range(len(sites))]),
         )
 
     def judge(self, task: TaskOutcome) -> None:

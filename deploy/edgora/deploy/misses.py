@@ -18,6 +18,7 @@ class Misses:
     def __init__(self, scenario: Scenario, city: City) -> None:
         self._scenario, self._params, self._city = scenario, scenario.market_params(), city
         self._margin_ms = (self._params.proposal_ms + self._params.slack_ms) * (scenario.platform == "market")
+        self._top_speed = max(site.speed for site in city.sites)
 
     def reason(self, task: TaskOutcome) -> str:
         """Return what stopped a missed task. Of one that was merely late, that is what took longest."""
@@ -25,8 +26,8 @@ class Misses:
             return task.reason
         spent = {"WAITED_FOR_PARENT": task.parents_ms, "RADIO_TOO_SLOW": task.upload_ms + task.download_ms}
         if task.executor is None and task.latency_ms is None:
-            sites = self._city.sites if task.chosen is None else [self._city.sites[task.chosen]]
-            spent["SERVER_TOO_SLOW"] = 1000 * task.offloaded * task.fuel / max(site.speed for site in sites)
+            speed = self._top_speed if task.chosen is None else self._city.sites[task.chosen].speed
+            spent["SERVER_TOO_SLOW"] = 1000 * task.offloaded * task.fuel / speed
             left_ms = task.deadline_ms - sum(spent.values())
             if left_ms >= 0:
                 return task.reason or (

@@ -1,11 +1,13 @@
 """`edgora bench virtual`: the tasks a second and the memory of runs in virtual time."""
 
 import gc
+import logging
 import math
 import resource
 import sys
 import time
 from collections.abc import Iterator
+from importlib.util import find_spec
 from typing import Any, NamedTuple
 
 import msgspec
@@ -126,6 +128,9 @@ def bench_deciders(case: Case = CITY) -> Iterator[VirtualSpeed]:
     """Run the same tasks with each of `DECIDERS`."""
     first = None
     for name in DECIDERS:
+        if name == "Device-v0" and find_spec("gymnasium") is None:
+            logging.getLogger(__name__).warning("Device-v0 is left out: it needs the extra `learn`")
+            continue
         speed = bench_decider(name, case)
         first = first or speed
         yield replace(speed, share=round(speed.tasks_per_s / first.tasks_per_s, 4))

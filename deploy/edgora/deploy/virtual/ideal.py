@@ -7,20 +7,25 @@ one server waits for that one. A task leaves the queue once no server could end 
 
 import math
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from heapq import merge
 from itertools import islice
 from operator import attrgetter
 
+import numpy as np
+
+from edgora.allocator.columns import IdealInstance, RoundColumns
+from edgora.allocator.formats.arrays import Bools, Ints
 from edgora.city.city import City
 from edgora.city.jobs import DecidedTask
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.scenario import Scenario
+from edgora.deploy.slots import Slots
 from edgora.deploy.virtual.ledger import START_MS
 from edgora.deploy.virtual.timeline import Timeline
 from edgora.deploy.virtual.trips import Platform, Trip
 from edgora.market.model.rules import MAX_ROUND_TASKS
-from edgora.wire.market.instances import LongInstance, LongLiveServer, LongOpenTask
+from edgora.wire.market.instances import LongOpenTask
 from edgora.wire.market.transactions import Allocation
 from edgora.wire.units import whole_price
 
@@ -28,10 +33,14 @@ __all__ = ["IdealPlatform"]
 
 _ASK_AGAIN_MS = 100
 """A policy that lets a task wait is asked again after this long, unless something happens before."""
+_FEW = 8
+"""So many servers are sooner checked one by one than as arrays."""
 _QUEUED_AT = attrgetter("stage_began_ms")
 
 
 class IdealPlatform(Platform):
+    """The queues in front of the servers' slots, and the rounds of a policy."""
+
     def __init__(
         self, scenario: Scenario, city: City, accounts: Accounts, timeline: Timeline, addresses: Sequence[bytes]
     ) -> None:
@@ -39,17 +48,14 @@ class IdealPlatform(Platform):
         self._addresses, self._asks = addresses, accounts.asks
         sites = self._sites = city.sites[: scenario.sellers]
         servers = range(len(sites))
-        self._free = [site.slots for site in sites]
-        self._preferred = [
-            [
-                rank[-1]
-                for rank in sorted((self._asks[i], i != source, sites[i].delay_ms, -sites[i].speed, i) for i in servers)
-            ]
-            for source in servers
-        ]
-        """The servers in the order in which a task from each source tries them."""
+        self._slots = Slots(scenario, sites, accounts.asks)
+        self._free = self._slots.free
+        self._rows = {server: server for server in servers}
         self._queues: dict[int | None, OrderedDict[Trip, int]] = {key: OrderedDict() for key in (None, *servers)}
         """The waiting tasks with their bids, by the server that their phone or its plan chose."""
+        self._awaited: set[int] = set()
+        """The servers whose own queue is not empty."""
+        self._is_repricing = False
         self._asked: list[Trip] = []
         self._next_round_ms = math.inf
 
@@ -67,29 +73,105 @@ class IdealPlatform(Platform):
             self.on_failure(trip)
             return
         bid, is_asked = trip.errand.fine_price(self._asks), self._is_for_policy(trip)
-        servers = self._preferred[trip.source] if trip.only_server is None else [trip.source]
-        if not is_asked:
-            for server in servers:
-                if self._free[server] and self._can_start(trip, bid, server):
-                    self._start(trip, bid, server)
-                    return
-        starts_ms = [self._last_start_ms(trip, server) for server in servers if self._asks[server] <= bid]
-        if not starts_ms:
+        if not is_asked and (server := self._best_server(trip, bid)) is not None:
+            self._start(trip, bid, server)
+            return
+        if (last_ms := self._expiry_ms(trip, bid)) == -math.inf:
             trip.outcome.reason = "PRICE_TOO_LOW"
             self.on_failure(trip)
             return
         self._queues[trip.only_server][trip] = bid
+        if trip.only_server is not None:
+            self._awaited.add(trip.only_server)
         if is_asked:
             self._plan_round(0)
-        if (last_ms := max(starts_ms)) < math.inf:
+        if last_ms < math.inf:
             self._timeline.at(last_ms, self._expire, trip)
+
+    def set_ask(self, server: int, fine_ask: int) -> None:
+        """Change a server's ask, in wei per fuel. Tasks that have started are not affected.
+
+        The queues are read once for all changes of an instant. A task that can then afford a free server starts, or goes
+        to the policy. One that can afford none of its servers fails with PRICE_TOO_LOW, as it would on arrival.
+        """
+        if fine_ask != self._slots.asks.item(server):
+            self._slots.set_ask(server, fine_ask)
+            if not self._is_repricing:
+                self._is_repricing = True
+                self._timeline.after(0, self._reprice)
+
+    def _reprice(self) -> None:
+        self._is_repricing, lowest = False, int(self._slots.asks.min())
+        for trip in list(self._waiting(self._awaited)):
+            bid = self._queues[trip.only_server][trip]
+            if bid < (lowest if trip.only_server is None else self._asks[trip.only_server]):
+                trip.outcome.reason = "PRICE_TOO_LOW"
+                self._give_up(trip)
+            elif self._is_for_policy(trip):
+                self._plan_round(0)
+            elif (server := self._best_server(trip, bid)) is not None:
+                self._start(trip, self._dequeue(trip), server)
+
+    def _waiting(self, servers: Iterable[int]) -> Iterable[Trip]:
+        """Return the tasks that wait for any server or for one of these, in order of arrival."""
+        own = [self._queues[server] for server in sorted(servers)]
+        return merge(self._queues[None], *own, key=_QUEUED_AT) if own else self._queues[None]
+
+    def _dequeue(self, trip: Trip) -> int:
+        """Take a task from its queue, and return its bid."""
+        queue = self._queues[trip.only_server]
+        if trip.only_server is not None and len(queue) == 1:
+            self._awaited.remove(trip.only_server)
+        return queue.pop(trip)
+
+    def _best_server(self, trip: Trip, bid: int) -> int | None:
+        """Return the cheapest server that can start the task now. Its source wins a tie."""
+        source = trip.source
+        if trip.only_server is not None:
+            return source if self._free[source] and self._can_start(trip, bid, source) else None
+        if (best := self._slots.cheapest()) is None:
+            return None
+        if not self._can_start(trip, bid, best):
+            if not len(servers := self._able_servers(trip, bid)):
+                return None
+            best = int(servers[self._slots.asks[servers].argmin()])
+        is_tied = self._free[source] and self._asks[source] == self._asks[best]
+        return source if is_tied and self._can_start(trip, bid, source) else best
+
+    def _able_servers(self, trip: Trip, bid: int) -> Ints:
+        """Return the servers that can start the task now, in order of preference."""
+        servers = self._slots.affordable(bid)
+        if trip.only_server is not None:
+            servers = servers[servers == trip.only_server]
+        if len(servers) <= _FEW:
+            return np.array([server for server in servers.tolist() if self._can_start(trip, bid, server)], np.int64)
+        if self._can_expire(trip):
+            now_ms, source = self._timeline.now_ms, trip.source
+            last_ms = self._slots.last_starts_ms(trip.part, source)
+            in_time = last_ms >= now_ms + self._accounts.uplinks.wait_ms(source, now_ms)
+            in_time[source] = last_ms[source] >= now_ms
+            servers = servers[in_time[servers]]
+        return servers
+
+    def _expiry_ms(self, trip: Trip, bid: int) -> float:
+        """Return the last time at which a server that the task can afford could start it; -inf if there is none."""
+        servers = range(len(self._sites)) if trip.only_server is None else [trip.source]
+        if len(servers) <= _FEW:
+            return max((self._last_start_ms(trip, i) for i in servers if self._asks[i] <= bid), default=-math.inf)
+        last_ms = self._slots.last_starts_ms(trip.part, trip.source)[self._slots.asks <= bid]
+        if not len(last_ms):
+            return -math.inf
+        return float(last_ms.max()) if self._can_expire(trip) else math.inf
+
+    def _can_expire(self, trip: Trip) -> bool:
+        return trip.part.is_firm or self._is_for_policy(trip)
 
     def _is_for_policy(self, trip: Trip) -> bool:
         return bool(self._scenario.policy) and not trip.part.is_call
 
     def _last_start_ms(self, trip: Trip, server: int) -> float:
         part = trip.part
-        if not (part.is_firm or self._is_for_policy(trip)):
+        if not self._can_expire(trip):
             return math.inf
         last_ms = part.at_ms + part.deadline_ms - 1000 * part.fuel / self._sites[server].speed
         if server != trip.source:
@@ -104,13 +186,21 @@ class IdealPlatform(Platform):
         return self._asks[server] <= bid and start_ms <= self._last_start_ms(trip, server)
 
     def _expire(self, trip: Trip) -> None:
-        if self._queues[trip.only_server].pop(trip, None) is not None:
-            trip.outcome.queue_ms = trip.lap(self._timeline.now_ms)
-            self.on_failure(trip)
+        if (bid := self._queues[trip.only_server].get(trip)) is None:
+            return
+        if (last_ms := self._expiry_ms(trip, bid)) > self._timeline.now_ms:  # a faster server has lowered its ask
+            self._timeline.at(last_ms, self._expire, trip)
+        else:
+            self._give_up(trip)
+
+    def _give_up(self, trip: Trip) -> None:
+        self._dequeue(trip)
+        trip.outcome.queue_ms = trip.lap(self._timeline.now_ms)
+        self.on_failure(trip)
 
     def _start(self, trip: Trip, bid: int, server: int) -> None:
         outcome, part, share, now_ms = trip.outcome, trip.part, trip.share, self._timeline.now_ms
-        self._free[server] -= 1
+        self._slots.add(server, -1)
         speed = share.speed if share is not None and share.server == server else self._sites[server].speed
         outcome.executor, outcome.queue_ms, outcome.compute_ms = server, trip.lap(now_ms), 1000 * trip.fuel_used / speed
         outcome.value_gwei = self._accounts.value_gwei(part.fuel, part.input_bytes, bid, trip.source, server)
@@ -121,7 +211,7 @@ class IdealPlatform(Platform):
 
     def _finish(self, trip: Trip, server: int) -> None:
         outcome, now_ms = trip.outcome, self._timeline.now_ms
-        self._free[server] += 1
+        self._slots.add(server, 1)
         cell = self._accounts.devices.serving(outcome.user, now_ms, trip.share)
         outcome.run_ms, outcome.handed_over = trip.lap(now_ms), cell != outcome.source
         if cell == server:
@@ -133,7 +223,7 @@ class IdealPlatform(Platform):
         for waiting in merge(own, shared, key=_QUEUED_AT) if own and shared else own or shared:
             queue = self._queues[waiting.only_server]
             if not self._is_for_policy(waiting) and self._can_start(waiting, queue[waiting], server):
-                self._start(waiting, queue.pop(waiting), server)
+                self._start(waiting, self._dequeue(waiting), server)
                 return
         if self._scenario.policy:
             self._plan_round(0)
@@ -149,28 +239,26 @@ class IdealPlatform(Platform):
         if planned_ms != self._next_round_ms:  # an earlier round has taken its place
             return
         self._next_round_ms = math.inf
-        waiting = filter(self._is_for_policy, merge(*self._queues.values(), key=_QUEUED_AT)) if any(self._free) else ()
-        tasks = dict(islice(((trip, task) for trip in waiting if (task := self._as_open(trip))), MAX_ROUND_TASKS))
-        if tasks:
-            self.rounds, self._asked = self.rounds + 1, list(tasks)
-            largest = max(task.fuel_limit for task in tasks.values())
-            servers = tuple(self._as_seller(server, largest) for server in range(len(self._sites)))
-            now_ms = START_MS + math.floor(self._timeline.now_ms)
-            self.open_round = LongInstance(self.rounds, now_ms, 0, tuple(tasks.values()), servers)
-            self._plan_round(_ASK_AGAIN_MS)
-            self._timeline.pause()
+        if self._slots.cheapest() is None:
+            return
+        waiting = filter(self._is_for_policy, self._waiting(filter(self._free.__getitem__, self._awaited)))
+        choices = ((trip, self._able_servers(trip, self._queues[trip.only_server][trip])) for trip in waiting)
+        if not (able := dict(islice((choice for choice in choices if len(choice[1])), MAX_ROUND_TASKS))):
+            return
+        self.rounds, self._asked = self.rounds + 1, list(able)
+        excluded = np.ones((len(able), len(self._sites)), np.bool_)
+        for task, servers in enumerate(able.values()):
+            excluded[task][servers] = False
+        tasks = tuple(map(self._as_open, able, excluded))
+        sellers, columns = self._slots.sellers(max(task.fuel_limit for task in tasks))
+        instance = IdealInstance(self.rounds, START_MS + math.floor(self._timeline.now_ms), 0, tasks, sellers)
+        self.open_round = instance.with_columns(RoundColumns(columns, self._rows, ~excluded.T))
+        self._plan_round(_ASK_AGAIN_MS)
+        self._timeline.pause()
 
-    def _as_open(self, trip: Trip) -> LongOpenTask | None:
-        """Return the task as a round shows it; None if no server could start it now."""
-        part, chosen = trip.part, trip.only_server
-        bid = self._queues[chosen][trip]
-        excluded = tuple(
-            server
-            for server, free in enumerate(self._free)
-            if not (free and chosen in {None, server} and self._can_start(trip, bid, server))
-        )
-        if len(excluded) == len(self._free):
-            return None
+    def _as_open(self, trip: Trip, excluded: Bools) -> LongOpenTask:
+        """Return the task as a round shows it."""
+        part, bid = trip.part, self._queues[trip.only_server][trip]
         return LongOpenTask(
             offer_id=part.number.to_bytes(32, signed=True),
             ue=self._addresses[part.ue],
@@ -181,7 +269,7 @@ class IdealPlatform(Platform):
             output_octets=part.output_bytes,
             desired_ms=part.desired_ms,
             deadline_ms=START_MS + math.ceil(part.at_ms + part.deadline_ms),
-            excluded=excluded,
+            excluded=tuple(excluded.nonzero()[0].tolist()),
             fine_price=bid,
             run_ms=0,
             memory_mib=0,
@@ -189,18 +277,10 @@ class IdealPlatform(Platform):
             kept=(),
         )
 
-    def _as_seller(self, server: int, largest: int) -> LongLiveServer:
-        """Return a server on which every task weighs one slot."""
-        site, stated, ask = self._sites[server], self._scenario.server(server), self._asks[server]
-        weight = max(largest, (stated.capacity or 0) // site.slots)
-        room, used = weight * site.slots, weight * (site.slots - self._free[server])
-        terms = (whole_price(ask), site.uplink, stated.forward or 0)
-        return LongLiveServer(server, site.speed, room, site.slots, *terms, room, used, ask, 0, 0)
-
     def propose(self, proposal: Allocation, server: int) -> None:  # noqa: ARG002 - nobody files it
         self.rounds_decided += 1
         for task, executor in proposal.pairs:
             trip = self._asked[task]
-            self._start(trip, self._queues[trip.only_server].pop(trip), executor)
+            self._start(trip, self._dequeue(trip), executor)
         if proposal.pairs and len(self._asked) == MAX_ROUND_TASKS:
             self._plan_round(0)
