@@ -14,27 +14,34 @@ __all__ = ["IdealInstance", "RoundColumns", "ServerColumns", "columns_of", "serv
 
 
 class ServerColumns(NamedTuple):
-    """Fields of `LiveServer`, each of shape (n,1). Rounds share these arrays, so nobody may write to them."""
+    """What a round needs of its servers. Arrays have the shape (n,1). Rounds share them, so nobody may write to them."""
 
     speed: Ints
-    slots: Ints
-    used: Ints
     uplink: Ints
     fine_ask: Ints
-    capacity: Ints
-    credit: Ints
-    cores: Ints
-    memory_mib: Ints
+    limit: Ints
+    """The less of capacity and credit."""
+    slot_fuel: Ints
+    """One slot's share of that."""
+    max_ask: int
+    """No ask is higher."""
+    has_terms: bool
+    """Whether a server states its cores or its memory."""
 
     @classmethod
     def of(cls, servers: Sequence[LiveServer]) -> Self:
-        return cls._make(np.array([getattr(s, name) for s in servers], np.int64)[:, None] for name in cls._fields)
+        rows = [(s.speed, s.uplink, s.fine_ask, min(s.capacity, s.credit), s.slots) for s in servers]
+        speed, uplink, ask, limit, slots = np.array(rows, np.int64).reshape(-1, 5).T.copy()[..., None]
+        has_terms = any(server.cores or server.memory_mib for server in servers)
+        return cls(speed, uplink, ask, limit, -(-limit // slots), int(ask.max(initial=0)), has_terms)
 
 
 class RoundColumns(NamedTuple):
     """What `LiveRound` reads for each server."""
 
     servers: ServerColumns
+    used: Ints
+    """The fuel that each server's tasks take (n,)."""
     rows: dict[int, int]
     """Each server's row, by its id."""
     allowed: Bools
@@ -66,4 +73,5 @@ def columns_of(instance: RoundInstance) -> RoundColumns:
     allowed = np.ones((len(instance.servers), len(instance.tasks)), np.bool_)
     for j, task in enumerate(instance.tasks):
         allowed[[rows[i] for i in task.excluded if i in rows], j] = False
-    return RoundColumns(ServerColumns.of(instance.servers), rows, allowed)
+    used = np.array([server.used for server in instance.servers], np.int64)
+    return RoundColumns(ServerColumns.of(instance.servers), used, rows, allowed)

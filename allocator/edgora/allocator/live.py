@@ -29,7 +29,6 @@ import time
 from collections.abc import Callable
 from fractions import Fraction
 from functools import cached_property
-from operator import attrgetter
 from typing import Any, Protocol
 
 import numpy as np
@@ -46,9 +45,9 @@ from edgora.wire.encoding.codec import encode, to_u128
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.times import LONG_MS
-from edgora.wire.market.transactions import Allocation, Reason, RoundInstance, refusal_sentence
+from edgora.wire.market.transactions import Allocation, OpenTask, Reason, RoundInstance, refusal_sentence
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
-from edgora.wire.units import FINE_PER_WHOLE, Digest
+from edgora.wire.units import FINE_PER_WHOLE, Digest, ceil_div
 
 __all__ = ["LivePolicy", "LiveRound", "Survey", "propose", "propose_grants"]
 
@@ -59,9 +58,6 @@ _RESOLUTION = 10**9
 """A floating-point solver cannot distinguish plans whose values differ by less than one part in this many."""
 _REPLY_SHARE = 0.15
 """The share of the time budget that is reserved for sending the answer."""
-_TASK_FIELDS = attrgetter(
-    "fuel_limit", "fine_price", "deadline_ms", "input_octets", "output_octets", "file_bytes", "run_ms", "cores"
-)
 
 Survey = Callable[[RoundInstance], Surroundings]
 """Looks up a round's surroundings. It is called only if a policy reads one of them."""
@@ -82,71 +78,62 @@ class LiveRound(RoundView):
         self._survey = survey
         tasks, servers = instance.tasks, instance.servers
         self.instance = instance
-        (speed, slots, used, uplink, ask, capacity, credit, cores, memory_mib), index, allowed = columns_of(instance)
+        columns, self._used, index, allowed = columns_of(instance)
+        self._speed = columns.speed
         # Task arrays have shape (m,) and server arrays (n,1), so that they broadcast to (n,m).
-        fuel, price, deadline, inputs, outputs, files, most_ms, wanted_cores = (
-            np.array(list(map(_TASK_FIELDS, tasks)), np.int64).reshape(-1, 8).T.copy()
-        )
-        limit = np.minimum(capacity, credit)
-        run_ms = _ceil_div(1000 * fuel, speed)
-        weight = np.maximum(fuel, _ceil_div(limit, slots))
-        if np.count_nonzero(memory_mib):
-            weight = np.maximum(weight, _memory_weights(instance))
-        if np.count_nonzero(cores):
-            run_ms = np.where((cores > 0) & (most_ms > 0), np.minimum(run_ms, most_ms), run_ms)
-            seats, seat_weight = np.array([long_seats(server) for server in servers], np.int64).T[..., None]
-            seated = np.minimum(np.maximum(_ceil_div(weight, seat_weight), wanted_cores), seats) * seat_weight
-            needs_seat = (run_ms > LONG_MS) | (wanted_cores > 1)
-            weight = np.where((cores > 0) & needs_seat, np.maximum(weight, seated), weight)
+        fuel = _row([task.fuel_limit for task in tasks])
+        run_ms, weight = _ceil_div(1000 * fuel, columns.speed), np.maximum(fuel, columns.slot_fuel)
+        if columns.has_terms:
+            run_ms, weight = _with_terms(instance, run_ms, weight)
         self.weight: Ints = weight
         """The fuel that the task would take from the server's room (n,m)."""
-        self.room: Ints = (limit - used)[:, 0]
+        self.room: Ints = columns.limit[:, 0] - self._used
         """Fuel each server can still take on (n,); negative after a loss of credit."""
         homes = [index.get(task.source, REJECTED) for task in tasks]
         self.home: Plan = np.array(homes, dtype=np.int64)
         """The server that holds each task's input (m,), or REJECTED if that server is not in the round."""
-        source_live = self.home != REJECTED
-        # The pairs of a task and its source are few, so they are corrected after all pairs are computed as forwarded.
+        # All pairs are computed as if the whole input were forwarded. The few others are then corrected.
         at_home = self._at_home = [(o, j) for j, o in enumerate(homes) if o != REJECTED]
-        sent = inputs + files
-        if any(task.kept for task in tasks):
-            sent = np.tile(sent, (len(servers), 1))
-        for j, task in enumerate(tasks):
-            for keeper, kept_bytes in task.kept:
-                if keeper in index:
-                    sent[index[keeper], j] -= kept_bytes
-        forward_ms = _ceil_div(1000 * sent, uplink[self.home, 0]) * source_live if servers else 0
-        output_ms = _ceil_div(1000 * outputs, uplink)
-        self.time_ms: Ints = run_ms + forward_ms + output_ms
+        forward_ms, forward_cost = [0] * len(tasks), [0] * len(tasks)
+        for o, j in at_home:
+            forward_ms[j] = _forward_ms(tasks[j], servers[o].uplink)
+            forward_cost[j] = servers[o].forward * ceil_div(tasks[j].input_octets, 1024)
+        self._output_ms = _ceil_div(_row([1000 * task.output_octets for task in tasks]), columns.uplink)
+        self.time_ms: Ints = run_ms + self._output_ms + _row(forward_ms)
         """T_ij (n,m). It omits the forwarding time if the task's source is not live."""
-        for pair in at_home:
-            self.time_ms[pair] = run_ms[pair] + output_ms[pair]
-        in_time = self.time_ms <= deadline - (instance.now_ms + instance.slack_ms)
-        fits = self.weight <= self.room[:, None]
-        self.ok: Bools = (price >= ask) & fits & in_time & allowed
+        prices = [task.fine_price for task in tasks]
+        margin = _row(prices) - columns.fine_ask
+        max_margin = max([task.fuel_limit for task in tasks], default=0) * max([*prices, columns.max_ask])
+        dtype: type[Any] = np.int64 if max_margin + max(forward_cost, default=0) < 2**63 else np.object_
+        self.worth: Ints | NDArray[np.object_] = margin.astype(dtype, copy=False) * fuel - _row(forward_cost, dtype)
+        """The exact W_ij in wei (n,m). The array holds Python integers if int64 could overflow."""
+        for o, j in at_home:
+            self.time_ms[o, j] -= forward_ms[j]
+            self.worth[o, j] += forward_cost[j]
+            for keeper, kept_bytes in tasks[j].kept:
+                if (i := index.get(keeper, o)) != o:
+                    self.time_ms[i, j] += _forward_ms(tasks[j], servers[o].uplink, kept_bytes) - forward_ms[j]
+        left_ms = [task.deadline_ms - instance.now_ms for task in tasks]
+        in_time = self.time_ms <= _row(left_ms) - instance.slack_ms
+        self.ok: Bools = (margin >= 0) & (weight <= self.room[:, None]) & in_time & allowed
         """Whether the market accepts the pair (n,m)."""
         if REJECTED in homes:
-            self.ok &= source_live
-        forward_cost = [
-            0 if o == REJECTED else servers[o].forward * ((task.input_octets + 1023) // 1024)
-            for task, o in zip(tasks, homes, strict=True)
-        ]
-        max_margin = max(fuel.tolist(), default=0) * max([*price.tolist(), int(ask.max(initial=0))])
-        dtype: type[Any] = np.int64 if max_margin + max(forward_cost, default=0) < 2**63 else np.object_
-        margin = fuel.astype(dtype, copy=False) * (price - ask)
-        self.worth: Ints | NDArray[np.object_] = margin - np.array(forward_cost, dtype=dtype)
-        """The exact W_ij in wei (n,m). The array holds Python integers if int64 could overflow."""
-        for pair in at_home:
-            self.worth[pair] = margin[pair]
+            self.ok &= self.home != REJECTED
         # The fields of a `RoundView`.
-        self._fuel = fuel
-        self._used = used[:, 0]
-        self.deadline: Floats = (deadline - instance.now_ms) / 1000.0
-        self._output_ms = output_ms
-        self.size: Floats = (inputs + files).astype(np.float64)
-        self.price: Floats = price / FINE_PER_WHOLE
+        self.deadline: Floats = np.array([ms / 1000 for ms in left_ms])
         self.origin: Plan = self.home
-        self.speed: Floats = speed[:, 0].astype(np.float64)
+
+    @cached_property
+    def size(self) -> Floats:
+        return np.array([task.input_octets + task.file_bytes for task in self.instance.tasks], np.float64)
+
+    @cached_property
+    def price(self) -> Floats:
+        return np.array([task.fine_price / FINE_PER_WHOLE for task in self.instance.tasks])
+
+    @cached_property
+    def speed(self) -> Floats:
+        return self._speed[:, 0].astype(np.float64)
 
     @cached_property
     def time(self) -> Floats:
@@ -154,14 +141,15 @@ class LiveRound(RoundView):
         around = self.surroundings
         seconds: Floats = self.time_ms / 1000.0
         if (link_s := around.link_s) is not None:
-            seconds += link_s[:, None] + [0.0 if o == REJECTED else link_s.item(o) for o in self.home.tolist()]
+            at_source = [0.0 if o == REJECTED else link_s.item(o) for o in self.home.tolist()]
+            seconds += link_s[:, None] + _row(at_source, np.float64)
         for pair in self._at_home:
             seconds[pair] = (self.time_ms.item(pair) - self._output_ms.item(pair) * (not around.copies_results)) / 1000
         return seconds
 
     @property
     def work(self) -> Floats:
-        return self._fuel.astype(np.float64)
+        return np.array([task.fuel_limit for task in self.instance.tasks], np.float64)
 
     @property
     def queue(self) -> Floats:
@@ -184,7 +172,8 @@ class LiveRound(RoundView):
     @cached_property
     def scale(self) -> int:
         """The largest W of any wanted pair, in wei, but at least 1."""
-        return int(self.worth[self.wanted].max(initial=1))
+        worths = self.worth[self.wanted]
+        return max(1, int(worths.item(worths.argmax()))) if len(worths) else 1
 
     @cached_property
     def table(self) -> Table:
@@ -262,6 +251,28 @@ def propose(
         # The value and the required minimum, both in millionths of the greedy plan's value.
         return Reason("BELOW_FLOOR", policy.name, (instance.round, value * 1_000_000 // greedy_value, floor_bps * 100))
     return live.allocation(plan, found.bound, policy.name, int((time.monotonic() - started) * 1000.0))
+
+
+def _row(values: list[Any], dtype: type[Any] = np.int64) -> Any:
+    """Return a value for each task, to broadcast over servers. For a lone task a number does that in half the time."""
+    return values[0] if len(values) == 1 else np.array(values, dtype)
+
+
+def _forward_ms(task: OpenTask, uplink: int, kept_bytes: int = 0) -> int:
+    return ceil_div(1000 * (task.input_octets + task.file_bytes - kept_bytes), uplink)
+
+
+def _with_terms(instance: RoundInstance, run_ms: Ints, weight: Ints) -> tuple[Ints, Ints]:
+    """Return the run times and weights (n,m), given the cores and the memory that servers state."""
+    tasks, servers = instance.tasks, instance.servers
+    most_ms, cores = _row([task.run_ms for task in tasks]), _row([task.cores for task in tasks])
+    has_cores = np.array([[server.cores > 0] for server in servers])
+    run_ms = np.where(has_cores & (most_ms > 0), np.minimum(run_ms, most_ms), run_ms)
+    weight = np.maximum(weight, _memory_weights(instance))
+    seats, seat_weight = np.array([long_seats(server) for server in servers], np.int64).T[..., None]
+    seated = np.minimum(np.maximum(_ceil_div(weight, seat_weight), cores), seats) * seat_weight
+    needs_seat = (run_ms > LONG_MS) | (cores > 1)
+    return run_ms, np.where(has_cores & needs_seat, np.maximum(weight, seated), weight)
 
 
 def _memory_weights(instance: RoundInstance) -> Ints:

@@ -9,18 +9,17 @@ import math
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from heapq import merge
-from itertools import islice
 from operator import attrgetter
 
 import numpy as np
 
 from edgora.allocator.columns import IdealInstance, RoundColumns
-from edgora.allocator.formats.arrays import Bools, Ints
+from edgora.allocator.formats.arrays import Bools
 from edgora.city.city import City
 from edgora.city.jobs import DecidedTask
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.scenario import Scenario
-from edgora.deploy.slots import Slots
+from edgora.deploy.slots import FEW, Slots
 from edgora.deploy.virtual.ledger import START_MS
 from edgora.deploy.virtual.timeline import Timeline
 from edgora.deploy.virtual.trips import Platform, Trip
@@ -33,8 +32,6 @@ __all__ = ["IdealPlatform"]
 
 _ASK_AGAIN_MS = 100
 """A policy that lets a task wait is asked again after this long, unless something happens before."""
-_FEW = 8
-"""So many servers are sooner checked one by one than as arrays."""
 _QUEUED_AT = attrgetter("stage_began_ms")
 
 
@@ -50,6 +47,7 @@ class IdealPlatform(Platform):
         servers = range(len(sites))
         self._slots = Slots(scenario, sites, accounts.asks)
         self._free = self._slots.free
+        self._ids = np.array(servers, np.object_)  # so that a list of them makes no new integers
         self._rows = {server: server for server in servers}
         self._queues: dict[int | None, OrderedDict[Trip, int]] = {key: OrderedDict() for key in (None, *servers)}
         """The waiting tasks with their bids, by the server that their phone or its plan chose."""
@@ -129,34 +127,36 @@ class IdealPlatform(Platform):
         source = trip.source
         if trip.only_server is not None:
             return source if self._free[source] and self._can_start(trip, bid, source) else None
-        if (best := self._slots.cheapest()) is None:
+        best = self._slots.cheapest()
+        if best is not None and not self._can_start(trip, bid, best):
+            best = self._slots.cheapest(self._able_servers(trip, bid))
+        if best is None:
             return None
-        if not self._can_start(trip, bid, best):
-            if not len(servers := self._able_servers(trip, bid)):
-                return None
-            best = int(servers[self._slots.asks[servers].argmin()])
         is_tied = self._free[source] and self._asks[source] == self._asks[best]
         return source if is_tied and self._can_start(trip, bid, source) else best
 
-    def _able_servers(self, trip: Trip, bid: int) -> Ints:
-        """Return the servers that can start the task now, in order of preference."""
-        servers = self._slots.affordable(bid)
-        if trip.only_server is not None:
-            servers = servers[servers == trip.only_server]
-        if len(servers) <= _FEW:
-            return np.array([server for server in servers.tolist() if self._can_start(trip, bid, server)], np.int64)
-        if self._can_expire(trip):
-            now_ms, source = self._timeline.now_ms, trip.source
-            last_ms = self._slots.last_starts_ms(trip.part, source)
-            in_time = last_ms >= now_ms + self._accounts.uplinks.wait_ms(source, now_ms)
-            in_time[source] = last_ms[source] >= now_ms
-            servers = servers[in_time[servers]]
-        return servers
+    def _able_servers(self, trip: Trip, bid: int) -> Bools:
+        """Return whether each server can start the task now."""
+        if (only := trip.only_server) is not None:
+            able = np.zeros(len(self._free), np.bool_)
+            able[only] = self._free[only] and self._can_start(trip, bid, only)
+            return able
+        able, now_ms, source = self._slots.affordable(bid), self._timeline.now_ms, trip.source
+        sent_ms = now_ms + self._accounts.uplinks.wait_ms(source, now_ms)
+        if not self._can_expire(trip) or sent_ms <= self._slots.safe_start_ms(trip.part, source):
+            return able
+        if len(servers := able.nonzero()[0]) <= FEW:
+            able[servers] = [self._can_start(trip, bid, server) for server in servers.tolist()]
+        else:
+            able &= self._slots.last_starts_ms(trip.part, source) >= sent_ms
+            able[source] = self._free[source] and self._can_start(trip, bid, source)
+        return able
 
     def _expiry_ms(self, trip: Trip, bid: int) -> float:
         """Return the last time at which a server that the task can afford could start it; -inf if there is none."""
-        servers = range(len(self._sites)) if trip.only_server is None else [trip.source]
-        if len(servers) <= _FEW:
+        quickest = self._slots.quickest if trip.only_server is None else []
+        if trip.only_server is not None or (quickest and max(map(self._asks.__getitem__, quickest)) <= bid):
+            servers = (trip.source, *quickest)
             return max((self._last_start_ms(trip, i) for i in servers if self._asks[i] <= bid), default=-math.inf)
         last_ms = self._slots.last_starts_ms(trip.part, trip.source)[self._slots.asks <= bid]
         if not len(last_ms):
@@ -239,24 +239,27 @@ class IdealPlatform(Platform):
         if planned_ms != self._next_round_ms:  # an earlier round has taken its place
             return
         self._next_round_ms = math.inf
-        if self._slots.cheapest() is None:
+        if not any(self._free):
             return
-        waiting = filter(self._is_for_policy, self._waiting(filter(self._free.__getitem__, self._awaited)))
-        choices = ((trip, self._able_servers(trip, self._queues[trip.only_server][trip])) for trip in waiting)
-        if not (able := dict(islice((choice for choice in choices if len(choice[1])), MAX_ROUND_TASKS))):
+        asked, rows, tasks = [], [], []
+        for trip in filter(self._is_for_policy, self._waiting(filter(self._free.__getitem__, self._awaited))):
+            able = self._able_servers(trip, self._queues[trip.only_server][trip])
+            if len(excluded := self._ids[~able]) < len(able):
+                asked.append(trip)
+                rows.append(able)
+                tasks.append(self._as_open(trip, tuple(excluded.tolist())))
+                if len(tasks) == MAX_ROUND_TASKS:
+                    break
+        if not tasks:
             return
-        self.rounds, self._asked = self.rounds + 1, list(able)
-        excluded = np.ones((len(able), len(self._sites)), np.bool_)
-        for task, servers in enumerate(able.values()):
-            excluded[task][servers] = False
-        tasks = tuple(map(self._as_open, able, excluded))
-        sellers, columns = self._slots.sellers(max(task.fuel_limit for task in tasks))
-        instance = IdealInstance(self.rounds, START_MS + math.floor(self._timeline.now_ms), 0, tasks, sellers)
-        self.open_round = instance.with_columns(RoundColumns(columns, self._rows, ~excluded.T))
+        self.rounds, self._asked = self.rounds + 1, asked
+        sellers, columns, used = self._slots.sellers(max([task.fuel_limit for task in tasks]))
+        instance = IdealInstance(self.rounds, START_MS + math.floor(self._timeline.now_ms), 0, tuple(tasks), sellers)
+        self.open_round = instance.with_columns(RoundColumns(columns, used, self._rows, np.array(rows).T))
         self._plan_round(_ASK_AGAIN_MS)
         self._timeline.pause()
 
-    def _as_open(self, trip: Trip, excluded: Bools) -> LongOpenTask:
+    def _as_open(self, trip: Trip, excluded: tuple[int, ...]) -> LongOpenTask:
         """Return the task as a round shows it."""
         part, bid = trip.part, self._queues[trip.only_server][trip]
         return LongOpenTask(
@@ -269,7 +272,7 @@ class IdealPlatform(Platform):
             output_octets=part.output_bytes,
             desired_ms=part.desired_ms,
             deadline_ms=START_MS + math.ceil(part.at_ms + part.deadline_ms),
-            excluded=tuple(excluded.nonzero()[0].tolist()),
+            excluded=excluded,
             fine_price=bid,
             run_ms=0,
             memory_mib=0,
