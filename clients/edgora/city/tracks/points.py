@@ -9,7 +9,7 @@ from typing import Literal, NamedTuple
 from edgora.allocator.formats.traces import plain_seconds
 from edgora.wire.errors import Refused
 
-__all__ = ["CLOCK", "DEGREES", "FIELD", "METRES", "Found", "Rows", "Unit", "number", "seconds"]
+__all__ = ["CLOCK", "DEGREES", "FIELD", "METRES", "Found", "PlaceRow", "Rows", "Unit", "number", "seconds"]
 
 FIELD = "city.mobility"
 DEGREES = "degrees"
@@ -21,6 +21,15 @@ _YEAR_FIRST_DATE = re.compile(r"(\d{4})/(\d\d)/(\d\d)")
 
 Rows = dict[str, "array[float]"]
 """For each track, a flat list of (time or NaN, x or longitude, y or latitude)."""
+
+
+class PlaceRow(NamedTuple):
+    """A table's row that has a position."""
+
+    line: int
+    place: tuple[float, ...]
+    cells: tuple[str, ...]
+    """Those under `Found.unread`, with decimal points."""
 
 
 class Found(NamedTuple):

@@ -14,12 +14,12 @@ from edgora.allocator.formats.arrays import Floats
 from edgora.city.tracks.headings import Columns
 from edgora.city.tracks.markup import read_xml
 from edgora.city.tracks.movements import is_ns2, read_bonnmotion, read_ns2
-from edgora.city.tracks.points import DEGREES, FIELD, METRES, Found, Rows
+from edgora.city.tracks.points import DEGREES, FIELD, METRES, Found, PlaceRow, Rows
 from edgora.city.tracks.tables import read_table
 from edgora.wire.errors import Refused
 from edgora.wire.text import decode_text, three_digits
 
-__all__ = ["MAX_BYTES", "Tracks", "project", "read_places", "read_tracks"]
+__all__ = ["MAX_BYTES", "PlaceTable", "Tracks", "project", "read_place_table", "read_places", "read_tracks"]
 
 MAX_BYTES = 128 * 2**20
 """The largest file or folder, after decompression: some three million positions."""
@@ -49,6 +49,20 @@ class Tracks(NamedTuple):
     """As `Found.lists_all_present`."""
     period_s: float
     """The usual time between two positions; infinite if all have one time."""
+
+
+class PlaceTable(NamedTuple):
+    """A table's distinct places, with what else it says of them."""
+
+    places: Floats
+    """East and north (k,2)."""
+    in_degrees: bool
+    rows: list[list[PlaceRow]]
+    """Those of each place."""
+    headings: tuple[str, ...]
+    """Those of the rows' cells."""
+    skipped: int
+    """The rows without a position."""
 
 
 def read_tracks(
@@ -106,13 +120,23 @@ def read_tracks(
 
 def read_places(path: Path, columns: Columns, unit: str | None) -> tuple[Floats, bool]:
     """Return a table's distinct places, east and north (k,2), and whether they are degrees or metres. Raises Refused."""
-    found = read_table(_read_text(path), str(path), {"who": "", "time": "", "date": "", **columns})
+    return read_place_table(path, columns, unit)[:2]
+
+
+def read_place_table(path: Path, columns: Columns, unit: str | None) -> PlaceTable:
+    """Raises Refused."""
+    placed: list[PlaceRow] = []
+    found = read_table(_read_text(path), str(path), {"who": "", "time": "", "date": "", **columns}, placed=placed)
     rows = [np.array(values).reshape(-1, 3) for values in found.rows.values()]
     if not rows:
         raise Refused(f"{path} has no positions", field=FIELD, fix="name a file with at least one")
     unit = _unit_of(path, found.unit, unit, rows)
-    places = np.concatenate(_with_a_fix(rows) if unit == DEGREES else rows)[:, 1:] * METRES.get(unit, 1.0)
-    return places[np.sort(np.unique(places, axis=0, return_index=True)[1])], unit == DEGREES
+    places = np.concatenate(_with_a_fix(rows) if unit == DEGREES else rows)[:, 1:]
+    by_place: dict[tuple[float, ...], list[PlaceRow]] = {tuple(place): [] for place in places.tolist()}
+    for row in placed:
+        by_place.get(row.place, []).append(row)
+    distinct, skipped = np.array(list(by_place)) * METRES.get(unit, 1.0), found.skipped + len(placed) - len(places)
+    return PlaceTable(distinct, unit == DEGREES, list(by_place.values()), found.unread, skipped)
 
 
 def project(places: Floats, origin: tuple[float, float]) -> Floats:
@@ -239,14 +263,25 @@ def _to_metres(tracks: Sequence[Floats], origin: tuple[float, float] | None) -> 
     first = tracks[0][0, 1] if origin is None else origin[1]
     for track in tracks:
         track[:, 1] = (track[:, 1] - first + 180.0) % 360.0 - 180.0  # also across the date line
-    if origin is None:
-        points = np.concatenate(tracks)[:, 1:]
-        east, north = (points.min(axis=0) + points.max(axis=0)) / 2
-    else:
-        east, north = 0.0, origin[0]
+    if origin is not None:
+        for track in tracks:
+            track[:, 1:] = _equidistant(np.radians(track[:, 1]), np.radians(track[:, 2]), math.radians(origin[0]))
+        return
+    points = np.concatenate(tracks)[:, 1:]
+    east, north = (points.min(axis=0) + points.max(axis=0)) / 2
     for track in tracks:
         track[:, 1] = np.radians(track[:, 1] - east) * _EARTH_M * math.cos(math.radians(north))
         track[:, 2] = np.radians(track[:, 2] - north) * _EARTH_M
+
+
+def _equidistant(east: Floats, north: Floats, origin_north: float) -> Floats:
+    """The azimuthal equidistant projection of radians. An origin lies in a corner, so its latitude's scale fits no other."""
+    x = np.cos(north) * np.sin(east)
+    bend = 2 * np.cos(north) * np.sin(east / 2) ** 2
+    y = np.sin(north - origin_north) + math.sin(origin_north) * bend
+    angle = np.arctan2(np.hypot(x, y), np.cos(north - origin_north) - math.cos(origin_north) * bend)
+    metres: Floats = np.column_stack((x, y)) * (_EARTH_M / np.sinc(angle / np.pi))[:, None]
+    return metres
 
 
 def _with_times(track: Floats, zero_s: float | None, speed_m_s: float) -> Floats:

@@ -15,7 +15,7 @@ import numpy as np
 from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.formats.spreadsheets import with_decimal_point
 from edgora.city.tracks.headings import HEAD_LINES, SECONDS, Columns, Role, Table, find_table, name_and_unit
-from edgora.city.tracks.points import CLOCK, DEGREES, FIELD, METRES, Found, Rows, number, seconds
+from edgora.city.tracks.points import CLOCK, DEGREES, FIELD, METRES, Found, PlaceRow, Rows, number, seconds
 from edgora.wire.errors import Refused
 
 __all__ = ["read_table"]
@@ -36,8 +36,13 @@ _JUMP_FACTOR = 3
 """A column tells people apart if the steps within each of its values are so many times shorter."""
 
 
-def read_table(text: str, file: str, columns: Columns, time_unit_s: float | None = None) -> Found:
-    """Raises Refused, also if a column that would be left out looks like that of the people or of the times."""
+def read_table(
+    text: str, file: str, columns: Columns, time_unit_s: float | None = None, placed: list[PlaceRow] | None = None
+) -> Found:
+    """Raises Refused, also if a column that would be left out looks like that of the people or of the times.
+
+    Each row with a position is added to `placed`.
+    """
     lines = io.StringIO(text, newline="")
     head = list(islice(lines, HEAD_LINES))
     try:
@@ -50,6 +55,8 @@ def read_table(text: str, file: str, columns: Columns, time_unit_s: float | None
         rows = csv.reader(chain(head[table.lines_above :], lines), delimiter=table.separator, skipinitialspace=True)
         for cells in rows:
             reader.add(cells, f"{file}, line {table.lines_above + rows.line_num}")
+            if placed is not None and reader.place:
+                placed.append(PlaceRow(table.lines_above + rows.line_num, reader.place, reader.other_cells(cells)))
     except csv.Error as error:
         raise Refused(f"{file} cannot be read: {error}", field=FIELD, fix="name a CSV or GPX file") from None
     unread, tracks = tuple(table.headings[index] for index in reader.unread), reader.tracks
@@ -119,13 +126,15 @@ class _Reader:
         """A hash of each of their cells; None once it is clear who is who."""
         self.tracks: Rows = {}
         self.skipped = 0
+        self.place: tuple[float, ...] = ()
+        """That of the newest row, if it has one."""
         self._edge = [
             index for index, heading in enumerate(table.headings) if heading in {"vehicle_edge", "person_edge"}
         ]
         """SUMO's own CSV has persons in the columns of vehicles, perhaps with equal ids. Only persons fill this one."""
 
     def add(self, cells: Sequence[str], where: str) -> None:
-        headings = self._table.headings
+        headings, self.place = self._table.headings, ()
         if (
             not any(map(str.strip, cells))
             or (cells[0].startswith("#") and not _ERROR_CELL.fullmatch(cells[0]))
@@ -137,6 +146,12 @@ class _Reader:
             raise Refused(detail, field=FIELD, fix="name every column, and quote cells that have the separator")
         placed = [self._add_point(cells, kind, group, where) for kind, group in enumerate(self._table.groups)]
         self.skipped += not any(placed)
+
+    def other_cells(self, cells: Sequence[str]) -> tuple[str, ...]:
+        texts = (cells[index] if index < len(cells) else "" for index in self.unread)
+        return tuple(
+            " ".join(with_decimal_point(word, self._table.separator) for word in text.split()) for text in texts
+        )
 
     def _add_point(self, cells: Sequence[str], kind: int, group: Mapping[Role, int], where: str) -> bool:
         row = {role: cells[index].strip() if index < len(cells) else "" for role, index in group.items()}
@@ -151,6 +166,7 @@ class _Reader:
             labels.append(hash(cells[index] if index < len(cells) else ""))
         at_s = self._time_of(row, where, previous_s=track[-3] if track else self._first_s)
         self._first_s = at_s if math.isnan(self._first_s) else self._first_s
+        self.place = tuple(place)
         track.extend((at_s, *place))
         return True
 
