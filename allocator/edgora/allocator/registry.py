@@ -15,18 +15,19 @@ import importlib
 import importlib.metadata
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import cache
 from pathlib import Path
 from typing import Any, Protocol
 
 from edgora.allocator import papers
 from edgora.allocator.formats.arrays import Settings
-from edgora.allocator.formats.files import check_writable
+from edgora.allocator.formats.files import check_writable, seed_range
 from edgora.allocator.learn.problem import Evaluation, Learning, Note, ignore_progress
 from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.solvers import Found, Search, Solver
 from edgora.wire.errors import EdgoraError, NotFound, Refused
+from edgora.wire.numpy_values import from_numpy, takes_numpy
 
 __all__ = [
     "Policy",
@@ -160,6 +161,7 @@ def problem(name: str) -> Problem:
     return paper_problem
 
 
+@takes_numpy
 def policy(problem_name: str, name: str, *, seed: int = 0, settings: Settings | None = None) -> PolicyRunner:
     """Return the named solver, or the user's policy `module:object`.
 
@@ -194,6 +196,7 @@ def solve(
     fails.
     """
     paper_problem = problem(problem_name)
+    seed, time_limit_s, settings = from_numpy((seed, time_limit_s, settings))
     if not 0 <= seed < 2**63:
         raise Refused(f"seed is {seed}: must be within 0..2^63-1", field="seed")
     if isinstance(solver, str):
@@ -218,6 +221,7 @@ def solve(
     return paper_problem.solution(instance, chosen.name, seed, found, wall_s, cpu_s)
 
 
+@takes_numpy
 def draw(paper_problem: Problem, seed: int, settings: Settings, places: TracePositions | None = None) -> Instance:
     """Draw an instance, with stations and users at real places if they are given. Raises Refused."""
     if places is None:
@@ -263,10 +267,11 @@ def shipped_policies() -> dict[str, Path]:
     }
 
 
+@takes_numpy
 def evaluate(
     problem_name: str,
     name: str,
-    seeds: range,
+    seeds: Iterable[int],
     *,
     settings: Settings | None = None,
     trace: Path | None = None,
@@ -280,7 +285,7 @@ def evaluate(
     if trace is not None:
         check_writable(trace, "--trace")
     chosen = user_policy(name) if ":" in name and not Path(name).exists() else name
-    return learners.evaluate(chosen, seeds, settings or {}, trace, note)
+    return learners.evaluate(chosen, seed_range(seeds), settings or {}, trace, note)
 
 
 _version = cache(importlib.metadata.version)  # it reads and parses a file, which takes longer than a small solve

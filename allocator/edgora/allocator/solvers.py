@@ -21,6 +21,7 @@ from edgora.allocator.formats.arrays import Settings, StrictStruct
 from edgora.allocator.formats.files import check_writable, checked_indices, read_settings
 from edgora.allocator.table import Table
 from edgora.wire.errors import NotFound, Refused
+from edgora.wire.numpy_values import from_numpy
 
 __all__ = [
     "Found",
@@ -237,7 +238,7 @@ def plan_and_bound(answer: object) -> tuple[Any, float | None]:
         plan, bound = answer.get("plan", answer), answer.get("bound")
     else:
         plan, bound = getattr(answer, "plan", answer), getattr(answer, "bound", None)
-    if bound is None:
+    if (bound := from_numpy(bound)) is None:
         return plan, None
     if isinstance(bound, bool) or not isinstance(bound, int | float) or not math.isfinite(bound):
         raise Refused(f"must answer a finite bound or none, answered {bound!r:.60}", field="bound")

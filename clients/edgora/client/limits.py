@@ -16,6 +16,7 @@ from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program, expected_ms
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import from_numpy
 from edgora.wire.tasks.runtimes import PAGE, PYTHON
 from edgora.wire.units import ceil_div
 
@@ -60,7 +61,7 @@ class Limits:
 
     def tightened(self, given: Mapping[str, Any]) -> "Limits":
         """Raises Refused for what is no limit."""
-        given = dict(given)
+        given = dict(from_numpy(given))
         runtime = self.runtime if (chosen := given.pop("runtime", None)) is None else checked_choice(chosen)
         choices = self.choices | {name: value for name in CHOICES if (value := given.pop(name, None)) is not None}
         checked_cores(choices.get("cores", 1))
@@ -77,7 +78,10 @@ class Limits:
 
     def keywords(self, given: Mapping[str, Any]) -> dict[str, Any]:
         """Return an operation's keywords within these limits. Raises Refused for a price above the highest."""
-        joined = dict(given)
+        # Other keywords may be a function's own arrays.
+        given = joined = {
+            name: from_numpy(value) if name in LIMITS + CHOICES else value for name, value in given.items()
+        }
         bounds = [self.max_price, given.get("max_price")]
         if bounds.count(LOWEST) == 1 and None not in bounds:  # the lowest price may be above the number
             raise Refused('max_price is both a number and "lowest"', field="max_price", fix="leave out one of them")

@@ -40,6 +40,7 @@ from edgora.allocator.baas.instance import Batch, Source, Stream, Streams
 from edgora.allocator.baas.model import IDLE, LEVELS, P_MAX, P_MIN, Choice, Params, Slots, read_params
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["ID", "BaaSEnv", "BaaSVectorEnv"]
 
@@ -56,6 +57,7 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
 
     metadata = {"render_modes": [], "autoreset_mode": AutoresetMode.SAME_STEP}
 
+    @takes_numpy
     def __init__(self, num_envs: int = 1, action: ActionForm = "dict", **settings: object) -> None:
         """`settings` are fields of `Params`. Raises Refused for an invalid setting."""
         self.params = read_params(settings, ID)
@@ -68,6 +70,7 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
         self.action_space = batch_space(self.single_action_space, num_envs)
         self._batch: Batch | None = None
 
+    @takes_numpy
     def reset(
         self, *, seed: int | list[int | None] | None = None, options: dict[str, Any] | None = None
     ) -> tuple[Observation, dict[str, Any]]:
@@ -127,6 +130,7 @@ class BaaSEnv(gymnasium.Env[Observation, Action]):
 
     metadata = {"render_modes": []}
 
+    @takes_numpy
     def __init__(self, action: ActionForm = "dict", render_mode: str | None = None, **settings: object) -> None:
         """`settings` are fields of `Params`. Raises Refused for an invalid setting.
 
@@ -138,6 +142,7 @@ class BaaSEnv(gymnasium.Env[Observation, Action]):
         self.observation_space: spaces.Space[Any] = self._vector_env.single_observation_space
         self.action_space = self._vector_env.single_action_space
 
+    @takes_numpy
     def reset(
         self, *, seed: int | None = None, options: dict[str, Any] | None = None
     ) -> tuple[Observation, dict[str, Any]]:

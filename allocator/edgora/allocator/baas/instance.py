@@ -49,6 +49,7 @@ from edgora.allocator.formats.arrays import (
 from edgora.allocator.formats.files import check_seed, read_instance, read_settings, write_json
 from edgora.allocator.radio import PowerLaw, shannon
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import takes_numpy
 
 __all__ = [
     "Batch",
@@ -307,6 +308,7 @@ def of_slots(slots: Slots, seed: int | None = None) -> Instance:
     )
 
 
+@takes_numpy
 def draw(seed: int, settings: Settings | None = None) -> Instance:
     """Draw the first slots of the episode for `seed`. Raises Refused for an invalid setting."""
     check_seed(seed)

@@ -26,12 +26,13 @@ from edgora.allocator.baas.problem import UserPolicy, write_trace
 from edgora.allocator.baas.solvers import Random, reward_bound
 from edgora.allocator.baas.training import implied_settings
 from edgora.allocator.formats.arrays import Count, Floats, Seed, Settings, StrictStruct
-from edgora.allocator.formats.files import check_seed, read_settings
+from edgora.allocator.formats.files import check_seed, read_settings, seed_range
 from edgora.allocator.learn import intervals
 from edgora.allocator.learn.libraries import choose_library
 from edgora.allocator.learn.network import read_header
 from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer, Statistic, Stopped, Trained, Trial
 from edgora.wire.errors import NotFound, Refused
+from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["LEARNING", "METRICS", "REPLAYS", "SCORE_SEEDS", "BaasLearning", "Rollout", "Scale", "play", "score_scale"]
 
@@ -176,6 +177,7 @@ class BaasLearning:
         """Add the defaults with which an earlier release began the run in `out`."""
         return {**_implied_by(out / "checkpoint.npz", implied_settings(algo)), **settings}
 
+    @takes_numpy
     def train(self, algo: str, out: Path, seed: int, settings: Settings, note: Note, stopped: Stopped) -> Trained:
         if algo not in LEARNERS:
             raise NotFound(f"baas trains no {algo!r}: use one of {', '.join(self.algorithms)}", field="--algo")
@@ -201,12 +203,14 @@ class BaasLearning:
             trained: Trained = module.train(algo, params, arguments, seed, out, note, stopped, library.name)
         return trained
 
+    @takes_numpy
     def evaluate(
         self, policy: str | Proposer, seeds: range, settings: Settings, trace: Path | None, note: Note
     ) -> Evaluation:
         began = time.process_time()
         if isinstance(policy, str) and settings.get("profile") == "paper":  # the card's command keeps its result
             settings = _implied_by(Path(policy), {"idle": True}) | dict(settings)
+        seeds = seed_range(seeds)
         params, slots, name, loaded_policy = _prepare_evaluation(policy, seeds, settings)
 
         def progress(done: int) -> None:

@@ -19,6 +19,7 @@ from edgora.allocator.formats.files import InstanceFormat, check_seed, read_sett
 from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.radio import LogDistance, RayleighFading, distances, uniform_disc
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["MAX_PAIRS", "draw", "dump", "load", "make_instance"]
 
@@ -100,6 +101,7 @@ def load(data: bytes) -> Instance:
 dump = _FORMAT.write
 
 
+@takes_numpy
 def draw(seed: int, settings: Settings | None = None, places: TracePositions | None = None) -> Instance:
     """Draw a random instance as dpe.md 2 specifies. Raises Refused for a setting that is unknown or out of range.
 

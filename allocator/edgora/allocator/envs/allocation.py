@@ -22,6 +22,7 @@ from gymnasium import spaces
 
 from edgora.allocator.formats.arrays import Bools, Floats, Floats32
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["Agent", "AllocationEnv", "Episode"]
 
@@ -67,6 +68,7 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
     can_reject: ClassVar[bool]
     """Whether tasks may be rejected."""
 
+    @takes_numpy
     def __init__(self, render_mode: str | None = None, **settings: object) -> None:
         """`settings` are those of `edgora draw`. Raises Refused.
 
@@ -91,6 +93,7 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
     def new_episode(self, instance: Any) -> Episode:
         """Return a new episode for the instance."""
 
+    @takes_numpy
     def reset(
         self, *, seed: int | None = None, options: dict[str, Any] | None = None
     ) -> tuple[Floats32, dict[str, Any]]:

@@ -4,7 +4,7 @@ import logging
 import pkgutil
 import shlex
 import warnings
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Literal, NamedTuple, get_args
@@ -24,11 +24,13 @@ from edgora.allocator.experiment.pieces import (
 )
 from edgora.allocator.experiment.problem import ProblemWork, TrainingWork
 from edgora.allocator.experiment.results import Results
+from edgora.allocator.formats.files import seed_range
 from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.registry import versions
 from edgora.allocator.reproduce.item import describe_machine
 from edgora.ports.workers import IN_PROCESS, Workers
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["Experiment", "Finished", "Time", "sweep"]
 
@@ -133,11 +135,12 @@ class Experiment:
         return Finished(outcome, results, shown, metadata, files)
 
 
+@takes_numpy
 def sweep(
     problem: str,
     fixed: Settings,
     swept: Mapping[str, Sequence[SettingValue]],
-    seeds: range,
+    seeds: Iterable[int],
     out: Path | str,
     places: TracePositions | None = None,
     workers: Workers = IN_PROCESS,
@@ -150,6 +153,7 @@ def sweep(
 
     A piece that fails is left out of the results, with a warning that says why.
     """
+    seeds = seed_range(seeds)
     grid = SweepGrid(fixed, swept, seeds)
     words = ["edgora", "experiment", problem, *(("--time", time) if time else ())]
     for option, settings in (("--set", fixed), ("--sweep", {name: list(values) for name, values in swept.items()})):

@@ -9,7 +9,7 @@ underflow, so solvers need not guard against that.
 import os
 import re
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, BinaryIO, Literal, TypeVar
@@ -22,6 +22,7 @@ from edgora.allocator.formats.spreadsheets import parquet_to_csv, read_csv
 from edgora.fsync import sync
 from edgora.wire.encoding.exact_json import MAX_EXACT
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import from_numpy
 from edgora.wire.text import check_json_depth, decode_text, with_line_number
 
 __all__ = [
@@ -36,6 +37,7 @@ __all__ = [
     "read_instance",
     "read_json",
     "read_settings",
+    "seed_range",
     "unquote_integers",
     "write_atomically",
     "write_json",
@@ -96,10 +98,20 @@ def read_instance(data: bytes, kind: type[T], what: str, sizes: Mapping[str, str
 def read_settings(settings: Settings, kind: type[T], what: str) -> T:
     """Convert `--set key=value` pairs to `kind`. Raises Refused naming a key that is unknown or has a bad value."""
     try:
-        return msgspec.convert(dict(settings), type=kind)
+        return msgspec.convert(from_numpy(dict(settings)), type=kind)
     except msgspec.ValidationError as error:
         keys = ", ".join(field.encode_name for field in msgspec.structs.fields(kind)) or "none"  # type: ignore[arg-type]  # kind is a Struct here
         raise _refusal(str(error), what, f"; keys it takes: {keys}") from None
+
+
+def seed_range(seeds: Iterable[int]) -> range:
+    """Return a list or an array of seeds as a range. Raises Refused, since results name only the first and the last."""
+    if isinstance(seeds, range):
+        return seeds
+    given = from_numpy(list(seeds)) if isinstance(seeds, Iterable) else []
+    if {*map(type, given)} == {int} and given == list(found := range(given[0], given[0] + len(given))):
+        return found
+    raise Refused(f"seeds are {seeds!r:.60}", field="seeds", fix="give consecutive integers, such as range(1, 31)")
 
 
 class InstanceFormat:

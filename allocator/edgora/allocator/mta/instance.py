@@ -15,6 +15,7 @@ from edgora.allocator.formats.arrays import LARGEST, SMALLEST, FieldRule, Ints, 
 from edgora.allocator.formats.files import InstanceFormat, check_seed, checked_indices, checked_number, read_settings
 from edgora.allocator.mta.model import DrawSettings, Instance, Params
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["MAX_PAIRS", "draw", "dump", "load", "nested"]
 
@@ -76,6 +77,7 @@ def load(data: bytes) -> Instance:
 dump = _FORMAT.write
 
 
+@takes_numpy
 def draw(seed: int, settings: Settings | None = None) -> Instance:
     """Draw the instance of a seed (mta.md 1, 2). Raises Refused for an unknown or out-of-range setting."""
     params = read_settings(settings or {}, DrawSettings, "mta draw")

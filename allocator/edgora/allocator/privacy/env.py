@@ -38,6 +38,7 @@ from edgora.allocator.privacy.policies import MAX_JOINT
 from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
 from edgora.allocator.privacy.trained import bounds, feature_count, features
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["ENV_ID", "AgentPolicy", "MinersEnv", "PrivacyEnv", "PrivacyVectorEnv"]
 
@@ -54,6 +55,7 @@ class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
 
     metadata: dict[str, Any] = {"render_modes": [], "autoreset_mode": AutoresetMode.DISABLED}
 
+    @takes_numpy
     def __init__(self, num_envs: int = 1, render_mode: None = None, **settings: object) -> None:
         """Gymnasium passes `render_mode`, but nothing is rendered. Raises Refused for an invalid setting."""
         self.render_mode = render_mode
@@ -72,6 +74,7 @@ class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
         else:
             self._simulation = Simulation(self.instance, num_envs, 0)
 
+    @takes_numpy
     def reset(
         self,
         *,
@@ -106,6 +109,7 @@ class PrivacyEnv(gymnasium.Env[Floats32, Any]):
 
     metadata: dict[str, Any] = {"render_modes": []}
 
+    @takes_numpy
     def __init__(self, render_mode: None = None, **settings: object) -> None:
         """Raises Refused for an invalid setting."""
         self.render_mode = render_mode
@@ -115,6 +119,7 @@ class PrivacyEnv(gymnasium.Env[Floats32, Any]):
         self.action_space = self._vector_env.single_action_space
         self._slots_played = 0
 
+    @takes_numpy
     def reset(
         self,
         *,
@@ -163,6 +168,7 @@ class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no t
 
     metadata: ClassVar[dict[str, Any]] = {"name": "edgora_privacy_v0", "render_modes": []}
 
+    @takes_numpy
     def __init__(self, render_mode: None = None, **settings: object) -> None:
         """Raises Refused for an invalid setting."""
         self.render_mode = render_mode
@@ -180,6 +186,7 @@ class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no t
     def action_space(self, agent: str) -> spaces.Space[Any]:
         return self.action_spaces[agent]
 
+    @takes_numpy
     def reset(
         self,
         seed: int | None = None,

@@ -34,6 +34,7 @@ from edgora.allocator.privacy.solution import copies_of
 from edgora.allocator.privacy.trained import SHIPPED, load, load_shipped
 from edgora.allocator.privacy.training import describe_instance, read_training, settings_to_resume, split_settings
 from edgora.wire.errors import NotFound, Refused
+from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["LEARNING", "PrivacyLearning"]
 
@@ -62,6 +63,7 @@ class PrivacyLearning:
         """Add the defaults with which an earlier release began the run in `out`."""
         return settings_to_resume(out, settings) if algo == "DRLO" else settings
 
+    @takes_numpy
     def train(self, algo: str, out: Path, seed: int, settings: Settings, note: Note, stopped: Stopped) -> Trained:
         if algo not in LEARNERS:
             raise NotFound(f"privacy has no algorithm {algo!r}: use one of {', '.join(self.algorithms)}", field="algo")
@@ -79,6 +81,7 @@ class PrivacyLearning:
             learner.learn(instance, seed, run)
         return run.trained()
 
+    @takes_numpy
     def evaluate(
         self, policy: str | Proposer, seeds: range, settings: Settings, trace: Path | None, note: Note
     ) -> Evaluation:

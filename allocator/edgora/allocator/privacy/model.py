@@ -39,6 +39,7 @@ from edgora.allocator.formats.arrays import (
 from edgora.allocator.formats.files import check_seed, read_instance, read_settings, write_json
 from edgora.allocator.privacy.slot import Bits, SlotResult, State, sum_of_others
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import takes_numpy
 
 __all__ = [
     "LOAD_TRANSITIONS",
@@ -332,6 +333,7 @@ def make(seed: int | None = None, *, params: Mapping[str, object] | None = None,
     return Instance(seed, system.N, system.M, system.beta, system.w_P, system.slots, explicit, c)
 
 
+@takes_numpy
 def draw(seed: int, settings: Settings | None = None) -> Instance:
     """Build the instance that the settings describe, with `seed` for its data. Raises Refused, naming the setting."""
     check_seed(seed)

@@ -20,6 +20,7 @@ from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.radio import LogDistance, distances, uniform_square
 from edgora.allocator.tcr.model import PROFILES, DrawSettings, Instance, Params
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["MAX_PAIRS", "draw", "dump", "load"]
 
@@ -94,6 +95,7 @@ def load(data: bytes) -> Instance:
 dump = _FORMAT.write
 
 
+@takes_numpy
 def draw(seed: int, settings: Settings | None = None, places: TracePositions | None = None) -> Instance:
     """Draw a random instance as tcr.md 2 specifies. Raises Refused for a setting that is unknown or out of range.
 

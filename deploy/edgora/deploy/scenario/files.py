@@ -1,8 +1,9 @@
 """Finds and reads a scenario's file, and applies the settings of `--set` to it."""
 
+import json
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ from edgora.deploy.scenario.model import Scenario
 from edgora.deploy.scenario.parsing import SAME_KEYS, parse
 from edgora.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import from_numpy
 from edgora.wire.text import parse_toml
 
 __all__ = ["load", "override"]
@@ -88,8 +90,20 @@ def _lower_keys(value: Any) -> Any:
     return [_lower_keys(inner) for inner in value] if isinstance(value, list) else value
 
 
-def load(path: Path | None, settings: Sequence[str] = ()) -> Scenario:
-    """Load a scenario from a file or by bundled name, and apply `--set` overrides. None gives the default scenario."""
+def _as_setting(key: str, value: object) -> str:
+    try:
+        return f"{key}={json.dumps(msgspec.to_builtins(value), allow_nan=False)}"
+    except (TypeError, ValueError):
+        raise Refused(f"{key} cannot be {value!r:.60}", field=key, fix="give finite numbers, text or lists") from None
+
+
+def load(path: Path | None, settings: Sequence[str] | Mapping[str, object] = ()) -> Scenario:
+    """Load a scenario from a file or by bundled name, and apply `--set` overrides. None gives the default scenario.
+
+    `settings` are texts such as "fleet.ues=8", or values by their keys.
+    """
+    if isinstance(settings, Mapping):
+        settings = [_as_setting(key, value) for key, value in from_numpy(settings).items()]
     tables: dict[str, Any] = {}
     if path is not None:
         path = _find_file(path)

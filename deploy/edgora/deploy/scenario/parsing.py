@@ -13,6 +13,7 @@ from edgora.market.model.execution import U48_MAX, check_params, check_work_para
 from edgora.market.model.rules import MAX_POLICY_OCTETS
 from edgora.wire.chain.coins import parse_address
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import takes_numpy
 from edgora.wire.units import ceil_div, fine_price
 
 __all__ = ["SAME_KEYS", "parse", "usual_capacity"]
@@ -27,6 +28,7 @@ _NEVER_ZERO = ("block_txs", "block_octets", "timeout_ms", "timeout_cap_ms", "che
 """Consensus parameters that must be positive. If one of them is 0, no transaction is ever ordered."""
 
 
+@takes_numpy
 def parse(tables: Mapping[str, Any]) -> Scenario:
     """Build and validate a scenario from decoded TOML. Raises Refused with the path of the first invalid field."""
     tables = plain_numbers(tables)
