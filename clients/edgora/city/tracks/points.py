@@ -29,7 +29,8 @@ class PlaceRow(NamedTuple):
     line: int
     place: tuple[float, ...]
     cells: tuple[str, ...]
-    """Those under `Found.unread`, with decimal points."""
+    """Those under `Found.unread`."""
+    separator: str
 
 
 class Found(NamedTuple):

@@ -56,7 +56,8 @@ def read_table(
         for cells in rows:
             reader.add(cells, f"{file}, line {table.lines_above + rows.line_num}")
             if placed is not None and reader.place:
-                placed.append(PlaceRow(table.lines_above + rows.line_num, reader.place, reader.other_cells(cells)))
+                others = tuple(cells[index] if index < len(cells) else "" for index in reader.unread)
+                placed.append(PlaceRow(table.lines_above + rows.line_num, reader.place, others, table.separator))
     except csv.Error as error:
         raise Refused(f"{file} cannot be read: {error}", field=FIELD, fix="name a CSV or GPX file") from None
     unread, tracks = tuple(table.headings[index] for index in reader.unread), reader.tracks
@@ -146,12 +147,6 @@ class _Reader:
             raise Refused(detail, field=FIELD, fix="name every column, and quote cells that have the separator")
         placed = [self._add_point(cells, kind, group, where) for kind, group in enumerate(self._table.groups)]
         self.skipped += not any(placed)
-
-    def other_cells(self, cells: Sequence[str]) -> tuple[str, ...]:
-        texts = (cells[index] if index < len(cells) else "" for index in self.unread)
-        return tuple(
-            " ".join(with_decimal_point(word, self._table.separator) for word in text.split()) for text in texts
-        )
 
     def _add_point(self, cells: Sequence[str], kind: int, group: Mapping[Role, int], where: str) -> bool:
         row = {role: cells[index].strip() if index < len(cells) else "" for role, index in group.items()}

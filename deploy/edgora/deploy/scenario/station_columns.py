@@ -1,11 +1,13 @@
 """Reads the columns of a file of stations that describe a server, such as `slots` or `speed (GHz)`."""
 
 import re
+import unicodedata
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 import msgspec
 
+from edgora.allocator.formats.spreadsheets import with_decimal_point
 from edgora.city.tracks.points import PlaceRow
 from edgora.deploy.scenario.quantities import plain_numbers
 from edgora.deploy.scenario.tables import Server
@@ -17,6 +19,9 @@ _TYPES = {field.name: field.type for field in msgspec.structs.fields(Server) if 
 _KEYS = {key: key for key in _TYPES} | {"delay": "delay_ms"}
 _HEADING = re.compile(r"(.*?)\s*(?:[(\[](.*)[)\]])?", re.DOTALL)
 _LABEL = re.compile(r"(.*[ _])?(id|index|name|address)", re.IGNORECASE)
+_LIKE_THOUSANDS = re.compile(r"\s*[1-9]\d{0,2}\.\d{3}(?!\d)")
+_HERTZ = {unit.casefold(): unit for unit in ("Hz", "kHz", "MHz", "GHz")}
+"""Headings may be in capitals. Other units keep their case, which tells bits from bytes."""
 _TRUTH = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _MIN_BARE = {"speed": 100_000, "capacity": 100_000, "uplink": 100_000}
 """A smaller number without a unit is surely meant in GHz, MIPS or Mbit/s."""
@@ -32,7 +37,7 @@ class StationColumns:
         self._replaced: list[str] = []
         self._unread: list[str] = []
         for index, heading in enumerate(map(str.strip, headings)):
-            parts = _HEADING.fullmatch(heading)
+            parts = _HEADING.fullmatch(unicodedata.normalize("NFKC", heading))
             assert parts is not None  # the pattern fits any text
             key = _KEYS.get(re.sub(r"[\s-]+", "_", parts[1].casefold()))
             if key is None:
@@ -63,12 +68,14 @@ class StationColumns:
 
     def _value(self, row: PlaceRow, key: str) -> Any:
         index, unit = self._columns[key]
-        cell = row.cells[index]
-        text = f"{cell} {unit}" if unit and cell[-1:].isdigit() else cell
+        cell = " ".join(with_decimal_point(word, row.separator) for word in row.cells[index].split())
+        text = f"{cell} {_HERTZ.get(unit.casefold(), unit)}" if unit and cell[-1:].isdigit() else cell
         where = f"{self._file}, line {row.line}: {key} is {text!r:.40}"
         otherwise = f"or state {key} in the scenario, which replaces the column"
         if not cell:
             raise Refused(where, fix=f"fill it in, {otherwise}")
+        if row.separator == ";" and _LIKE_THOUSANDS.match(row.cells[index]):
+            raise Refused(f"{where}, whose point may separate thousands", fix="leave it out, or write a decimal comma")
         try:
             given: object = float(text)
         except ValueError:
@@ -80,6 +87,6 @@ class StationColumns:
             value = _TRUTH.get(text.casefold(), text) if _TYPES[key] is bool else plain_numbers(given, key, key)
             return msgspec.convert(value, _TYPES[key])
         except Refused as error:
-            raise Refused(where, fix=error.fix) from None
+            raise Refused(f"{where}, which is no quantity of its kind", fix=error.fix) from None
         except msgspec.ValidationError as error:
             raise Refused(f"{where}: {error}", fix=f"correct it, {otherwise}") from None
