@@ -151,7 +151,8 @@ def bench_virtual(
     with progress.status("comparing policies"):
         results += bench_deciders()
     columns = "case | servers | phones | virtual s | tasks | missed | processor s | tasks/s | peak MiB | share"
-    return CommandResult(results, build_table("virtual time", columns, map(astuple, results)))
+    rows = [(*astuple(row)[:-1], "" if row.share is None else f"{row.share:.1%}") for row in results]
+    return CommandResult(results, build_table("virtual time", columns, rows))
 
 
 @bench_app.command("ledger")
