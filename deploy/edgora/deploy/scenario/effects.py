@@ -88,6 +88,8 @@ def _of_runs(scenario: Scenario, run: Run) -> Iterator[_Rule]:
     )
     yield not is_simulated, "platform", "a live run always has the market"
     yield not is_simulated, "virtual.thinking virtual.steps virtual.*_ms", "a live run takes the time that it takes"
+    yield not is_simulated, "virtual.validators", "all servers of a live run validate"
+    yield not is_simulated, "virtual.consensus_bits_s", "a live run does not limit the rate of the ledger's messages"
     yield (
         is_simulated,
         "ports.* faults.* fleet.ongoing_per_minute models chain.kind chain.rpc_url chain.regions",
@@ -98,7 +100,9 @@ def _of_runs(scenario: Scenario, run: Run) -> Iterator[_Rule]:
         (
             "market.[!s]* market.slack_ms consensus.* work work.* policy_grants fleet.deposit_gwei *.desired_ms "
             "chain.* consortium.id "
-            "virtual.think_ms virtual.commit_ms virtual.request_ms virtual.start_ms virtual.call_ms"
+            "virtual.think_ms virtual.commit_ms virtual.request_ms virtual.start_ms virtual.call_ms "
+            "virtual.validators virtual.consensus_bits_s virtual.sign_ms virtual.verify_ms virtual.message_ms "
+            "virtual.execute_ms virtual.block_ms"
         ),
         "the ideal platform has no ledger, and takes no time of its own",
     )
@@ -110,7 +114,7 @@ def _of_runs(scenario: Scenario, run: Run) -> Iterator[_Rule]:
     yield (
         is_simulated,
         (
-            "consensus.block_octets consensus.seal_delay_ms consensus.timeout* consensus.checkpoint_every "
+            "consensus.timeout* consensus.checkpoint_every "
             "consensus.valid_blocks consensus.clock_skew_ms chain.* consortium.id "
             "market.audit_pay market.keep_ms market.lambda_bps work.*_gwei"
         ),
@@ -118,7 +122,11 @@ def _of_runs(scenario: Scenario, run: Run) -> Iterator[_Rule]:
     )
     policies = (scenario.policy, *(server.policy for server in scenario.servers))
     has_reputation = scenario.work is not None or scenario.fleet.allocation or any("baas:" in p for p in policies)
-    yield is_simulated and not has_reputation, "*.desired_ms", "only baas, [work] and fleet.allocation use reputations"
+    yield (
+        is_simulated and not has_reputation,
+        "*.desired_ms",
+        "only baas, [work] and fleet.allocation use reputations, so another value at most makes an offer a few bytes longer",
+    )
     is_measured = scenario.virtual.thinking == "measured"
     yield is_measured, "virtual.think_ms virtual.plan_ms virtual.steps", "virtual.thinking is `measured`"
 
@@ -151,6 +159,8 @@ def _of_servers(scenario: Scenario, run: Run) -> Iterator[_Rule]:
     yield scenario.servers, "paced", "it is for the built-in servers; state each server's speed instead"
     yield scenario.policy, "market.prefer market.floor_bps", "`policy` alone decides the rounds"
     yield scenario.policy and scenario.work is None, "servers.*.policy", "`policy` alone decides the rounds"
+    followers = range(scenario.virtual_validators, scenario.consortium.nodes)
+    yield run == "simulated", " ".join(f"servers.{i}.policy" for i in followers), "only validators propose plans"
     yield all(server.full_w for server in servers), "fleet.planning.server_compute_w", "each server states its own"
     yield is_ideal and scenario.is_paced, "virtual.processor_speed", "each server states its speed"
     yield is_ideal and len(servers) == 1, "*.uplink *.forward servers.*.delay_ms", "one server forwards nothing"

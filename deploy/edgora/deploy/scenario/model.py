@@ -107,6 +107,11 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         return len(self.servers) or self.consortium.nodes
 
     @property
+    def virtual_validators(self) -> int:
+        """The number of nodes that validate in virtual time. In a live run, all do."""
+        return self.virtual.validators or self.consortium.nodes
+
+    @property
     def fuel_scale(self) -> int:
         """How many of a workload's fuel one live fuel stands for. No single machine has the gigahertz of a city."""
         if not (self.workloads and self.enforce and self.is_paced) or self.fleet.mining.policy:
@@ -131,7 +136,10 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         return paced if self.is_paced else paced.unpaced()
 
     def check_sellers(self, *, as_nodes: bool = False) -> None:
-        """Refuse more servers than a consortium can have, unless they only need to be ideal."""
+        """Refuse more servers than a consortium can have, unless they only need to be ideal, or too few to validate."""
+        if self.virtual_validators > self.consortium.nodes:
+            detail = f"virtual.validators is {self.virtual_validators}, and there are {self.consortium.nodes} nodes"
+            raise Refused(detail, field="virtual.validators", fix="lower it, or add servers")
         if self.sellers > MAX_NODES and (as_nodes or self.platform != "ideal" or self.fleet.allocation):
             detail = f"there are {self.sellers:,} servers, and a market or a fleet.allocation has at most {MAX_NODES}"
             fix = f'take fewer, as by count = {MAX_NODES} beside a file; or write platform = "ideal", with no other --time'
@@ -218,9 +226,9 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         """The highest ask of a founder, in wei per fuel."""
         return max(self.server(i).fine_ask for i in range(self.consortium.nodes))
 
-    def market_params(self) -> MarketParams:
+    def market_params(self, validators: int | None = None) -> MarketParams:
         # `max_faulty` gives f, the number of faulty validators that PBFT tolerates.
-        faulty = max_faulty(self.consortium.nodes)
+        faulty = max_faulty(validators or self.consortium.nodes)
         defaults = {"auditors": max(1, faulty), "audit_max_ms": _AUDIT_MAX_MS, "file_ms": 10_000 * (faulty + 1)}
         sole: dict[str, int | str] = {}
         if self.policy:

@@ -44,6 +44,7 @@ NEW_CONTRACT = "new"
 """The value of `chain.regions` that makes this consortium's deployer deploy the shared contract."""
 
 Positive = Annotated[int, msgspec.Meta(ge=1)]
+_WorkMs = Annotated[float, msgspec.Meta(ge=0, le=1_000)]
 Seconds = Annotated[float, msgspec.Meta(gt=0, le=86_400)]
 
 
@@ -214,8 +215,8 @@ class Virtual(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=T
     """The stated time that a planner takes for a plan of `fleet.allocation`."""
     steps: Annotated[int, msgspec.Meta(ge=1, le=10**9)] = 200
     """The stated budget of a solver: how often it may ask whether time is left."""
-    commit_ms: Annotated[int, msgspec.Meta(ge=1, le=60_000)] = 40
-    """From a block's proposal until the servers have executed it, without the delays of links."""
+    commit_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 40
+    """What a block takes beyond its [links and work](ledger_model.md): the waits for disks, and for a shared machine."""
     request_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 30
     """The processor time of one request, from a phone or between servers."""
     start_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 30
@@ -224,6 +225,20 @@ class Virtual(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=T
     """The fuel per second of a server that states no `speed`."""
     call_ms: Annotated[float, msgspec.Meta(ge=0, le=60_000)] = 4.0
     """What a call in a channel takes beyond its computing: sealing, signing and starting the sandbox."""
+    validators: Annotated[int, msgspec.Meta(ge=MIN_NODES, le=MAX_NODES)] | None = None
+    """How many servers validate, counted from the first. The others sell, and follow the ledger. If unset, all do."""
+    consensus_bits_s: Annotated[float, msgspec.Meta(ge=1_000)] | None = None
+    """The rate at which each server sends the ledger's messages. If unset, its `uplink`; without `enforce`, no limit."""
+    sign_ms: _WorkMs = 0.035
+    """A validator's processor time to sign a proposal or a vote."""
+    verify_ms: _WorkMs = 0.05
+    """Its time to verify one signature: of a vote, of a transaction, or inside a transaction."""
+    message_ms: _WorkMs = 0.04
+    """Its time to send one message, or to receive one."""
+    execute_ms: _WorkMs = 0.15
+    """Its time to execute one transaction, without the signatures."""
+    block_ms: _WorkMs = 1.0
+    """Its time to execute and store an empty block."""
 
 
 # The built-in city, paced: a fast, expensive server in the middle, and slower, cheaper ones around it. An ordinary

@@ -20,7 +20,8 @@ allocators  the policies for rounds, and their budgets
 races       work rounds: grants of hash power, and mining
 servers     adverts, runs, draws and audits
 chain       deposits, heads and payments
-ledger      consensus, around the market's state machine
+ledger      the market's state machine, and who hears of its events
+consensus   the time that PBFT takes
 timeline    the queue of events
 """
 

@@ -1,7 +1,7 @@
 """A model of the chain as the ledger hears of it: registrations, deposits, heads, and batches that are always paid."""
 
 from collections.abc import Iterable
-from itertools import count
+from functools import partial
 
 from edgora.deploy.virtual.ledger import Ledger
 from edgora.deploy.virtual.timeline import Timeline
@@ -31,32 +31,38 @@ class Chain:
 
     def __init__(self, ledger: Ledger, timeline: Timeline) -> None:
         self._ledger, self._timeline = ledger, timeline
-        self._blocks = count(1)
+        self._blocks = 0
         ledger.on(BatchFrozen, self._on_frozen)
-        ledger.on(BatchCertified, lambda _: timeline.after(_SETTLE_MS, self._pay))
+        ledger.on(BatchCertified, self._on_certified)
 
     def open(self, ues: Iterable[bytes], deposit_wei: int) -> None:
         """Register the servers, and make each phone's deposit."""
-        for server in self._ledger.genesis.servers:
+        for server, signer in enumerate(self._ledger.signers):
             stake = to_u96(self._ledger.genesis.min_stake_gwei * 10**9)
-            self._attest(ServerRegistered(server.id, server.signer, server.signer, server.meta_hash, stake))
+            self._attest(ServerRegistered(server, signer, signer, keccak(signer), stake))
         for ue in ues:
             self._attest(Deposited(ue, to_u96(deposit_wei)))
         self._report_head()
 
+    def _next_block(self) -> int:
+        self._blocks += 1
+        return self._blocks
+
     def _attest(self, fact: Fact) -> None:
-        placed = ChainFact(keccak(b"chain %d" % next(self._blocks)), tx_index=0, log_index=0, fact=fact)
-        # All arrive together. The market drops the attestations of a validator that is hundreds ahead of the others.
-        for signer in self._ledger.signers[: self._ledger.market.execution.q]:
-            self._ledger.submit(0, signer, Kind.CHAIN_FACT, placed)
+        placed = ChainFact(keccak(b"chain %d" % self._next_block()), tx_index=0, log_index=0, fact=fact)
+        for validator in range(self._ledger.market.execution.q):
+            self._ledger.file(validator, Kind.CHAIN_FACT, placed)
 
     def _report_head(self) -> None:
-        self._attest(Head(next(self._blocks), self._ledger.now_ms // 1000))
+        self._attest(Head(self._next_block(), self._ledger.now_ms // 1000))
         self._timeline.after(self._ledger.market.params.margin_ms // 4, self._report_head)
 
     def _on_frozen(self, event: BatchFrozen) -> None:
         payload = SettlementPayload(event.batch_id, event.batch_hash)
-        self._timeline.after(self._ledger.commit_ms[0], self._ledger.file, 0, Kind.SETTLEMENT, payload)
+        self._ledger.when_seen(0, partial(self._ledger.file, 0, Kind.SETTLEMENT, payload))
+
+    def _on_certified(self, _event: BatchCertified) -> None:
+        self._timeline.after(_SETTLE_MS, self._pay)
 
     def _pay(self) -> None:
         batch = self._ledger.market.execution.state.batch

@@ -83,8 +83,7 @@ class MarketPlatform(Platform):
 
     def propose(self, proposal: Allocation, server: int) -> None:
         proposal = replace(proposal, policy=self._policy or proposal.policy)
-        wait_ms = self.ledger.commit_ms[server] + proposal.solver_ms
-        self.timeline.after(wait_ms, self.ledger.file, server, Kind.ALLOCATION, proposal)
+        self.ledger.when_seen(server, partial(self.ledger.file, server, Kind.ALLOCATION, proposal), proposal.solver_ms)
 
     def air_bits(self, job: DecidedTask, size: int) -> float:
         return air_bits(size, is_call=job.is_call)
@@ -101,7 +100,8 @@ class MarketPlatform(Platform):
 
     def close(self) -> dict[str, float | None]:
         self._offers.warn_of_refusals()
-        return {} if self._races is None else self._races.figures()
+        self.ledger.warn_of_timeouts()
+        return self.ledger.figures() | ({} if self._races is None else self._races.figures())
 
     def _on_opened(self, event: RoundOpened) -> None:
         round_ = self.ledger.market.execution.state.round
@@ -136,7 +136,7 @@ class _Task:
         self._enter("queue_ms")
         if self._trip.errand.fate == "cancel":
             cancel = partial(self._ledger.submit, offer.source, offer.ue, Kind.CANCEL, Cancel(event.offer_id))
-            self._timeline.after(self._ledger.commit_ms[offer.source] + self._platform.request_ms, cancel)
+            self._ledger.when_seen(offer.source, cancel, self._platform.request_ms)
 
     def assigned(self, event: TaskAssigned) -> None:
         offer, outcome = self._offer, self._trip.outcome
@@ -156,9 +156,7 @@ class _Task:
     def filed(self, event: ResultFiled) -> None:
         if event.done_ms <= self._offer.deadline_ms:  # no server hands out a late result, and the task ends unpaid
             self._enter(None)
-            # The block after this one certifies the result.
-            wait_ms = self._ledger.ordering_ms(self._offer.source) + self._ledger.commit_ms[self._offer.source]
-            self._timeline.after(wait_ms, self._fetch, (event.executor, *event.holders))
+            self._ledger.when_certified(self._offer.source, partial(self._fetch, (event.executor, *event.holders)))
 
     def ended(self, rule: str) -> None:
         if self._stage is not None:

@@ -5,7 +5,6 @@ import math
 from collections import Counter
 from collections.abc import Sequence
 from functools import partial
-from itertools import count
 from typing import Protocol
 
 from edgora.city.city import City
@@ -55,21 +54,22 @@ class Offers:
     def __init__(self, city: City, ledger: Ledger, addresses: Sequence[bytes]) -> None:
         self._ledger, self._addresses = ledger, addresses
         self._slowest = min(site.speed for site in city.sites)
-        self._nonces = count()
+        self._next_nonce = 0
         self._sent: dict[int, Offered] = {}
         """By nonce, until the ledger has answered."""
         self.by_id: dict[bytes, Offered] = {}
         """While a server may still run the task."""
         self._refusals: Counter[int] = Counter()
         ledger.on(TaskOpened, self._on_opened)
-        ledger.on(TaskAssigned, lambda event: self.by_id[event.offer_id].assigned(event))
-        ledger.on(ResultFiled, lambda event: self.by_id[event.offer_id].filed(event))
-        ledger.on(TaskEnded, lambda event: self.by_id.pop(event.offer_id).ended(""))
+        ledger.on(TaskAssigned, self._on_assigned)
+        ledger.on(ResultFiled, self._on_filed)
+        ledger.on(TaskEnded, self._on_ended)
         ledger.on(TaskFinal, self._on_final)
 
     def submit(self, offered: Offered, job: DecidedTask, fine_price: int, source: int, flags: int) -> None:
         ledger, params = self._ledger, self._ledger.market.params
-        address, nonce = self._addresses[job.ue], next(self._nonces)
+        address, nonce = self._addresses[job.ue], self._next_nonce
+        self._next_nonce += 1
         offer = Offer(
             ue=address,
             nonce=nonce,
@@ -102,7 +102,7 @@ class Offers:
         voucher = VoucherPart(_VOUCHER_CAP, until_s, signature_of(address))
         self._sent[nonce] = offered
         payload = TaskPayload(offer, signature_of(ledger.signers[source]), voucher)
-        ledger.submit(source, address, Kind.TASK, payload, partial(self._on_refusal, nonce))
+        ledger.submit(source, address, Kind.TASK, payload, partial(self._on_outcome, nonce))
 
     def warn_of_refusals(self) -> None:
         """Name the rules by which the ledger refused tasks. Those were missed, and no policy could have helped."""
@@ -110,13 +110,23 @@ class Offers:
             if code != Code.DEADLINE_TOO_SOON:  # an ordinary fate behind a slow link, which the task's row has
                 _log.warning("the ledger refused %d tasks by its rule %s", tasks, code_name(code))
 
-    def _on_refusal(self, nonce: int, code: int) -> None:
-        self._refusals[code] += 1
-        self._sent.pop(nonce).ended(code_name(code))
+    def _on_outcome(self, nonce: int, code: int) -> None:
+        if code:
+            self._refusals[code] += 1
+            self._sent.pop(nonce).ended(code_name(code))
 
     def _on_opened(self, event: TaskOpened) -> None:
         offered = self.by_id[event.offer_id] = self._sent.pop(event.offer.nonce)
         offered.opened(event)
+
+    def _on_assigned(self, event: TaskAssigned) -> None:
+        self.by_id[event.offer_id].assigned(event)
+
+    def _on_filed(self, event: ResultFiled) -> None:
+        self.by_id[event.offer_id].filed(event)
+
+    def _on_ended(self, event: TaskEnded) -> None:
+        self.by_id.pop(event.offer_id).ended("")
 
     def _on_final(self, event: TaskFinal) -> None:
         self.by_id.pop(event.offer_id, None)

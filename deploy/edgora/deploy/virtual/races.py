@@ -59,7 +59,7 @@ class Races:
         for server, policy in self._policies.items():
             with contextlib.suppress(EdgoraError):  # most policies grant no hash power
                 grants, took_ms = thinking.timed(partial(propose_grants, instance, policy, thinking.budget_s))
-                self._timeline.after(ledger.commit_ms[server] + took_ms, ledger.file, server, Kind.GRANTS, grants)
+                ledger.when_seen(server, partial(ledger.file, server, Kind.GRANTS, grants), took_ms)
         self._mine(0)
 
     def _mine(self, first_nonce: int) -> None:

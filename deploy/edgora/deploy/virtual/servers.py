@@ -4,8 +4,9 @@ A run goes as on a node: fetch the input, compute in a free lane, copy the resul
 live platform, speeds, uplinks and delays are kept only if the scenario says `enforce`.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 from heapq import heapreplace
 from typing import Protocol
 
@@ -75,7 +76,7 @@ class _Machine:
     free_ms: list[float]
     """A heap of the times at which each lane is free. A lane is a slot if the server is paced, and else its core."""
     nearest: list[int]
-    """The f+1 servers that confirm a result first."""
+    """The f+1 validators that confirm a result first."""
     draws: AuditChain
     is_drawing: bool = False
     """Whether a DRAW is on its way. The next one must wait for it, because it reveals the next link."""
@@ -96,17 +97,18 @@ class Servers:
         self._ledger, self._timeline, self._market = ledger, timeline, ledger.market
         self._works, self._uplinks = works, uplinks
         self._model, self._enforces = scenario.virtual, scenario.enforce
-        self._draws = _SPARE_DRAWS + _DRAW_SPREAD * tasks // len(ledger.signers)
+        self._draws = _SPARE_DRAWS + _DRAW_SPREAD * tasks // scenario.virtual_validators
         self._machines = [self._machine(index, scenario.server(index)) for index in range(len(ledger.signers))]
         ledger.on(TaskAssigned, self._on_assigned)
         ledger.on(ResultFiled, self._on_filed)
         ledger.on(AuditDrawn, self._on_drawn)
-        ledger.on(ServerNotLive, lambda event: self._when_seen(event.server, self._advertise))
+        ledger.on(ServerNotLive, self._on_not_live)
 
     def _machine(self, index: int, server: Server) -> _Machine:
         advert = _advert_of(server, self._model.processor_speed, has_terms=self._ledger.has_terms)
         signers, link_ms = self._ledger.signers, self._ledger.link_ms[index]
-        others = sorted((other for other in range(len(signers)) if other != index), key=link_ms.__getitem__)
+        validators = range(self._market.execution.validators)
+        others = sorted((other for other in validators if other != index), key=link_ms.__getitem__)
         return _Machine(
             advert,
             speed=advert.speed if self._enforces else max(advert.speed, self._model.processor_speed),
@@ -114,9 +116,6 @@ class Servers:
             nearest=others[: self._market.execution.f + 1],
             draws=AuditChain(signers[index] + self._ledger.genesis.id[:12], self._draws),
         )
-
-    def _when_seen(self, server: int, action: Callable[[int], None]) -> None:
-        self._timeline.after(self._ledger.commit_ms[server], action, server)
 
     def fetch_ms(self, server: int, holder: int, size: int) -> float:
         """Have a server ask another for `size` bytes now, and return how long it waits for them."""
@@ -143,13 +142,14 @@ class Servers:
         if has_new_tip or advert_due(self._market, server, ledger.now_ms, lead_ms=_ADVERT_MS * 3 // 4):
             tip = machine.draws.first_tip if has_new_tip else None
             advert = replace(machine.advert, until_ms=ledger.now_ms + _ADVERT_MS, tip=tip)
-            ledger.submit(
-                server,
-                ledger.signers[server],
-                Kind.ADVERT,
-                advert,
-                on_refusal=lambda _: self._timeline.after(_RETRY_MS, self._advertise, server),
-            )
+            ledger.file(server, Kind.ADVERT, advert, partial(self._on_advert, server))
+
+    def _on_advert(self, server: int, code: int) -> None:
+        if code:
+            self._timeline.after(_RETRY_MS, self._advertise, server)
+
+    def _on_not_live(self, event: ServerNotLive) -> None:
+        self._ledger.when_seen(event.server, partial(self._advertise, event.server))
 
     # ---- runs
 
@@ -157,8 +157,8 @@ class Servers:
         task = self._market.task(event.offer_id)
         assert task is not None
         server, offer = event.executor, task.offer
-        wait_ms = self._ledger.commit_ms[server] + self.fetch_ms(server, offer.source, offer.input_octets)
-        self._timeline.after(wait_ms, self._run, server, event.offer_id)
+        wait_ms = self.fetch_ms(server, offer.source, offer.input_octets)
+        self._ledger.when_seen(server, partial(self._run, server, event.offer_id), wait_ms)
 
     def _run(self, server: int, offer_id: bytes) -> None:
         task = self._market.task(offer_id)
@@ -202,7 +202,10 @@ class Servers:
     def _on_filed(self, event: ResultFiled) -> None:
         if event.witness is not None and not self._machines[event.witness].is_drawing:
             self._machines[event.witness].is_drawing = True
-            self._when_seen(event.witness, self._draw)
+            self._draw_when_seen(event.witness)
+
+    def _draw_when_seen(self, server: int, _code: int = 0) -> None:
+        self._ledger.when_seen(server, partial(self._draw, server))
 
     def _draw(self, server: int) -> None:
         ledger, machine, record = self._ledger, self._machines[server], self._market.server(server)
@@ -215,16 +218,16 @@ class Servers:
         if preimage is None:  # as on a node, the results are audited for want of a draw, and an advert renews the chain
             machine.draws, machine.is_drawing = AuditChain(keccak(record.tip + b"next")), False
             return
-        ledger.file(server, Kind.DRAW, Draw(preimage, self._market.height))
-        self._timeline.after(ledger.ordering_ms(server), self._draw, server)
+        ledger.file(server, Kind.DRAW, Draw(preimage, self._market.height), partial(self._draw_when_seen, server))
 
     def _on_drawn(self, event: AuditDrawn) -> None:
         task = self._market.task(event.offer_id)
         for auditor in event.auditors:
             assert task is not None
             server, offer = auditor.server, task.offer
-            wait_ms = self._ledger.commit_ms[server] + self.fetch_ms(server, offer.source, offer.input_octets)
-            self._timeline.after(wait_ms, self._audit, server, event.offer_id, self._works[event.offer_id])
+            wait_ms = self.fetch_ms(server, offer.source, offer.input_octets)
+            audit = partial(self._audit, server, event.offer_id, self._works[event.offer_id])
+            self._ledger.when_seen(server, audit, wait_ms)
 
     def _audit(self, server: int, offer_id: bytes, work: TaskFacts) -> None:
         digest, proof = audit_digest(offer_id, offer_id), _proof(server, offer_id)

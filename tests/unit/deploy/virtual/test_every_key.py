@@ -54,12 +54,13 @@ OTHER: dict[str, dict[str, Any]] = {
                      "input_bytes": 9, "output_bytes": 9e4, "deadline_ms": 16.7, "desired_ms": 1, "price": 90,
                      "fuel_per_bit": 2, "laxity_ms": 0.5, "splittable": False, "after": ["absent"], "channel": True},
     "virtual.": {"thinking": "measured", "think_ms": 400, "plan_ms": 1, "steps": 1, "commit_ms": 9, "request_ms": 9,
-                 "start_ms": 9, "processor_speed": 1e6, "call_ms": 90},
+                 "start_ms": 9, "processor_speed": 1e6, "call_ms": 90, "validators": 5, "consensus_bits_s": 1e6,
+                 "sign_ms": 2, "verify_ms": 2, "message_ms": 2, "execute_ms": 2, "block_ms": 9},
     "market.": {"round_ms": 900, "proposal_ms": 61, "solve_ms": 1, "slack_ms": 99_000, "file_ms": 1, "batch_ms": 1,
                 "floor_bps": 0, "prefer": "random", "credit0": 1_000, "probe": 1, "audit_bps": 0, "auditors": 2,
                 "audit_max_ms": 1, "draw_ms": 1, "audit_pay": 1, "keep_ms": 9e6, "lambda_bps": 1, "margin_ms": 1e7,
                 "exit_delay_s": 601, "gas_price": 1e15},
-    "consensus.": {"window": 1, "block_txs": 1, "block_octets": 9e4, "block_gap_ms": 90, "first_tx_delay_ms": 90,
+    "consensus.": {"window": 1, "block_txs": 1, "block_octets": 16_384, "block_gap_ms": 90, "first_tx_delay_ms": 90,
                    "seal_delay_ms": 9, "timeout_ms": 9, "timeout_cap_ms": 9e3, "checkpoint_every": 9, "valid_blocks": 9,
                    "clock_skew_ms": 9},
     "work.": {"pace_ms": 9e4, "tries_per_s": 90, "least": 59, "greatest": 61, "mean": 21, "best_ppm": 1,
@@ -67,7 +68,7 @@ OTHER: dict[str, dict[str, Any]] = {
 }  # fmt: skip
 VALUES = {table + key: value for table, keys in OTHER.items() for key, value in keys.items()}
 BOUNDS = {
-    "device.miss_cost", "fleet.planning.budget_s", "consensus.block_txs",
+    "device.miss_cost", "fleet.planning.budget_s", "consensus.block_txs", "consensus.block_octets",
     *(f"virtual.{key}" for key in ("thinking", "think_ms", "steps", "processor_speed")),
     *(f"market.{key}" for key in ("round_ms", "proposal_ms", "solve_ms", "batch_ms", "floor_bps", "probe")),
     *(f"market.{key}" for key in ("audit_bps", "auditors", "draw_ms")),
@@ -75,6 +76,8 @@ BOUNDS = {
 """These act only if a task is missed or audited, a solver needs its time, or a limit is met. Only a sweep can name them."""
 IN_GENESIS = ("market.", "consensus.", "work.", "chain.", "consortium.")
 """The digest of the genesis document draws a market's audits, as the message about such a key says."""
+IN_OFFERS = ("workloads.0.desired_ms", "fleet.desired_ms")
+"""A larger number takes more bytes on the ledger's links, as their message says."""
 SERVERS = [
     {"speed": 2e6 + 5e5 * i, "slots": 1, "ask": 18 - i if i < 2 else 20, "x_m": 200 + 60 * i, "y_m": 200}
     for i in range(4)
@@ -158,7 +161,7 @@ def test_a_changed_key_changes_the_result_or_is_named(
         silent += [key] * (is_same and not is_named)
         wrongly_named += [key] * (is_named and not is_same)
     assert set(silent) - BOUNDS == ({"enforce"} if platform == "ideal" else set())
-    assert [key for key in wrongly_named if platform == "ideal" or not key.startswith(IN_GENESIS)] == []
+    assert [key for key in wrongly_named if platform == "ideal" or not key.startswith(IN_GENESIS + IN_OFFERS)] == []
 
 
 @pytest.mark.slow

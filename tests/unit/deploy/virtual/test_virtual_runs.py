@@ -20,6 +20,7 @@ from edgora.deploy.virtual.env import AgentPolicy
 
 THINKING_MS = 10
 SERVER = {"speed": 100_000, "slots": 1, "ask": 10, "uplink": 10_000, "forward": 10**8}
+FREE_LEDGER = {"consensus_bits_s": 1e12, "sign_ms": 0, "verify_ms": 0, "message_ms": 0, "execute_ms": 0, "block_ms": 0}
 
 
 def small(tasks: int = 1, servers: Any = (SERVER,) * 4, workload: Any = None, **tables: Any) -> Scenario:
@@ -35,7 +36,7 @@ def small(tasks: int = 1, servers: Any = (SERVER,) * 4, workload: Any = None, **
             "city": {"seconds": 2},
             "market": {"audit_bps": 0, "proposal_ms": 500},
             "consensus": {"block_gap_ms": 1, "seal_delay_ms": 1},
-            "virtual": {"commit_ms": 1, "request_ms": 0, "start_ms": 0},
+            "virtual": {"commit_ms": 1, "request_ms": 0, "start_ms": 0, **FREE_LEDGER},
             "workloads": [{"arrivals": arrivals, **terms, **(workload or {})}],
             **tables,
         }
