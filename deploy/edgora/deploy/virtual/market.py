@@ -82,6 +82,8 @@ class MarketPlatform(Platform):
             )
 
     def propose(self, proposal: Allocation, server: int) -> None:
+        if server >= self.ledger.market.execution.validators:  # the market would refuse it
+            return
         proposal = replace(proposal, policy=self._policy or proposal.policy)
         self.ledger.when_seen(server, partial(self.ledger.file, server, Kind.ALLOCATION, proposal), proposal.solver_ms)
 

@@ -35,7 +35,8 @@ class Races:
     def __init__(self, scenario: Scenario, params: WorkParams, ledger: Ledger, timeline: Timeline) -> None:
         self._params, self._ledger, self._timeline = params, ledger, timeline
         self._thinking = Thinking.of_rounds(scenario)
-        self._policies = policies_of_servers(scenario, self._thinking)
+        policies = policies_of_servers(scenario, self._thinking)
+        self._policies = {server: own for server, own in policies.items() if server < scenario.virtual_validators}
         self._ranked: dict[int, int] = {}
         """The reputations for which the next round's grants are proposed."""
         self._granted: list[float] = []

@@ -29,7 +29,7 @@ def figures(*arguments: Any, **tables: Any) -> dict[str, Any]:
 @pytest.mark.parametrize("window", [1, 2])
 @pytest.mark.parametrize("limit", [{"block_txs": 1}, {"block_octets": 16 * 1024}])
 def test_full_blocks_wait_for_the_window(window: int, limit: dict[str, int]) -> None:
-    run = VirtualRun(city(rate_per_s=30, consensus={"window": window, **limit}))
+    run = VirtualRun(city(rate_per_s=30, consensus={"window": window, **limit}, virtual={"commit_ms": 40}))
     txs = run.finish().figures()["ledger_txs"]
     assert txs / run.now_ms == pytest.approx(window / (3 * 10 + 40), rel=0.15)
 
