@@ -75,6 +75,17 @@ def test_edgecloudsims_published_points_return(cloud: int, failed: float, second
     assert mean("queue_ms", *run) + mean("compute_ms", *run) == pytest.approx(1000 * seconds, rel=0.15)
 
 
+def test_blocks_of_one_transaction_win_only_among_few_validators(tmp_path: Path) -> None:
+    study = tmp_path / "ledger.toml"
+    study.write_text(next(block for block in blocks("experiments.md", "toml") if "consensus_bits_s" in block))
+
+    def latency_ms(validators: int, txs: int) -> float:
+        settings = f"virtual.validators={validators}", f"consensus.block_txs={txs}"
+        return mean("latency_mean_ms", str(study), *settings, seeds=sized(1, 5))
+
+    assert latency_ms(4, 1) < latency_ms(4, 4) < latency_ms(31, 4) < latency_ms(31, 1)
+
+
 def test_in_commute_handover_shortens_the_wait() -> None:
     assert is_above("latency_p50_ms", "commute", "city.handover=never", "city.handover=strongest")
     tasks = run_virtual(load(Path("commute"))).tasks
