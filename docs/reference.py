@@ -88,6 +88,8 @@ ALLOCATOR_INTERFACES = {
     "edgora.deploy.virtual": "run_virtual",
     "edgora.deploy.virtual.env": "AgentPolicy",
     "edgora.deploy.virtual.device_env": "DeviceAgent",
+    "edgora.deploy.virtual.many_agents": "PhonesEnv",
+    "edgora.city.prices": "ServerView",
     "edgora.city.choices": "Decision DeviceView",
 }
 """The names of the allocators that a release offers, by module."""

@@ -72,6 +72,12 @@ class TaskOutcome(msgspec.Struct, kw_only=True, gc=False):
     """How long its executor computed."""
     group: str = ""
     """That of its phone."""
+    paid_gwei: float = 0.0
+    """For a workload's task that a server sold: the fuel of that part times its bid."""
+    worth_gwei: float = 0.0
+    """The same at its workload's price."""
+    server_cost_gwei: float = 0.0
+    """The same at the ask that the scenario states for its executor."""
 
     @property
     def missed(self) -> bool:

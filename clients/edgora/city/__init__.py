@@ -18,5 +18,7 @@ sizes       the distributions of their sizes
 columns     reads a column of a table of tasks
 jobs        draws the tasks of workloads
 choices     what a device policy sees and answers, and the baselines
+server_arrays  the servers in that view, as arrays
+prices      the servers' pricing policies, and what they sold
 devices     the phones' queues and decisions in one run
 """

@@ -19,6 +19,8 @@ from edgora.city.city import City
 from edgora.city.energy import Batteries
 from edgora.city.jobs import DecidedTask
 from edgora.city.models import make_model
+from edgora.city.prices import Prices, checked_price
+from edgora.city.server_arrays import Sites
 from edgora.city.settings import DeviceSettings
 from edgora.wire.errors import Refused
 from edgora.wire.market.uplinks import Uplinks
@@ -46,6 +48,12 @@ class Choice(NamedTuple):
     """The phone's clock for its own part; None for that of its plan, or else its full one."""
     power_w: float | None = None
     """The same for its transmit power."""
+    bid: float | None = None
+
+    def part_of(self, job: DecidedTask) -> DecidedTask:
+        """Return what a server gets, with the price that it pays."""
+        part = job.part(self.share)
+        return part if self.bid is None else part._replace(price=self.bid)
 
 
 WHOLE = Choice(None, 1.0)
@@ -54,9 +62,11 @@ WHOLE = Choice(None, 1.0)
 class Devices:
     """The phones of one run. Raises Refused for a policy that cannot be made."""
 
-    def __init__(self, city: City, batteries: Batteries, uplinks: Uplinks, settings: DeviceSettings, seed: int) -> None:
+    def __init__(
+        self, city: City, batteries: Batteries, uplinks: Uplinks, settings: DeviceSettings, seed: int, prices: Prices
+    ) -> None:
         self._city, self._batteries, self._settings = city, batteries, settings
-        self._uplinks, self._profiles = uplinks, city.profiles
+        self._uplinks, self._profiles, self._prices = uplinks, city.profiles, prices
         stated = {"": ("device.policy", settings.policy)} | {
             group.name: (f"groups.{index}.policy", group.policy)
             for index, group in enumerate(city.phones.groups)
@@ -66,11 +76,11 @@ class Devices:
         self._policies: list[tuple[DevicePolicy, str, object]] = [made.get(p.group, made[""]) for p in city.profiles]
         """Each phone's policy, with the key and the value that name it."""
         self._rng = np.random.default_rng([seed, _STREAM])
-        self._servers = tuple(site for site in city.sites if site.slots)
+        self._servers = Sites(site for site in city.sites if site.slots)
         self._cpu_free_ms, self._up_free_ms, self._down_free_ms = ([0.0] * city.ues for _ in range(3))
         self._sent_tasks, self._sent_fuel = [0] * len(self._servers), [0] * len(self._servers)
         """What all phones have sent to each server by their own choice, and still wait for."""
-        self._lag_ms = [0.0] * len(self._servers)
+        self._lag_ms, self._backlog_ms = np.zeros(len(self._servers)), np.zeros(len(self._servers))
 
     def serving(self, ue: int, now_ms: float, plan: UeShare | None) -> int:
         return self._city.serving(ue, now_ms) if plan is None else plan.server
@@ -99,6 +109,11 @@ class Devices:
         power_w = _level("power_w", power_w, self.power_w(ue, plan), planned or fixed)
         rate = city.rate(ue, now_ms, power_w) if plan is None else plan.rate_up
         rate_down = city.rate(ue, now_ms) if plan is None else plan.rate_down
+        of_servers: dict[str, Any] = {
+            "backlog_ms": self._backlog_ms.copy(),
+            "lag_ms": self._lag_ms.copy(),
+            "uplink_queue_ms": np.maximum(np.frombuffer(self._uplinks.free_ms(len(self._servers))) - now_ms, 0.0),
+        }
         return DeviceView(
             number=job.number,
             ue=ue,
@@ -118,13 +133,6 @@ class Devices:
             radio_queue_ms=max(0.0, self._up_free_ms[ue] - now_ms),
             serving=self.serving(ue, now_ms, plan),
             servers=self._servers,
-            backlog_ms=tuple(
-                1000 * fuel / tasks * (tasks - site.slots + 1) / (site.speed * site.slots)
-                if tasks >= site.slots
-                else 0.0
-                for site, tasks, fuel in zip(self._servers, self._sent_tasks, self._sent_fuel, strict=True)
-            ),
-            lag_ms=tuple(self._lag_ms),
             local_j=energy.compute_j(job.fuel, speed, phone.speed, phone.compute_w),
             radio_j=energy.send_j(8 * job.input_bytes / rate, power_w)
             + energy.receive_j(8 * job.output_bytes / rate_down),
@@ -133,8 +141,10 @@ class Devices:
             group=phone.group,
             power_w=power_w,
             down_bits_s=rate_down,
-            uplink_queue_ms=tuple(self._uplinks.wait_ms(server, now_ms) for server in range(len(self._servers))),
             retuned=partial(self.view, job, now_ms, plan),
+            price=job.price,
+            asks=self._prices.asks,
+            **of_servers,
         )
 
     def choose(self, job: DecidedTask, now_ms: float, plan: UeShare | None, answer: Answer | None = None) -> Choice:
@@ -143,7 +153,7 @@ class Devices:
         if answer is None and plan is None and not job.is_call and type(policy) is Anywhere:
             return WHOLE  # a view would take a third of an ideal run's time
         view = self.view(job, now_ms, plan)
-        self._lag_ms = [_LAG_KEPT * lag for lag in self._lag_ms]
+        self._lag_ms *= _LAG_KEPT
         try:
             return _checked(policy.decide(view) if answer is None else answer, job, view)
         except Exception as error:  # a user's code may raise anything
@@ -154,14 +164,19 @@ class Devices:
     def sent(self, part: DecidedTask, choice: Choice) -> None:
         """Note that a server's part is on its way. `ended` must follow."""
         if choice.server is not None:
-            self._sent_tasks[choice.server] += 1
-            self._sent_fuel[choice.server] += part.fuel
+            self._count(choice.server, 1, part.fuel)
+
+    def _count(self, server: int, more_tasks: int, more_fuel: int) -> None:
+        tasks = self._sent_tasks[server] = self._sent_tasks[server] + more_tasks
+        fuel = self._sent_fuel[server] = self._sent_fuel[server] + more_fuel
+        site = self._servers[server]
+        waiting = tasks - site.slots + 1
+        self._backlog_ms[server] = 1000 * fuel / tasks * waiting / (site.speed * site.slots) if waiting > 0 else 0.0
 
     def ended(self, part: DecidedTask, choice: Choice, back_ms: float | None) -> None:
         """Note when the part is back. One that never comes counts as late."""
         if (server := choice.server) is not None:
-            self._sent_tasks[server] -= 1
-            self._sent_fuel[server] -= part.fuel
+            self._count(server, -1, -part.fuel)
             latest_ms = max(choice.expected_ms, part.at_ms + 2 * part.deadline_ms)
             lag_ms = (latest_ms if back_ms is None else min(back_ms, latest_ms)) - choice.expected_ms
             self._lag_ms[server] += _LAG_WEIGHT * (lag_ms - self._lag_ms[server])
@@ -232,7 +247,13 @@ def _level(name: str, chosen: float | None, most: float, why_fixed: str) -> floa
 
 def _checked(answer: Any, job: DecidedTask, view: DeviceView) -> Choice:
     if isinstance(answer, Decision):
-        answer, view = answer[:2], view.using(answer.speed, answer.power_w)
+        if answer.bid is not None and job.is_call:
+            raise Refused(f"it bids, but {job.workload} goes through a channel, which has one price for many calls")
+        if answer.speed is not None or answer.power_w is not None:
+            view = view.using(answer.speed, answer.power_w)
+        return _checked(answer[:2], job, view)._replace(
+            bid=None if answer.bid is None else checked_price("bid", answer.bid)
+        )
     place, share = answer if isinstance(answer, tuple) and len(answer) == 2 else (answer, 1.0)
     if not (issubclass(type(place), str | int | np.integer) and issubclass(type(share), Real) and 0 <= share <= 1):
         raise Refused(f"it answers {answer!r:.60}: return a place, or (place, share) with a share within 0..1")

@@ -10,10 +10,11 @@ from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.city.arrivals import ARRIVALS, Arrivals
 from edgora.city.groups import Profile
 from edgora.city.models import make_model
-from edgora.city.settings import DEFAULT_DEADLINE_MS, MAX_BYTES, Workload, span
+from edgora.city.settings import DEFAULT_DEADLINE_MS, MAX_BYTES, MAX_PRICE, MIN_PRICE, Workload, span
 from edgora.city.sizes import draw_sizes
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_DEADLINE_MS
+from edgora.wire.units import FINE_PER_WHOLE
 
 __all__ = ["MAX_JOBS", "DecidedTask", "draw_jobs"]
 
@@ -26,7 +27,7 @@ _RANGES = {
     "input_bytes": (0, MAX_BYTES),
     "output_bytes": (0, MAX_BYTES),
     "deadline_ms": (1, MAX_DEADLINE_MS),
-    "price": (1, 1_000_000),
+    "price": (1, MAX_PRICE),
 }
 """What an offer can state."""
 
@@ -45,7 +46,7 @@ class DecidedTask(NamedTuple):
     deadline_ms: float
     """Counted from its arrival."""
     desired_ms: int
-    price: int
+    price: float
     """In gwei per Mfuel."""
     is_splittable: bool = False
     is_firm: bool = False
@@ -56,6 +57,14 @@ class DecidedTask(NamedTuple):
     """The number of the first task of its graph. All tasks of a graph have that one's arrival."""
     after: tuple[int, ...] = ()
     """The numbers of the tasks whose results it waits for."""
+
+    @property
+    def fine_price(self) -> int:
+        """In wei per fuel."""
+        return round(self.price * FINE_PER_WHOLE)
+
+    def __deepcopy__(self, memo: object) -> "DecidedTask":
+        return self
 
     def part(self, share: float) -> "DecidedTask":
         """Return what a server gets of a task that is split."""
@@ -208,6 +217,11 @@ def _draw_terms(workload: Workload, index: int, rows: Ints, seed: int, slowest: 
     }
     if not isinstance(workload.laxity_ms, int) and (terms["deadline_ms"] % 1).any():
         columns["deadline_ms"] = np.maximum(0.001, terms["deadline_ms"].round(3))
+    if (columns["price"] != terms["price"]).any():
+        if (median := np.median(terms["price"])) < MIN_PRICE:
+            detail = f"{field}.price is {median:.2g} or less for half of the tasks; the least is {MIN_PRICE}"
+            raise Refused(detail, field=f"{field}.price", fix="scale all prices and asks up")
+        columns["price"] = np.maximum(MIN_PRICE, terms["price"].round(3))
     return list(columns.values())
 
 

@@ -11,7 +11,9 @@ from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_FUEL
 __all__ = [
     "DEFAULT_DEADLINE_MS",
     "MAX_BYTES",
+    "MAX_PRICE",
     "MIN_FUEL",
+    "MIN_PRICE",
     "CitySettings",
     "Degrees",
     "DeviceSettings",
@@ -33,6 +35,8 @@ MIN_FUEL = 1_000
 """The least that is ordered from a market. A live task needs some of it to start."""
 MAX_BYTES = 2**32 - 1
 """What an offer can state. The market takes less, and refuses a larger task by name; an ideal platform takes all."""
+MIN_PRICE, MAX_PRICE = 0.001, 1_000_000
+"""In gwei per Mfuel."""
 
 _Number = TypeVar("_Number", int, float)
 _Fuel = Annotated[int, msgspec.Meta(ge=MIN_FUEL, le=MAX_FUEL)]
@@ -46,7 +50,7 @@ Kappa = Annotated[float, msgspec.Meta(gt=0, le=1)]
 Degrees = tuple[Annotated[float, msgspec.Meta(ge=-90, le=90)], Annotated[float, msgspec.Meta(ge=-180, le=180)]]
 """A latitude and a longitude."""
 _NOISE_DBM_PER_HZ = -174.0
-_Price = Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
+_Price = Annotated[int, msgspec.Meta(ge=1, le=MAX_PRICE)] | Annotated[float, msgspec.Meta(ge=MIN_PRICE, le=MAX_PRICE)]
 _Index = Annotated[int, msgspec.Meta(ge=0)]
 
 
@@ -85,6 +89,8 @@ class CitySettings(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, fro
     """In place of `noise_dbm_per_hz`: the power of the noise on a link, however wide its band, such as "-100 dBm"."""
     origin: Degrees | None = None
     """The latitude and longitude of the point (0, 0), for all files in degrees. A file of stations sets it."""
+    pricing_ms: Annotated[int, msgspec.Meta(ge=100, le=86_400_000)] = 1_000
+    """How often a server with a `pricing` policy sets its ask."""
 
     def __post_init__(self) -> None:
         if self.warmup_s >= self.seconds:
@@ -176,7 +182,7 @@ class Workload(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     desired_ms: _Millis | None = None
     """How long a server should take; it affects the server's reputation. If unset, half the deadline."""
     price: _Price | tuple[_Price, ...] | dict[str, Any] = 40
-    """The bid, in gwei per Mfuel."""
+    """What a task is worth, in gwei per Mfuel with up to three decimals. It bids that, unless its device policy bids."""
     fuel_per_bit: _Positive | tuple[_Positive, ...] | dict[str, Any] | None = None
     """In place of `fuel`: the work for each bit of the input."""
     laxity_ms: _FineMillis | None = None

@@ -67,7 +67,7 @@ class Calls:
         self.channel.move(server)
         self._turn = asyncio.Lock()
 
-    async def open(self, order: Order, price: int) -> None:
+    async def open(self, order: Order, price: float) -> None:
         """Make a call that counts for nothing, so that the next finds the channel open. Raises EdgoraError."""
         async with self._turn:
             await self._answer(order, price)
@@ -91,7 +91,7 @@ class Calls:
         finally:
             self._turn.release()
 
-    async def _answer(self, order: Order, price: int, compute_ms: float = 0.0) -> Delivery:
+    async def _answer(self, order: Order, price: float, compute_ms: float = 0.0) -> Delivery:
         try:
             async with asyncio.timeout((OPEN_MS + compute_ms) / 1000):
                 return cast(Delivery, await self.channel(replace(order, price=price, at_source=True)))

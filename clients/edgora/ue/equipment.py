@@ -290,6 +290,10 @@ class Equipment:
         active, drawn = _active_task.get(), job_task(part, roaming.fuel_scale)
         record = active.record
         active.record_stage("sealing", "SEALING")
+        prices = roaming.books.prices
+        # The client remembers asks for a minute, and would offer a task that nobody takes any more.
+        if prices.deciders and part.price < (ask := prices.asks[source] if at_source else prices.asks.min()):
+            raise RuleRefused(f"the bid is {part.price:g} gwei/Mfuel, and the ask {ask:g}", rule="PRICE_TOO_LOW")
         if part.is_call:
             record.source = source
             delivery = await self._calls(roaming, part.workload, source).call(drawn.order, part, roaming.row(record))

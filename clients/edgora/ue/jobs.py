@@ -88,7 +88,7 @@ class JobRun:
 
     async def _offload(self, remote: Remote, choice: Choice) -> str:
         """Return what stopped the part on its way there, or its result on the way back, if anything did."""
-        part, row, devices, plan = self._job.part(choice.share), self._row, self._devices, self._plan
+        part, row, devices, plan = choice.part_of(self._job), self._row, self._devices, self._plan
         row.source = devices.serving(part.ue, self._stage_began_ms, plan)
         source, back_ms = row.source if choice.server is None else choice.server, None
         devices.sent(part, choice)
@@ -102,6 +102,8 @@ class JobRun:
                 await remote(part, source, choice.server is not None)
             finally:
                 row.certify_ms = self._lap()  # all the time at the platform, until the ledger's events divide it
+            assert self._record.executor is not None
+            self._books.prices.sold(row, part, self._record.executor, self._job.price)
             cell = devices.serving(part.ue, self._stage_began_ms, plan)
             row.handed_over = cell != row.source
             if part.is_call:  # servers relay the result of a task

@@ -18,6 +18,7 @@ from edgora.allocator.radio import LogDistance, distances
 from edgora.city.city import City
 from edgora.city.devices import Devices
 from edgora.city.energy import Batteries
+from edgora.city.prices import Prices
 from edgora.ue.records import TaskRecord
 from edgora.ue.workload import air_bits
 
@@ -32,6 +33,7 @@ class Books(Protocol):
 
     batteries: Batteries
     devices: Devices
+    prices: Prices
 
     def sent(self, task: TaskOutcome, air_ms: float, power_w: float | None, end_ms: float) -> str: ...
     def received(self, task: TaskOutcome, air_ms: float, power_w: float | None, end_ms: float) -> str: ...
@@ -62,10 +64,12 @@ class Roaming:
         """Whether nobody watches the run, and its times count. Phones then make no request that a task does not need."""
         self._start: float | None = None
         self.start_unix_ms = 0
+        self.begun = asyncio.Event()
 
     def begin(self) -> None:
         """Start the city's clock. Until now, everybody has stood still."""
         self._start, self.start_unix_ms = time.monotonic(), time.time_ns() // 1_000_000
+        self.begun.set()
 
     def now_ms(self) -> float:
         return 0.0 if self._start is None else 1000 * (time.monotonic() - self._start)

@@ -10,6 +10,7 @@ from edgora.allocator.outcomes import RunOutcome, TaskOutcome
 from edgora.allocator.view import Surroundings
 from edgora.city.city import City
 from edgora.city.devices import Devices
+from edgora.city.prices import Prices
 from edgora.deploy.misses import Misses
 from edgora.deploy.scenario import Scenario
 from edgora.market.model.rules import GWEI
@@ -20,19 +21,6 @@ __all__ = ["Accounts"]
 
 _MARKET_ROUND_TRIPS = 3
 """A far executor hears of its task and files the result, fetches the input, and has the result copied."""
-
-
-class _ArrayUplinks(Uplinks):
-    """Uplinks whose queues can all be read at once."""
-
-    def __init__(self, servers: int) -> None:
-        super().__init__()
-        self.idle_from_ms = np.full(servers, -np.inf)
-
-    def send(self, sender: int, size: float, bytes_per_s: int, now_ms: float) -> float:
-        took_ms = super().send(sender, size, bytes_per_s, now_ms)
-        self.idle_from_ms[sender] = now_ms + took_ms
-        return took_ms
 
 
 class Accounts:
@@ -46,8 +34,7 @@ class Accounts:
         self._fleet, self._city = scenario.fleet, city
         self.batteries = city.batteries()
         self._scenario, self._misses, planning = scenario, Misses(scenario, city), scenario.fleet.planning
-        self.uplinks = _ArrayUplinks(len(city.sites))
-        self.devices = Devices(city, self.batteries, self.uplinks, scenario.device, scenario.seed)
+        self.uplinks = Uplinks()
         self._device_j = self._server_j = 0.0
         self._warmup_ms = 1000 * scenario.city.warmup_s
         self._speeds = [site.speed for site in city.sites]
@@ -58,6 +45,9 @@ class Accounts:
         ]
         self.asks = [server.fine_ask for server in servers[: scenario.sellers]]
         """In wei per fuel."""
+        pricing = [server.pricing for server in scenario.servers] if scenario.workloads else []
+        self.prices = Prices(city.sites, self.asks, pricing, scenario.seed)
+        self.devices = Devices(city, self.batteries, self.uplinks, scenario.device, scenario.seed, self.prices)
 
     def value_gwei(self, fuel: int, input_bytes: int, fine_price: int, source: int, executor: int) -> float:
         """Return the value W of a task on a server (market.md 4)."""
@@ -92,7 +82,7 @@ class Accounts:
         """Return the surroundings of a round with these servers, whose tasks come from these phones."""
         positions, delay_ms, joules_per_fuel = self._site_columns
         rows = slice(len(servers)) if servers == range(len(servers)) else np.array(servers, np.int64)
-        link_ms = delay_ms + np.maximum(self.uplinks.idle_from_ms - at_ms, 0.0)
+        link_ms = delay_ms + np.maximum(np.frombuffer(self.uplinks.free_ms(len(delay_ms))) - at_ms, 0.0)
         return Surroundings(
             now=at_ms / 1000,
             server_position=positions[rows].copy(),
@@ -143,6 +133,8 @@ class Accounts:
         )
         outcome.groups = tuple(group.name for group in city.phones.groups)
         outcome.server_energy_j = self._server_j
+        if self._scenario.workloads:
+            outcome.more |= self.prices.figures(outcome.counted)
         return outcome
 
     def _compute_j(self, server: int, fuel: float, speed: float | None) -> float:

@@ -12,6 +12,7 @@ The read-only queries are in `queries`.
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Self, TypeVar
 
 from msgspec.structs import replace
@@ -218,7 +219,7 @@ class Market(MarketView):
     def _with_payload(
         payload_type: type[P], handler: Callable[[bytes, P, bool], bytes]
     ) -> Callable[[OrderedTx, bool], bytes]:
-        return lambda tx, dry: handler(tx.tx.sender, decode(tx.tx.payload, payload_type), dry)
+        return partial(_handle_payload, payload_type, handler)  # a copy of the market would share a closure
 
     def _advert(self, sender: bytes, advert: Advert, dry: bool) -> bytes:
         server = checks.advert(self.execution, sender, advert)
@@ -426,3 +427,9 @@ class Market(MarketView):
             execution.state.meta = replace(execution.state.meta, height=execution.height, time_ms=execution.now_ms)
             writes.update(execution.state.drain())
         return dict(sorted(writes.items()))
+
+
+def _handle_payload(
+    payload_type: type[P], handler: Callable[[bytes, P, bool], bytes], tx: OrderedTx, dry: bool
+) -> bytes:
+    return handler(tx.tx.sender, decode(tx.tx.payload, payload_type), dry)

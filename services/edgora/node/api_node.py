@@ -238,7 +238,7 @@ class ApiNode:
         )
         self._runs, self._drain = computing.runs, Drain(member, consensus, market.adverts)
         data.peer_answers.progress_of = self._runs.progress_of
-        self.share_uplinks = computing.pacing.share_uplinks
+        self.share_uplinks, self.set_ask = computing.pacing.share_uplinks, market.adverts.set_ask
         self.paces: Mapping[bytes, Pace] = computing.pacing.paces
         """By offer id: the pace (throttled speed) of each task that this node ran, and the reason for it."""
         self.skipped: Mapping[int, Sequence[Skipped]] = market.rounds.skipped

@@ -95,6 +95,8 @@ def fleet(
             progress.out(note, highlight=False)
         if rate is not None and config.workloads:
             progress.out("--rate has no effect: [[workloads]] keep their own rates", highlight=False)
+        if planned.accounts.prices.deciders:
+            progress.out("servers.N.pricing has no effect: running nodes keep their own asks", highlight=False)
         positions = await await_servers()
         # Once the event `enough` is set, the fleet sends no new tasks.
         return await send(planned, positions, None if minutes is None else until_interrupted(progress.print))

@@ -3,6 +3,7 @@
 run          runs a scenario once, or serves it with the board
 all_papers   puts all five papers to work in the built-in city
 one_paper    `--paper`: one paper's own system, beside its baseline and our best solver
+pricing      lets the servers' policies set their asks during a run
 decisions    says what each paper's algorithm decided in a run
 """
 

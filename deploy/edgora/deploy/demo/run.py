@@ -23,6 +23,7 @@ from edgora.board.settings import Rival
 from edgora.client import AsyncClient
 from edgora.client.account.sellers import advertisers
 from edgora.deploy.demo.all_papers import SERVED_SETTINGS, grants_policy, paper_settings, with_few_slots
+from edgora.deploy.demo.pricing import with_pricing
 from edgora.deploy.launch.allocator_port import describe_allocator
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.launch.phones import choose_address, interface_addresses, print_invitation
@@ -135,7 +136,7 @@ async def _announce_when_live(cluster: Cluster, progress: Console, *, with_urls:
 
 
 async def _run_load(cluster: Cluster, tasks: Load, on_change: Callable[[TaskRecord], None]) -> FleetRun:
-    """Send the tasks. Raises PolicyError as soon as the scenario's sole policy fails."""
+    """Send the tasks. Raises PolicyError as soon as the scenario's sole policy or a pricing policy fails."""
     if cluster.policy is not None:
         cluster.policy.survey = tasks.survey
     if tasks.roaming is not None:
@@ -153,6 +154,8 @@ async def _run_load(cluster: Cluster, tasks: Load, on_change: Callable[[TaskReco
         on_done=cluster.on_done,
         roaming=tasks.roaming,
     )
+    if tasks.roaming is not None and tasks.accounts.prices.deciders:
+        sending = with_pricing(sending, [node.api for node in cluster.nodes], tasks.roaming, tasks.scenario.city)
     return await cluster.unless_policy_fails(sending)
 
 

@@ -15,7 +15,6 @@ from edgora.node.runs.pacing import Pace
 from edgora.ue.records import TaskRecord
 from edgora.wire.market.events import ResultFiled, RoundOpened, TaskAssigned, TaskOpened
 from edgora.wire.market.work import PPM, WorkRoundOpened
-from edgora.wire.units import FINE_PER_WHOLE
 
 __all__ = ["outcome_of"]
 
@@ -74,7 +73,7 @@ def _enter_call(load: Load, task: TaskOutcome, server: int) -> None:
     part = job.part(task.offloaded)
     task.executor, task.run_ms = server, max(0.0, task.certify_ms - task.order_ms - task.queue_ms)
     task.certify_ms, task.compute_ms = 0.0, _compute_ms(load, server, part.fuel, None)
-    task.value_gwei = load.accounts.value_gwei(part.fuel, 0, part.price * FINE_PER_WHOLE, server, server)
+    task.value_gwei = load.accounts.value_gwei(part.fuel, 0, part.fine_price, server, server)
     load.accounts.computed(task, server, part.fuel)
 
 

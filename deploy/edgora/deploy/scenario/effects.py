@@ -83,7 +83,7 @@ def _of_runs(scenario: Scenario, run: Run) -> Iterator[_Rule]:
     yield run != "chaos", "chaos.*", "only `edgora chaos` injects these faults"
     yield (
         run == "chaos",
-        "workloads groups city.* device.* fleet.tasks policy servers.*.policy",
+        "workloads groups city.* device.* fleet.tasks policy servers.*.policy servers.*.pricing",
         "`edgora chaos` has no allocators, and sends the fleet's kernels for chaos.seconds from phones that stand",
     )
     yield not is_simulated, "platform", "a live run always has the market"
@@ -144,6 +144,8 @@ def _of_tasks(scenario: Scenario) -> Iterator[_Rule]:
         "each workload has its own price, desired_ms and deadline_ms",
     )
     yield not workloads, "city.seconds", "without [[workloads]], fleet.tasks and fleet.rate_per_s set a run's length"
+    yield not workloads, "servers.*.pricing city.pricing_ms", "only the tasks of [[workloads]] have prices of their own"
+    yield not any(server.pricing for server in scenario.servers), "city.pricing_ms", "no server has a `pricing` policy"
     yield not fleet.kernels.get("hashpuzzle"), "fleet.long_tasks", "fleet.kernels has no hashpuzzle"
     yield not fleet.mining.policy, "fleet.mining.*", "there is no fleet.mining.policy"
     planning = set(fleet.planning.__struct_fields__) - {"clock", "compute_w", "server_compute_w"}

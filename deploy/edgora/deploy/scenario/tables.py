@@ -4,7 +4,7 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
-from edgora.city.settings import Kappa
+from edgora.city.settings import Kappa, Model
 from edgora.wire.units import FINE_PER_WHOLE, ceil_div, fine_price, whole_price
 from edgora.wire.urls import shown_url
 
@@ -163,6 +163,8 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     policy: str = "greedy-global"  # how its allocator assigns tasks to servers
     kappa: Kappa | None = None
     """In place of `compute_w`: its chips' energy constant. A cycle takes kappa x speed^2 joules."""
+    pricing: Model | None = None
+    """The [policy that sets its ask](markets.md) during a study: `load` or `module:object`. `ask` is then its cost."""
 
     def __post_init__(self) -> None:
         if self.kappa and (self.compute_w or not self.speed):

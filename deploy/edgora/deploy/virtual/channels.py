@@ -22,7 +22,6 @@ from edgora.wire.market.events import ResultFiled, TaskAssigned, TaskOpened
 from edgora.wire.market.times import OPEN_MS
 from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_FUEL, MAX_PACK_BYTES, OfferFlag, ResultCode, ResultHash
 from edgora.wire.tasks.packs import START_FUEL
-from edgora.wire.units import FINE_PER_WHOLE
 
 __all__ = ["Channels"]
 
@@ -108,7 +107,7 @@ class _Channel:
         pace = trip.share.speed if trip.share is not None and trip.share.server == server else None
         outcome.executor, outcome.queue_ms = server, trip.lap(self._timeline.now_ms)
         outcome.compute_ms = shared.servers.compute_ms(server, trip.fuel_used, pace)
-        outcome.value_gwei = shared.accounts.value_gwei(part.fuel, 0, part.price * FINE_PER_WHOLE, server, server)
+        outcome.value_gwei = shared.accounts.value_gwei(part.fuel, 0, part.fine_price, server, server)
         shared.accounts.computed(outcome, server, trip.fuel_used, pace)
         ends_ms = shared.servers.take_lane(server, outcome.compute_ms, shared.model.call_ms)
         self._timeline.at(ends_ms, self._answer, trip, pack)
@@ -145,7 +144,7 @@ class _Channel:
         work_ms = 1000 * fuel // site.speed + 1000 * limits.output_bytes // site.uplink
         limits = limits._replace(deadline_ms=min(MAX_DEADLINE_MS, 2 * OPEN_MS + work_ms))
         pack = self._ordered = _Pack(self, limits)
-        bid, flags = sample.price * FINE_PER_WHOLE, OfferFlag.CHANNEL | OfferFlag.AT_SOURCE
+        bid, flags = sample.fine_price, OfferFlag.CHANNEL | OfferFlag.AT_SOURCE
         self._timeline.after(2 * shared.model.request_ms, shared.offers.submit, pack, limits, bid, self.server, flags)
 
     def _renew(self, pack: "_Pack") -> None:

@@ -15,12 +15,14 @@ import numpy as np
 from gymnasium import spaces
 from msgspec.structs import replace
 
+from edgora.allocator.columns import server_ids
 from edgora.allocator.formats.arrays import Bools, Floats32
 from edgora.allocator.live import LiveRound
 from edgora.allocator.table import Plan
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.virtual.run import VirtualRun, warn_of_unused_keys
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["AgentPolicy", "CityEnv", "scenario_with"]
 
@@ -34,9 +36,7 @@ _MOST = 50.0
 def scenario_with(scenario: str | Path | Scenario, settings: Mapping[str, object] | None) -> Scenario:
     """Return an environment's scenario. `settings` change keys of its file, as `--set` does."""
     if not isinstance(scenario, Scenario):
-        return load(
-            Path(scenario), [f"{key}={msgspec.json.encode(value).decode()}" for key, value in (settings or {}).items()]
-        )
+        return load(Path(scenario), settings or {})
     if settings:
         raise Refused("settings change a scenario's file, not a loaded scenario", field="settings")
     return scenario
@@ -47,7 +47,7 @@ class _Placing:
 
     def __init__(self, view: LiveRound, servers: int) -> None:
         self.view, self._servers = view, servers
-        self._ids = np.array([server.id for server in view.instance.servers])
+        self._ids = np.array(server_ids(view.instance))
         self.plan: Plan = view.table.rejected()
         self._left, self._weights = view.table.room.copy(), view.table.weights()
         self.task = -1
@@ -109,6 +109,7 @@ class _Placing:
 class CityEnv(gymnasium.Env[Floats32, np.int64]):
     """One episode is one run of a scenario, whose seed is that of `reset`."""
 
+    @takes_numpy
     def __init__(
         self,
         scenario: str | Path | Scenario = "rush",
@@ -121,7 +122,7 @@ class CityEnv(gymnasium.Env[Floats32, np.int64]):
         if has_users_keys:
             warn_of_unused_keys(replace(scenario, policy="agent"))
         self._scenario = msgspec.structs.replace(scenario, policy=_AGENT)
-        self._miss_penalty, self._servers = miss_penalty, scenario.consortium.nodes
+        self._miss_penalty, self._servers = miss_penalty, max(scenario.consortium.nodes, scenario.sellers)
         self.action_space = spaces.Discrete(self._servers + 1)
         size = _TASK_FEATURES + _SERVER_FEATURES * self._servers
         self.observation_space = spaces.Box(0.0, _MOST, (size,), np.float32)
@@ -130,6 +131,7 @@ class CityEnv(gymnasium.Env[Floats32, np.int64]):
         self._rewarded = 0
         """How many of the run's ended tasks have been rewarded."""
 
+    @takes_numpy
     def reset(
         self, *, seed: int | None = None, options: dict[str, Any] | None = None
     ) -> tuple[Floats32, dict[str, Any]]:

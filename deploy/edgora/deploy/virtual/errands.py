@@ -34,10 +34,13 @@ class CountedTask(NamedTuple):
     """What it bids above the highest ask, in place of the job's price (`Fleet.margin`)."""
     fate: Fate = "settle"
 
+    def __deepcopy__(self, memo: object) -> "CountedTask":
+        return self
+
     def fine_price(self, asks: Sequence[int]) -> int:
         """Return its bid in wei per fuel, as a live phone sets it."""
         if self.margin is None:
-            return self.job.price * FINE_PER_WHOLE
+            return self.job.fine_price
         if self.fate != "settle":
             return min(asks)
         return max(asks) + self.margin * (1 if max(asks) < FINE_PER_WHOLE else FINE_PER_WHOLE)

@@ -94,6 +94,7 @@ class IdealPlatform(Platform):
         """
         if fine_ask != self._slots.asks.item(server):
             self._slots.set_ask(server, fine_ask)
+            self._accounts.prices.posted(server, fine_ask)
             if not self._is_repricing:
                 self._is_repricing = True
                 self._timeline.after(0, self._reprice)

@@ -58,6 +58,7 @@ class Ledger:
         self.has_terms = any(server.speed is None or server.fine_ask % FINE_PER_WHOLE for server in servers)
         """Whether adverts and offers need their long forms. The market decides the same for short ones, but faster."""
         self.has_terms |= any(workload.channel for workload in scenario.workloads)
+        self.has_terms |= any(server.pricing for server in scenario.servers)
         self._consensus = Consensus(scenario, timeline, self._execute)
         self.link_ms = self._consensus.links.delay_ms
         """The one-way delay between each two servers."""

@@ -22,7 +22,7 @@ from edgora.market.model.records import Task
 from edgora.ue.plan import Fleet
 from edgora.ue.workload import air_bits
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.events import ResultFiled, RoundClosed, RoundOpened, TaskAssigned, TaskOpened
+from edgora.wire.market.events import ResultFiled, RoundClosed, RoundOpened, TaskAssigned, TaskOpened, TermsFiled
 from edgora.wire.market.transactions import Allocation, Cancel, Offer, OfferFlag
 
 __all__ = ["MarketPlatform"]
@@ -60,6 +60,7 @@ class MarketPlatform(Platform):
         self._races = None if work is None else Races(scenario, work, ledger, timeline)
         ledger.on(RoundOpened, self._on_opened)
         ledger.on(RoundClosed, self._on_closed)
+        ledger.on(TermsFiled, self._on_terms)
         is_ample = scenario.workloads and scenario.fleet.deposit_gwei == Fleet().deposit_gwei
         Chain(ledger, timeline).open(addresses, _AMPLE_WEI if is_ample else scenario.fleet.deposit_gwei * 10**9)
         timeline.at(timeline.now_ms / 2, self.servers.advertise)
@@ -86,6 +87,16 @@ class MarketPlatform(Platform):
             return
         proposal = replace(proposal, policy=self._policy or proposal.policy)
         self.ledger.when_seen(server, partial(self.ledger.file, server, Kind.ALLOCATION, proposal), proposal.solver_ms)
+
+    def set_ask(self, server: int, fine_ask: int) -> None:
+        self.servers.set_ask(server, fine_ask)
+
+    def _on_terms(self, event: TermsFiled) -> None:
+        self.ledger.when_seen(event.server, partial(self._post, event.server, event.terms.fine_ask))
+
+    def _post(self, server: int, fine_ask: int) -> None:
+        self.accounts.asks[server] = fine_ask
+        self.accounts.prices.posted(server, fine_ask)
 
     def air_bits(self, job: DecidedTask, size: int) -> float:
         return air_bits(size, is_call=job.is_call)

@@ -1,7 +1,7 @@
 """Mining phones in virtual time: the real policy decides each slot, from the same random numbers as in `ue.miner`."""
 
 import statistics
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 import numpy as np
 
@@ -38,7 +38,8 @@ class Miners:
         ues = list(dict.fromkeys(senders))[: self._mining.ues]
         self.slots_left = len(ues) * self._mining.slots
         for ue in ues:
-            timeline.at(0.0, self._next_slot, self._slots(ue))
+            rng = np.random.default_rng([scenario.seed, ue, 11])
+            timeline.at(0.0, self._play_slot, ue, rng, 0, bool(rng.integers(0, 2)), 0.0)
 
     def figures(self) -> dict[str, float | None]:
         return {
@@ -46,34 +47,27 @@ class Miners:
             for name in ("reward", "privacy", "cost")
         }
 
-    def _next_slot(self, slots: Iterator[bool]) -> None:
-        if next(slots, False):
-            self.slots_left -= 1
-            self._timeline.pause()  # the run may be over
-            self._timeline.after(self._mining.slot_ms, self._next_slot, slots)
-
-    def _slots(self, ue: int) -> Iterator[bool]:
-        """Play one slot each time that it is asked."""
+    def _play_slot(self, ue: int, rng: np.random.Generator, number: int, is_good: bool, waiting_kb: float) -> None:
+        if number == self._mining.slots:
+            self._phones.fading[ue] = 1.0
+            return
         miner, seed = self._miner, self._scenario.seed
-        rng = np.random.default_rng([seed, ue, 11])
-        is_good, waiting_kb = bool(rng.integers(0, 2)), 0.0
-        for number in range(self._mining.slots):
-            self._phones.fading[ue] = 1.0 if is_good else miner.bad_rate_share
-            new_kb = miner.draw_new_kb(rng)
-            observation = SlotObservation(new_kb, waiting_kb, channel_good=is_good, load_level=self._load_level(ue))
-            is_sent = miner.should_offload(observation)
-            payoff = miner.payoff(observation, offloaded=is_sent)
-            self._payoffs.append(payoff)
-            puzzle_kb = round(new_kb + waiting_kb - payoff.left_kb, 6)
-            if is_sent and puzzle_kb > 0:
-                order = draw_puzzle(puzzle_kb, self._mining.bits, seed * 1_000_003 + ue * 1_009 + number).order
-                margin = self._scenario.fleet.margin[0]
-                arrival = Arrival(int(self._timeline.now_ms), ue, PUZZLE_KERNEL, 0, margin, "settle")
-                self._phones.send(errand_of(self._scenario, arrival, order))
-            waiting_kb = payoff.left_kb
-            is_good ^= miner.draw_channel_flip(rng)
-            yield True
-        self._phones.fading[ue] = 1.0
+        self._phones.fading[ue] = 1.0 if is_good else miner.bad_rate_share
+        new_kb = miner.draw_new_kb(rng)
+        observation = SlotObservation(new_kb, waiting_kb, channel_good=is_good, load_level=self._load_level(ue))
+        is_sent = miner.should_offload(observation)
+        payoff = miner.payoff(observation, offloaded=is_sent)
+        self._payoffs.append(payoff)
+        puzzle_kb = round(new_kb + waiting_kb - payoff.left_kb, 6)
+        if is_sent and puzzle_kb > 0:
+            order = draw_puzzle(puzzle_kb, self._mining.bits, seed * 1_000_003 + ue * 1_009 + number).order
+            margin = self._scenario.fleet.margin[0]
+            arrival = Arrival(int(self._timeline.now_ms), ue, PUZZLE_KERNEL, 0, margin, "settle")
+            self._phones.send(errand_of(self._scenario, arrival, order))
+        is_good ^= miner.draw_channel_flip(rng)
+        self.slots_left -= 1
+        self._timeline.pause()  # the run may be over
+        self._timeline.after(self._mining.slot_ms, self._play_slot, ue, rng, number + 1, is_good, payoff.left_kb)
 
     def _load_level(self, ue: int) -> int:
         """Return the load of the phone's server in thirds: 0, 1 or 2."""

@@ -27,7 +27,7 @@ from edgora.wire.market.transactions import (
     code_name,
 )
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, WASI
-from edgora.wire.units import ceil_div, whole_price
+from edgora.wire.units import FINE_PER_WHOLE, ceil_div, whole_price
 
 __all__ = ["Offered", "Offers"]
 
@@ -87,7 +87,7 @@ class Offers:
             source=source,
             flags=OfferFlag.AUDITABLE | flags,
         )
-        if ledger.has_terms or flags:
+        if ledger.has_terms or flags or fine_price % FINE_PER_WHOLE:
             run_ms, runs = times.budget_ms(job.fuel, 0, self._slowest), ledger.market.execution.f + 1
             offer = LongOffer.of(
                 offer,

@@ -84,7 +84,9 @@ class Phones:
         job, outcome, devices, now_ms = trip.part, trip.outcome, self._devices, self._timeline.now_ms
         choice = trip.choice = devices.choose(job, now_ms, trip.share, answer)
         outcome.offloaded, outcome.chosen = choice.share, choice.server
-        trip.only_server = choice.server
+        trip.only_server, trip.part, trip.worth = choice.server, choice.part_of(job), job.price
+        if choice.bid is not None:
+            trip.errand = trip.errand._replace(job=job._replace(price=choice.bid))
         if choice.server is None and trip.share is not None and self._plans.binds and job.number >= 0:
             trip.only_server = trip.share.server
         if choice.share < 1:
@@ -95,7 +97,7 @@ class Phones:
                 self._end(trip, reason)
                 return
             trip.local_done_ms = done_ms
-            trip.part, trip.fuel_used = job.part(choice.share), max(1, round(trip.fuel_used * choice.share))
+            trip.fuel_used = max(1, round(trip.fuel_used * choice.share))
         if choice.share:
             self._upload(trip)
         else:
@@ -129,6 +131,8 @@ class Phones:
 
     def _download(self, trip: Trip) -> None:
         part, share = trip.part, trip.share
+        if trip.worth and trip.outcome.executor is not None:  # a kernel's task has no price of its own
+            self._accounts.prices.sold(trip.outcome, part, trip.outcome.executor, trip.worth)
         bits = self._platform.air_bits(part, part.output_bytes) / self.fading[part.ue]
         air_ms, back_ms, reason = self._devices.transmit(part, bits, self._timeline.now_ms, share, up=False)
         power_w = None if share is None else share.power_down_uw / 1e6

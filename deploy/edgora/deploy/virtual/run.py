@@ -4,6 +4,7 @@ import logging
 from collections import deque
 from functools import cached_property
 
+from edgora.allocator.columns import server_ids
 from edgora.allocator.outcomes import RunOutcome, TaskOutcome
 from edgora.allocator.view import Surroundings
 from edgora.city.choices import Answer, DeviceView
@@ -68,6 +69,8 @@ class VirtualRun:
         self._phones = Phones(city, accounts, timeline, plans, self._platform, self._pause_at_end)
         self._arrived = 0
         timeline.at(0.0, plans.begin, self._platform)
+        if accounts.prices.deciders:
+            timeline.at(0.0, self._set_asks)
         self._miners: Miners | None = None
         if scenario.fleet.mining.policy:
             self._miners = Miners(scenario, city, self._platform, timeline, self._phones, errands)
@@ -124,7 +127,7 @@ class VirtualRun:
         return self.outcome()
 
     def survey(self, instance: RoundInstance) -> Surroundings:
-        servers, ues = [server.id for server in instance.servers], [self._ue_of[task.ue] for task in instance.tasks]
+        servers, ues = server_ids(instance), [self._ue_of[task.ue] for task in instance.tasks]
         return self._accounts.surroundings(instance.now_ms - START_MS, servers, ues)
 
     def outcome(self) -> RunOutcome:
@@ -147,6 +150,13 @@ class VirtualRun:
         while (instance := self.next_round()) is not None:
             for server, proposal in allocators.proposals(instance):
                 self.propose(proposal, server)
+
+    def _set_asks(self) -> None:
+        for server, fine_ask in self._accounts.prices.decide(self.now_ms).items():
+            self._platform.set_ask(server, fine_ask)
+        city = self._scenario.city
+        if self.now_ms + city.pricing_ms < 1000 * city.seconds:
+            self._timeline.after(city.pricing_ms, self._set_asks)
 
     def _pause_at_end(self) -> None:
         if self._arrived == len(self._errands):

@@ -135,18 +135,25 @@ class Servers:
             self._advertise(server)
         self._timeline.after(_ADVERT_MS / 2, self.advertise)
 
-    def _advertise(self, server: int) -> None:
+    def set_ask(self, server: int, fine_ask: int) -> None:
+        machine = self._machines[server]
+        assert isinstance(machine.advert, LongAdvert)
+        terms = replace(machine.advert.terms, fine_ask=fine_ask)
+        machine.advert = replace(machine.advert, ask=whole_price(fine_ask), terms=terms)
+        self._advertise(server, is_changed=True)
+
+    def _advertise(self, server: int, is_changed: bool = False) -> None:
         ledger, machine, record = self._ledger, self._machines[server], self._market.server(server)
         assert record is not None
         has_new_tip = record.tip is None or not machine.draws.draws_left(record.tip)
-        if has_new_tip or advert_due(self._market, server, ledger.now_ms, lead_ms=_ADVERT_MS * 3 // 4):
+        if is_changed or has_new_tip or advert_due(self._market, server, ledger.now_ms, lead_ms=_ADVERT_MS * 3 // 4):
             tip = machine.draws.first_tip if has_new_tip else None
             advert = replace(machine.advert, until_ms=ledger.now_ms + _ADVERT_MS, tip=tip)
-            ledger.file(server, Kind.ADVERT, advert, partial(self._on_advert, server))
+            ledger.file(server, Kind.ADVERT, advert, partial(self._on_advert, server, is_changed))
 
-    def _on_advert(self, server: int, code: int) -> None:
+    def _on_advert(self, server: int, is_changed: bool, code: int) -> None:
         if code:
-            self._timeline.after(_RETRY_MS, self._advertise, server)
+            self._timeline.after(_RETRY_MS, self._advertise, server, is_changed)
 
     def _on_not_live(self, event: ServerNotLive) -> None:
         self._ledger.when_seen(event.server, partial(self._advertise, event.server))

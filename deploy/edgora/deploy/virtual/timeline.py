@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from heapq import heappop, heappush
-from itertools import count
 from typing import Any, TypeVarTuple
 
 __all__ = ["Timeline"]
@@ -16,11 +15,12 @@ class Timeline:
     def __init__(self, now_ms: float) -> None:
         self.now_ms = now_ms
         self._events: list[tuple[float, int, Callable[..., object], tuple[Any, ...]]] = []
-        self._order = count()
+        self._added = 0
         self._is_running = False
 
     def at(self, at_ms: float, action: Callable[[*_Arguments], object], *arguments: *_Arguments) -> None:
-        heappush(self._events, (max(at_ms, self.now_ms), next(self._order), action, arguments))
+        self._added += 1
+        heappush(self._events, (max(at_ms, self.now_ms), self._added, action, arguments))
 
     def after(self, wait_ms: float, action: Callable[[*_Arguments], object], *arguments: *_Arguments) -> None:
         self.at(self.now_ms + wait_ms, action, *arguments)

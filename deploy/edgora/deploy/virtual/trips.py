@@ -33,6 +33,8 @@ class Trip:
     source: int = 0
     local_done_ms: float = 0.0
     upload_air_ms: float = 0.0
+    worth: float = 0.0
+    """The price of its workload. The errand has the bid."""
 
     def lap(self, now_ms: float) -> float:
         """End a stage, and return how long it took."""
@@ -57,6 +59,10 @@ class Platform(ABC):
     @abstractmethod
     def propose(self, proposal: Allocation, server: int) -> None:
         """Answer the open round."""
+
+    @abstractmethod
+    def set_ask(self, server: int, fine_ask: int) -> None:
+        """Change a server's ask, in wei per fuel, and tell `Prices` once it holds."""
 
     @abstractmethod
     def air_bits(self, job: DecidedTask, size: int) -> float:

@@ -28,6 +28,7 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import Event, FactApplied, ServerNotLive
 from edgora.wire.market.terms import LongAdvert
 from edgora.wire.market.transactions import Advert, code_name, refusal_numbers, refusal_sentence
+from edgora.wire.units import whole_price
 
 __all__ = ["Adverts"]
 
@@ -73,6 +74,7 @@ class Adverts:
         """What each way of measuring has found."""
         self._troubled_polls = 0
         self._withdrawn = False
+        self._fine_ask: int | None = None
         self.withheld = withheld
         """While this returns a reason, as "cause; fix", the advert is withdrawn. It is asked about once a second."""
         self.refusal = ""
@@ -103,6 +105,18 @@ class Adverts:
         if not self._withdrawn:
             self._withdrawn = True
             self._alarm.set()
+
+    def set_ask(self, fine_ask: int) -> None:
+        """Ask so many wei per fuel until the node's next start, whatever its settings say."""
+        self._fine_ask = fine_ask
+        self._alarm.set()
+
+    def _priced(self, advert: Advert) -> Advert:
+        if self._fine_ask is None:
+            return advert
+        if isinstance(advert, LongAdvert):
+            advert = replace(advert, terms=replace(advert.terms, fine_ask=self._fine_ask))
+        return replace(advert, ask=whole_price(self._fine_ask))
 
     async def _measured(self, measure: Callable[[], int]) -> int:
         if measure not in self._speeds:
@@ -155,7 +169,7 @@ class Adverts:
         if server.leaving:
             self.says = "this server is leaving and sells nothing more"
             return False
-        wanted = await self._wanted(server.credit)
+        wanted = self._priced(await self._wanted(server.credit))
         now = member.ledger_ms()
         new_tip = self._tip(server)
         withheld = self.withheld()

@@ -1,0 +1,169 @@
+"""The money of one run: each server's pricing policy and ask, and what was sold (reference/markets.md).
+
+It has no clock. Ideal, virtual and live runs ask it for new asks, and tell it when their platform has posted one.
+"""
+
+import math
+import traceback
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from numbers import Real
+from typing import Annotated, Any
+
+import msgspec
+import numpy as np
+
+from edgora.allocator.formats.arrays import Floats, Share, StrictStruct
+from edgora.allocator.outcomes import TaskOutcome
+from edgora.allocator.registry import PolicyError
+from edgora.city.city import Site
+from edgora.city.jobs import DecidedTask
+from edgora.city.models import Kind, make_model
+from edgora.city.server_arrays import read_only
+from edgora.city.settings import MAX_PRICE, MIN_PRICE, Model
+from edgora.wire.errors import Refused
+from edgora.wire.units import FINE_PER_WHOLE
+
+__all__ = ["PRICING_POLICIES", "Prices", "ServerView", "checked_price"]
+
+_STREAM = 37
+_MFUEL = 1e6
+_MOST_NAMED = 8
+"""With more pricing servers, a run's row has no figures of single ones."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServerView:
+    """What a server knows when it sets its ask. [Prices as decisions](markets.md) lists the fields."""
+
+    number: int
+    now_ms: float
+    ask: float
+    cost: float
+    asks: Floats
+    speed: int
+    slots: int
+    tasks: int
+    fuel: int
+    revenue: float
+    load: float
+    rng: np.random.Generator
+
+
+class ByLoad(StrictStruct, frozen=True):
+    """Raises the ask by `step` while the server is busier than `target`, and else lowers it, at most to its cost."""
+
+    target: Share = 0.7
+    step: Annotated[float, msgspec.Meta(gt=0, le=1)] = 0.1
+
+    def ask(self, server: ServerView) -> float:
+        change = max(MIN_PRICE, self.step * server.ask)
+        return min(MAX_PRICE, max(server.cost, server.ask + (change if server.load > self.target else -change)))
+
+
+PRICING_POLICIES = Kind({"load": ByLoad}, ("ask",))
+
+
+def checked_price(name: str, chosen: Any) -> float:
+    """Return a policy's ask or bid to the market's three decimals. Raises Refused."""
+    if isinstance(chosen, bool) or not (issubclass(type(chosen), Real) and MIN_PRICE <= chosen <= MAX_PRICE):
+        raise Refused(f"its {name} is {chosen!r:.40}: choose gwei per Mfuel from {MIN_PRICE} to {MAX_PRICE:,}")
+    return round(float(chosen), 3)
+
+
+@dataclass(slots=True)
+class _Sales:
+    tasks: int = 0
+    fuel: int = 0
+    revenue: float = 0.0
+
+
+class Prices:
+    """The asks and sales of one run. Raises Refused for a policy that cannot be made."""
+
+    def __init__(
+        self, sites: Sequence[Site], fine_asks: Sequence[int], policies: Sequence[Model | None], seed: int
+    ) -> None:
+        self._sites, self._costs = sites, [ask / FINE_PER_WHOLE for ask in fine_asks]
+        self.asks: Floats = read_only(self._costs)
+        """As the platform has posted them, in gwei per Mfuel."""
+        self._wanted = list(fine_asks)
+        self._policies = {
+            server: make_model(PRICING_POLICIES, model, f"servers.{server}.pricing")
+            for server, model in enumerate(policies)
+            if model is not None
+        }
+        self._sales = {server: _Sales() for server in self._policies}
+        """Since the last decision."""
+        self._decided_ms = 0.0
+        self._rng = np.random.default_rng([seed, _STREAM])
+
+    @property
+    def deciders(self) -> Collection[int]:
+        """The servers that have a policy."""
+        return self._policies.keys()
+
+    def decide(self, now_ms: float) -> dict[int, int]:
+        """Ask all policies at once. Return the asks that change, in wei per fuel. Raises PolicyError."""
+        changes = {}
+        for server, policy in self._policies.items():
+            view, self._sales[server] = self._view(server, now_ms), _Sales()
+            try:
+                fine_ask = round(FINE_PER_WHOLE * checked_price("ask", policy.ask(view)))
+            except Exception as error:  # a user's code may raise anything
+                why = error.detail if isinstance(error, Refused) else f"{error!r}\n{traceback.format_exc().rstrip()}"
+                field = f"servers.{server}.pricing"
+                raise PolicyError(f"{field} failed after {now_ms:,.0f} ms: {why}", field=field) from error
+            if fine_ask != self._wanted[server]:
+                changes[server] = self._wanted[server] = fine_ask
+        self._decided_ms = now_ms
+        return changes
+
+    def _view(self, server: int, now_ms: float) -> ServerView:
+        site, sales, seconds = self._sites[server], self._sales[server], (now_ms - self._decided_ms) / 1000
+        return ServerView(
+            number=server,
+            now_ms=now_ms,
+            ask=self._wanted[server] / FINE_PER_WHOLE,
+            cost=self._costs[server],
+            asks=self.asks,
+            speed=site.speed,
+            slots=site.slots,
+            tasks=sales.tasks,
+            fuel=sales.fuel,
+            revenue=sales.revenue,
+            load=sales.fuel / (site.speed * site.slots * seconds) if seconds else 0.0,
+            rng=self._rng,
+        )
+
+    def posted(self, server: int, fine_ask: int) -> None:
+        asks = self.asks.copy()  # views keep the old one
+        asks[server] = fine_ask / FINE_PER_WHOLE
+        self.asks = read_only(asks)
+
+    def sold(self, task: TaskOutcome, part: DecidedTask, server: int, worth: float) -> None:
+        """Book a part whose result the platform has handed out. `worth` is its workload's price, whatever it bid."""
+        mfuel = part.fuel / _MFUEL
+        task.paid_gwei, task.worth_gwei, task.server_cost_gwei = (
+            mfuel * part.price,
+            mfuel * worth,
+            mfuel * self._costs[server],
+        )
+        if (sales := self._sales.get(server)) is not None:
+            sales.tasks += 1
+            sales.fuel += part.fuel
+            sales.revenue += task.paid_gwei
+
+    def figures(self, tasks: Sequence[TaskOutcome]) -> dict[str, float | None]:
+        """Return the money of these tasks, in gwei."""
+        revenue, cost = math.fsum(task.paid_gwei for task in tasks), math.fsum(task.server_cost_gwei for task in tasks)
+        figures = {
+            "revenue": revenue,
+            "spending": revenue / len({task.user for task in tasks}) if tasks else None,
+            "profit": revenue - cost,
+            "welfare": math.fsum(task.worth_gwei for task in tasks if not task.missed) - cost,
+        }
+        for server in self._policies if len(self._policies) <= _MOST_NAMED else ():
+            figures[f"server{server}.revenue"] = math.fsum(task.paid_gwei for task in tasks if task.executor == server)
+            figures[f"server{server}.last_ask"] = self._wanted[server] / FINE_PER_WHOLE
+        return figures

@@ -1,0 +1,50 @@
+"""Runs the servers' pricing policies on a live platform. Each new ask is an advert on the ledger."""
+
+import asyncio
+import math
+from collections.abc import Coroutine, Sequence
+from functools import partial
+from typing import Any, TypeVar
+
+from edgora.city.settings import CitySettings
+from edgora.node.api_node import ApiNode
+from edgora.node.view.follower import AppliedBlock
+from edgora.ue.roaming import Roaming
+from edgora.wire.market.events import AdvertFiled
+
+__all__ = ["with_pricing"]
+
+T = TypeVar("T")
+
+
+async def with_pricing(
+    work: Coroutine[Any, Any, T], nodes: Sequence[ApiNode], roaming: Roaming, city: CitySettings
+) -> T:
+    """Return what `work` returns, and set asks meanwhile. If a policy fails, cancel the work and raise PolicyError."""
+    working, pricing = asyncio.create_task(work), asyncio.create_task(_set_asks(nodes, roaming, city))
+    try:
+        await asyncio.wait((working, pricing), return_when=asyncio.FIRST_COMPLETED)
+        if pricing.done():
+            pricing.result()
+        return await working
+    finally:
+        working.cancel()
+        pricing.cancel()
+        await asyncio.wait((working, pricing))
+
+
+async def _set_asks(nodes: Sequence[ApiNode], roaming: Roaming, city: CitySettings) -> None:
+    prices = roaming.books.prices
+
+    def post(server: int, applied: AppliedBlock) -> None:
+        if any(isinstance(item.event, AdvertFiled) and item.event.server == server for item in applied.events):
+            execution = nodes[server].follower.market.execution
+            prices.posted(server, execution.terms_of(execution.state.servers[server]).fine_ask)
+
+    for server in prices.deciders:
+        nodes[server].follower.listen(partial(post, server))
+    await roaming.begun.wait()
+    for now_ms in range(0, math.ceil(1000 * city.seconds), city.pricing_ms):
+        await roaming.sleep_until(now_ms)
+        for server, fine_ask in prices.decide(now_ms).items():
+            nodes[server].set_ask(fine_ask)
