@@ -1,5 +1,7 @@
 """A seller and a buyer whose trades can be worked out by hand, for ideal, virtual and live runs."""
 
+import numpy as np
+
 from edgora.city.choices import Decision
 
 
@@ -13,7 +15,7 @@ class Steps:
 
     def ask(self, server):
         Steps.seen.append(server)
-        return next(self.asks)
+        return np.array(next(self.asks))
 
 
 class Thrifty:

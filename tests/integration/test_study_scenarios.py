@@ -58,9 +58,7 @@ def test_the_optimum_of_each_round_loses_over_time(edf: str) -> None:
 
 def test_naming_a_policy_leaves_no_slot_idle_however_far_apart_rounds_may_be() -> None:
     times = ("market.proposal_ms=1000", "market.round_ms=400")
-    named, own = (
-        mean("missed_share", "rush", f"policy={name}", *times, seeds=10) for name in ("greedy-global", "default")
-    )
+    named, own = (mean("missed_share", "rush", f"policy={name}", *times) for name in ("greedy-global", "default"))
     assert named == pytest.approx(own, abs=0.03)
 
 

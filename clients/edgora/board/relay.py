@@ -32,7 +32,7 @@ class _Forwarded(Response):
 
     def __init__(self, relay: HttpRelay, request: Request, url: str, headers: Mapping[str, str]) -> None:
         super().__init__()
-        self._relay, self._request, self._url, self._headers = relay, request, url, headers
+        self._relay, self._request, self._url, self._asked_with = relay, request, url, headers
         self._is_read = asyncio.Event()
 
     async def __call__(self, _scope: Scope, receive: Receive, send: Send) -> None:
@@ -54,7 +54,7 @@ class _Forwarded(Response):
         body = None if self._request.method in {"GET", "HEAD"} else self._body()
         if body is None:
             self._is_read.set()
-        async with self._relay.forward(self._request.method, self._url, self._headers, body) as answer:
+        async with self._relay.forward(self._request.method, self._url, self._asked_with, body) as answer:
             # Under the board's origin, a server's page or script could read the visitor's key.
             given = answer.headers.get("content-type", "").partition(";")[0]
             headers = {**answer.headers, "content-type": given if given in _DATA_TYPES else "application/octet-stream"}

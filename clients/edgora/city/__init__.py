@@ -7,6 +7,8 @@ and into the table of names at that file's end.
 settings    the scenario's tables `[city]`, `[device]`, `[[groups]]` and `[[workloads]]`
 models      makes a model from its name and settings
 city        `City`, which joins the models and steps them through time: the entry point
+parts       its sites and phones
+steps       computes each step: positions, cells and rates
 groups      draws what each phone is, and when it comes and goes
 mobility    how people move
 ways        gives each phone its mobility

@@ -144,7 +144,7 @@ class DeviceView:
     def estimates_ms(self, share: float | Floats = 1.0) -> Floats:
         """Return `estimate_ms` of every server. An array of shares gives a row for each."""
         # The operations are those of `remote_ms` in their order, so that ties fall the same way.
-        servers, cell, shares = self.arrays, self.servers[self.serving], np.asarray(share, np.float64)[..., None]
+        servers, cell, shares = self.arrays, self.servers[self.serving], _column(share)
         seconds = 8 * self.input_bytes / self.rate_bits_s + self.fuel / servers.speed
         seconds += 8 * self.output_bytes / (self.down_bits_s or self.rate_bits_s)
         waiting_ms = np.add(self.radio_queue_ms, servers.backlog_ms, dtype=np.float64)
@@ -159,12 +159,16 @@ class DeviceView:
 
     def estimates_cost(self, share: float | Floats = 1.0) -> Floats:
         """Return `estimate_cost` of every server. An array of shares gives a row for each."""
-        used, shares = 1 + (self.estimates_ms(share) - self.left_ms) / self.deadline_ms, np.asarray(share)[..., None]
+        used, shares = 1 + (self.estimates_ms(share) - self.left_ms) / self.deadline_ms, _column(share)
         joules = shares * self.radio_j + (1 - shares) * self.local_j
         costs: Floats = (
             np.where(used <= 1, used, self.settings.miss_cost + used - 1) + self.settings.joule_cost * joules
         )
         return costs
+
+
+def _column(share: float | Floats) -> float | Floats:
+    return share if isinstance(share, float) else np.asarray(share, np.float64)[..., None]
 
 
 for _name in ("backlog_ms", "lag_ms", "uplink_queue_ms"):
@@ -243,7 +247,7 @@ def _cheapest(task: DeviceView, shares: tuple[float, ...]) -> tuple[Place, float
     """Among equals, the phone comes first, and then the servers by number."""
     if not shares:
         return "here", 1.0
-    costs = task.estimates_cost(np.array(shares)).T
+    costs = task.estimates_cost(shares[0] if len(shares) == 1 else np.array(shares)).T.reshape(-1, len(shares))
     server, share = divmod(int(costs.argmin()), len(shares))
     return ("here", 1.0) if task.estimate_cost("here") <= costs[server, share] else (server, shares[share])
 

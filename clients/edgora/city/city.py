@@ -10,17 +10,17 @@ import threading
 from collections import deque
 from collections.abc import Sequence
 from functools import cached_property
-from typing import Any, NamedTuple, Self
+from typing import Any, Self
 
 import numpy as np
 
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.city.energy import ENERGY, Batteries, Energy
-from edgora.city.groups import Profile
 from edgora.city.jobs import DecidedTask, draw_jobs
 from edgora.city.mobility import Crowd, Point
 from edgora.city.models import make_model
-from edgora.city.settings import CitySettings, Group, Workload
+from edgora.city.parts import Phones, Site
+from edgora.city.settings import CitySettings, Workload
 from edgora.city.steps import CHANNEL_MODELS, Step, Stepper
 from edgora.city.ways import Ways
 from edgora.wire.errors import Refused
@@ -34,37 +34,6 @@ _KEPT_BYTES = 16 * 2**20
 """Positions, and the gains of all links, are kept only for the newest steps that fit. Older ones are computed again."""
 _GIVE_UP_MS = 60_000
 """A transmission that has not ended after this long goes on at its mean rate so far."""
-
-
-class Site(NamedTuple):
-    """A server as the city sees it."""
-
-    x_m: float
-    y_m: float
-    radio: bool = True
-    """Whether phones can connect to it. A cloud has none."""
-    delay_ms: float = 0
-    speed: int = 1_000_000_000
-    """The fuel/s of each slot."""
-    slots: int = 1
-    """The tasks that it computes at once; 0 for a validator that sells nothing."""
-    uplink: int = 12_500_000
-    """In bytes/s."""
-
-
-class Phones(NamedTuple):
-    """The phones of a fleet."""
-
-    starts: Sequence[Point]
-    area_m: float
-    bandwidth_hz: float
-    """Of each server. Its phones share it evenly."""
-    power_w: float
-    """That of a server towards each phone, and of a phone that has no other."""
-    profiles: Sequence[Profile]
-    groups: Sequence[Group]
-    fixed_fading: Floats | None = None
-    """A factor on each link's gain that never changes (ues, servers)."""
 
 
 class City:

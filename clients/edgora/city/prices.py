@@ -22,6 +22,7 @@ from edgora.city.models import Kind, make_model
 from edgora.city.server_arrays import read_only
 from edgora.city.settings import MAX_PRICE, MIN_PRICE, Model
 from edgora.wire.errors import Refused
+from edgora.wire.numpy_values import from_numpy
 from edgora.wire.units import FINE_PER_WHOLE
 
 __all__ = ["PRICING_POLICIES", "Prices", "ServerView", "checked_price"]
@@ -66,6 +67,7 @@ PRICING_POLICIES = Kind({"load": ByLoad}, ("ask",))
 
 def checked_price(name: str, chosen: Any) -> float:
     """Return a policy's ask or bid to the market's three decimals. Raises Refused."""
+    chosen = from_numpy(chosen)
     if isinstance(chosen, bool) or not (issubclass(type(chosen), Real) and MIN_PRICE <= chosen <= MAX_PRICE):
         raise Refused(f"its {name} is {chosen!r:.40}: choose gwei per Mfuel from {MIN_PRICE} to {MAX_PRICE:,}")
     return round(float(chosen), 3)

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -12,11 +12,9 @@ from edgora.allocator.radio import Channel, Fading, PathLoss, distances, shannon
 from edgora.city.channel import FADING, HANDOVER, PATH_LOSS, SHADOWING, Handover, NoShadowing, Shadowing
 from edgora.city.mobility import Crowd
 from edgora.city.models import make_model
+from edgora.city.parts import Phones, Site
 from edgora.city.settings import CitySettings, model_name
 from edgora.wire.errors import Refused
-
-if TYPE_CHECKING:
-    from edgora.city.city import Phones, Site
 
 __all__ = ["CHANNEL_MODELS", "Step", "Stepper"]
 
@@ -40,9 +38,7 @@ class Step(NamedTuple):
 class Stepper:
     """One pass through a city's time. It makes its own models, since a user's may keep a state."""
 
-    def __init__(
-        self, settings: CitySettings, sites: Sequence["Site"], phones: "Phones", crowd: Crowd, seed: int
-    ) -> None:
+    def __init__(self, settings: CitySettings, sites: Sequence[Site], phones: Phones, crowd: Crowd, seed: int) -> None:
         self._settings, self._phones, self._crowd = settings, phones, crowd
         self._path_loss: PathLoss = make_model(PATH_LOSS, settings.path_loss, "city.path_loss")
         self._shadowing: Shadowing = make_model(SHADOWING, settings.shadowing, "city.shadowing")

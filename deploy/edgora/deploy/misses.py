@@ -83,7 +83,9 @@ class Misses:
             "NO_CHANNEL": "their channel was still opening, or found no slot; raise city.warmup_s or servers.N.slots",
             "CHANNEL_BUSY": "a channel computes one call at a time; raise servers.N.speed, or spread the calls by device.policy",
             "WAITED_FOR_PARENT": "an earlier task of their graph was slow or missed; raise workloads.N.deadline_ms",
-            "PRICE_TOO_LOW": f"raise workloads.N.price above servers.N.ask (up to {max(s.ask or 0 for s in servers):g})",
+            "PRICE_TOO_LOW": "their bids were below what servers.N.pricing asked; see workloads.N.price and device.policy"
+            if any(server.pricing for server in servers)
+            else f"raise workloads.N.price above servers.N.ask (up to {max(s.ask or 0 for s in servers):g})",
             "FUEL_TOO_LARGE": f"raise {room}",
             "FUEL_LIMIT": f"lower workloads.N.fuel to {MAX_FUEL:,}, {ideal}",
             "INPUT_SIZE": f"lower workloads.N.input_bytes below {MAX_INPUT:,}, {ideal}",

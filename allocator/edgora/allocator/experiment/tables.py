@@ -18,6 +18,7 @@ _LABELS = {
 }
 _UNITS = {
     "_per_s": "1/s",
+    "_bits_s": "bit/s",
     "_ms": "ms",
     "_s": "s",
     "_j": "J",

@@ -104,7 +104,7 @@ def read_settings(settings: Settings, kind: type[T], what: str) -> T:
         raise _refusal(str(error), what, f"; keys it takes: {keys}") from None
 
 
-def seed_range(seeds: Iterable[int]) -> range:
+def seed_range(seeds: object) -> range:
     """Return a list or an array of seeds as a range. Raises Refused, since results name only the first and the last."""
     if isinstance(seeds, range):
         return seeds

@@ -9,6 +9,7 @@ import msgspec
 
 from edgora.allocator.formats.spreadsheets import with_decimal_point
 from edgora.city.tracks.points import PlaceRow
+from edgora.city.tracks.reading import PlaceTable
 from edgora.deploy.scenario.quantities import plain_numbers
 from edgora.deploy.scenario.tables import Server
 from edgora.wire.errors import Refused
@@ -30,16 +31,18 @@ _MIN_BARE = {"speed": 100_000, "capacity": 100_000, "uplink": 100_000}
 class StationColumns:
     """The columns of one file. A key that the scenario has `stated` replaces its column. Raises Refused."""
 
-    def __init__(self, file: str, headings: Sequence[str], stated: Collection[str]) -> None:
+    def __init__(self, file: str, table: PlaceTable, stated: Collection[str]) -> None:
         self._file = file
         self._columns: dict[str, tuple[int, str]] = {}
         """Each key's index among the headings, and its unit."""
         self._replaced: list[str] = []
         self._unread: list[str] = []
-        for index, heading in enumerate(map(str.strip, headings)):
+        for index, heading in enumerate(map(str.strip, table.headings)):
             parts = _HEADING.fullmatch(unicodedata.normalize("NFKC", heading))
             assert parts is not None  # the pattern fits any text
             key = _KEYS.get(re.sub(r"[\s-]+", "_", parts[1].casefold()))
+            if key == "radio" and not any(rows[0].cells[index].strip().casefold() in _TRUTH for rows in table.rows):
+                key = None  # OpenCelliD's column of this name says LTE or GSM
             if key is None:
                 self._unread += [] if _LABEL.fullmatch(heading) else [heading]
             elif key in stated:

@@ -104,7 +104,7 @@ def _say(note: str) -> None:
 
 def _describe(found: PlaceTable, file: str, terms: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Return each station's keys, and name what is not used."""
-    columns = StationColumns(file, found.headings, terms)
+    columns = StationColumns(file, found, terms)
     for note in columns.notes():
         _say(note)
     if found.skipped:

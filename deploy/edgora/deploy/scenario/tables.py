@@ -217,7 +217,7 @@ class Virtual(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=T
     """The stated time that a planner takes for a plan of `fleet.allocation`."""
     steps: Annotated[int, msgspec.Meta(ge=1, le=10**9)] = 200
     """The stated budget of a solver: how often it may ask whether time is left."""
-    commit_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 30
+    commit_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 20
     """What a block takes beyond its [links and work](ledger_model.md): the waits for disks, and for a shared machine."""
     request_ms: Annotated[int, msgspec.Meta(ge=0, le=60_000)] = 30
     """The processor time of one request, from a phone or between servers."""

@@ -8,6 +8,7 @@ from pettingzoo import AECEnv
 
 from edgora.allocator.formats.arrays import Floats32
 from edgora.deploy.virtual.device_env import DeviceEnv
+from edgora.wire.errors import Refused
 
 __all__ = ["PhonesEnv"]
 
@@ -18,9 +19,11 @@ class PhonesEnv(AECEnv):  # type: ignore[misc]
     metadata = {"name": "edgora_phones_v0", "render_modes": [], "is_parallelizable": False}
     render_mode = None
 
-    def __init__(self, *arguments: Any, **keywords: Any) -> None:
+    def __init__(self, *arguments: Any, render_mode: str | None = None, **keywords: Any) -> None:
         """The arguments are those of `DeviceEnv`."""
         super().__init__()
+        if render_mode is not None:
+            raise Refused(f"render_mode is {render_mode!r}, but nothing is rendered", field="render_mode")
         self._env = DeviceEnv(*arguments, **keywords)
         self.possible_agents = [f"phone_{ue}" for ue in range(self._env.phones)]
 
@@ -55,7 +58,8 @@ class PhonesEnv(AECEnv):  # type: ignore[misc]
         self._rewarded = [self.possible_agents[ue] for ue in info["ues"]]
         for owner, (_, cost) in zip(self._rewarded, info["costs"], strict=True):
             self.rewards[owner] -= cost
-            self._cumulative_rewards[owner] -= cost
+        for owner in set(self._rewarded):
+            self._cumulative_rewards[owner] += self.rewards[owner]
         self._pass_turn(observation, info)
 
     def _pass_turn(self, observation: Floats32, info: dict[str, Any]) -> None:

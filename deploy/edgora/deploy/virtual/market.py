@@ -72,7 +72,8 @@ class MarketPlatform(Platform):
         if trip.errand.fate == "expire":
             part = part._replace(deadline_ms=_EXPIRES_AFTER_MS)
         bid, flags = trip.errand.fine_price(asks), 0 if trip.only_server is None else OfferFlag.AT_SOURCE
-        if flags and bid < asks[trip.source]:
+        # The ledger would also count the unchanged asks of validators that sell nothing.
+        if (flags and bid < asks[trip.source]) or (self.accounts.prices.deciders and bid < min(asks)):
             trip.outcome.reason = "PRICE_TOO_LOW"
             self.on_failure(trip)
         elif part.is_call:
@@ -92,7 +93,8 @@ class MarketPlatform(Platform):
         self.servers.set_ask(server, fine_ask)
 
     def _on_terms(self, event: TermsFiled) -> None:
-        self.ledger.when_seen(event.server, partial(self._post, event.server, event.terms.fine_ask))
+        if event.server in self.accounts.prices.deciders:
+            self.ledger.when_seen(event.server, partial(self._post, event.server, event.terms.fine_ask))
 
     def _post(self, server: int, fine_ask: int) -> None:
         self.accounts.asks[server] = fine_ask

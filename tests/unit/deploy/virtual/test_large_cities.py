@@ -161,3 +161,7 @@ def test_experiments_take_numpy() -> None:
     assert len(Path("out/results.csv").read_text().splitlines()) == 5
     with pytest.raises(Refused, match="seeds are"):
         sweep("mta", {}, {}, 2 * sizes, "out")
+
+
+def test_a_column_of_radio_standards_does_not_say_who_has_a_radio() -> None:
+    assert stations("radio,x,y\nLTE,0,0\nGSM,300,0\n") == stations("x,y\n0,0\n300,0\n")

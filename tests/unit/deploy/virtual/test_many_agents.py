@@ -41,7 +41,7 @@ def test_arrays_of_estimates_equal_the_single_ones():
 @pytest.mark.filterwarnings("ignore::UserWarning")
 @pytest.mark.parametrize("continuous", [False, True])
 def test_the_environments_pass_their_libraries_checks(continuous):
-    api_test(PhonesEnv(city(), continuous=continuous))
+    api_test(PhonesEnv(city(), render_mode=None, continuous=continuous))
     seed_test(lambda: PhonesEnv(city(), continuous=continuous))
     check_env(DeviceEnv(city(), continuous=continuous), skip_render_check=True)
 

@@ -94,3 +94,12 @@ def test_a_call_in_a_channel_cannot_bid():
     tables["workloads"][0]["channel"] = True
     with pytest.raises(PolicyError, match="channel, which has one price"):
         run_virtual(parse(tables))
+
+
+@on_both_platforms
+def test_a_lone_seller_sets_the_price_whatever_the_other_validators_ask(platform):
+    tables = three_asks(10) | {"platform": platform, "device": {}}
+    del tables["servers"][1:]
+    assert [task.reason for task in run_virtual(parse(tables)).tasks] == ["IN_TIME", "PRICE_TOO_LOW", "IN_TIME"]
+    tables["servers"][0]["pricing"]["asks"] = [9, 9, 9]
+    assert "servers.N.pricing" in run_virtual(parse(tables)).why
