@@ -45,7 +45,7 @@ ifeq ($(wildcard $(BIN)/uv),)
   endif
 endif
 
-.PHONY: help test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart left-out check layers house \
+.PHONY: help test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart realtime-ray after-platforms left-out check layers house \
 	compile-kernels compile-tests compile-runtime quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -119,11 +119,12 @@ $(VENV)/.tools: $(VENV)/.generator $(VENV)/.references $(VENV)/.ray $(VENV)/.col
 	@touch $@
 
 test-slow: $(VENV)/.tools ## the rest of those two tiers; installs torch, Ray, Hardhat and ganache, and downloads models
-	$(PYTEST) $(WORKERS) 3 -m 'not realtime and slow $(IN_CI)'
+	$(PYTEST) $(WORKERS) 3 -m 'not realtime and slow $(IN_CI)' $(TESTS)
 
 test-realtime: $(VENV)/.tools ## platforms in real time: processes, Chromium, containers. Run nothing beside it
 	@# Three tests at a time keep two cores busy. More would take longer, because platforms that wait still compute.
-	$(MAKE) -j2 -k -O realtime-platforms realtime-apart
+	@# The last tests in containers mostly wait, so Ray and the command in AFTER_PLATFORMS run beside them.
+	$(MAKE) -j2 -k -O realtime-platforms realtime-apart realtime-ray after-platforms
 
 realtime-platforms:
 	$(PYTEST) $(WORKERS) 2 -m 'realtime and not docker and not ray $(IN_CI)'
@@ -133,8 +134,13 @@ realtime-apart:
 	@status=0; \
 	$(MAKE) test-browser || status=1; \
 	$(PYTEST) -m 'docker $(IN_CI)' tests/e2e || status=1; \
-	$(PYTEST) -m 'ray $(IN_CI)' $$(grep -rl --include='test_*.py' mark.ray tests) || status=1; \
 	exit $$status
+
+after-platforms:
+	@$(AFTER_PLATFORMS)
+
+realtime-ray:
+	$(PYTEST) -m 'ray $(IN_CI)' $$(grep -rl --include='test_*.py' mark.ray tests)
 
 test-browser: $(VENV)/.references node_modules/.ready ## of those, only the board in Chromium
 	@command -v chromium-headless-shell >/dev/null || command -v chromium >/dev/null || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null \
