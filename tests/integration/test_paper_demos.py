@@ -77,7 +77,7 @@ def test_tasks_meet_the_server_and_the_speed_of_the_papers_plan(tmp_path: Path, 
     short = ("fleet.tasks=5", "fleet.rate_per_s=10")
     run = demo(paper, tmp_path, *short)
     text = check(run, "fleet.allocation", [f"{paper}:{name}" for name in (algorithm, "gucaa", "priced")], *short)
-    assert f"{paper} {algorithm} planned server, band and clocks of 5 tasks" in text
+    assert f"{paper} {algorithm} chose server, bandwidth and speed for 5 tasks" in text
     plans = run["report"]["plans"]
     assert all(plan["at_source"] == plan["tasks"] and plan["speed_met"] == plan["speed"] for plan in plans)
     assert {plan["server"] for plan in plans} != {3}, "the cheapest server would have got them without a plan, too"

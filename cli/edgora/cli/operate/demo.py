@@ -1,6 +1,7 @@
 """`edgora demo`: the whole platform in one process, with simulated devices that send tasks."""
 
 from collections import Counter
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Annotated
 
@@ -60,11 +61,6 @@ def demo(
     Starts a blockchain, the servers (four by default), and simulated devices that send tasks. Prints a report at the
     end, and exits with 1 if the report finds a problem with a task or a sum of money.
     """
-    from edgora.allocator import papers
-    from edgora.deploy.demo import SERVED_PER_MINUTE, run_demo, run_serving
-    from edgora.deploy.scenario import load
-
-    papers.add_cwd_to_path()  # a scenario may name a policy in the user's own module
     settings = with_chain(settings, chain)
     lan_host = lan_address(lan, address)
     if lan and not serve:
@@ -74,6 +70,14 @@ def demo(
             raise Refused(f"--{option} needs --paper without --serve", field=option)
     if rate is not None and not serve:
         progress.out("--rate has no effect without --serve; set fleet.rate_per_s instead", highlight=False)
+    if paper is None and not serve:
+        return _run_once(scenario, settings or [], keep, verbose=verbose)
+
+    from edgora.allocator import papers
+    from edgora.deploy.demo import SERVED_PER_MINUTE, run_serving
+    from edgora.deploy.scenario import load
+
+    papers.add_cwd_to_path()  # a scenario may name a policy in the user's own module
     is_rate_given = rate is not None
     if paper is not None:
         if scenario is not None:
@@ -84,13 +88,6 @@ def demo(
 
         scenario = scenario_of(paper)
         rate = 60 * load(scenario, settings or []).fleet.rate_per_s if rate is None else rate
-    if not serve:
-        from edgora.cli.operate.report import format_report
-        from edgora.cli.operate.summary import format_summary
-
-        report = run_demo(scenario, settings or [], keep, progress, verbose=verbose)
-        parts = format_report(report) if verbose else format_summary(report)
-        return CommandResult({**msgspec.structs.asdict(report), "good": report.good}, *parts, success=report.good)
     if is_rate_given and load(scenario, settings or []).workloads:
         progress.out("--rate has no effect: [[workloads]] keep their own rates", highlight=False)
     tasks_per_minute = SERVED_PER_MINUTE if rate is None else rate
@@ -104,6 +101,22 @@ def demo(
     if under_way:
         summary += f"; {under_way} still under way"
     return CommandResult(document, summary, success=ended + under_way == tasks)
+
+
+def _run_once(scenario: Path | None, settings: list[str], keep: Path | None, *, verbose: bool) -> CommandResult:
+    from edgora.deploy.setup.runtimes import python_meanwhile
+
+    # A user's scenario may measure times, so nothing is installed beside it. The imports take seconds at a first run.
+    with python_meanwhile(progress) if scenario is None and not settings else nullcontext() as python:
+        from edgora.allocator import papers
+        from edgora.cli.operate.report import format_report
+        from edgora.cli.operate.summary import format_summary
+        from edgora.deploy.demo import run_demo
+
+        papers.add_cwd_to_path()
+        report = run_demo(scenario, settings, keep, progress, verbose=verbose, python=python)
+    parts = format_report(report) if verbose else format_summary(report)
+    return CommandResult({**msgspec.structs.asdict(report), "good": report.good}, *parts, success=report.good)
 
 
 def _run_paper(

@@ -1,9 +1,13 @@
 """The report of a run on one screen. `report` has its tables in full."""
 
+import shlex
+import shutil
 import statistics
+import sysconfig
 import textwrap
 from collections.abc import Iterator, Sequence
 from itertools import groupby
+from pathlib import Path
 
 from edgora.cli.output import COLUMNS
 from edgora.client.tools import format_money, format_ms
@@ -19,10 +23,9 @@ _MAX_KERNELS = _MAX_DECISIONS = 8
 """Leave room on the screen for the first problems of any run."""
 _INDENT = 11
 _NEXT = (
-    ("edgora demo --serve", "keep it running, with a live page; then:"),
-    ("edgora submit photo.png --kernel sobel --out edges.png", ""),
-    ("edgora demo --paper tcr", "one paper's system, beside its baseline"),
-    ("edgora demo --verbose", "every stage, round and balance of a run"),
+    ("demo --serve", "keep it running, with a live page"),
+    ("demo --paper tcr", "one paper's system, beside its baseline"),
+    ("demo --verbose", "every stage, round and balance of a run"),
 )
 
 
@@ -30,12 +33,20 @@ def format_summary(report: Report) -> list[str]:
     """Return at most 40 lines of 80 columns: what was computed, how fast, at what cost, and whether all adds up."""
     head = [*_headline(report), "", *_kernel_rows(report.records), ""]
     head += [line for label, text in _findings(report) for line in _labelled(label, text)[:3]]
-    tail = ["", "Try next:", *(f"  {command:<25}{what}".rstrip() for command, what in _NEXT)]
+    tail = ["", "Try next:", *(f"  {_program()} {words:<17}# {what}" for words, what in _NEXT)]
     problems = [line for problem in report.problems for line in _labelled("PROBLEM:", problem, indent=9)]
-    room = _MAX_LINES - len(head) - len(tail)
+    room = max(2, _MAX_LINES - len(head) - len(tail))
     if len(problems) > room:
         problems[room - 1 :] = [f"... {len(report.problems)} problems in all; --verbose lists them"]
     return [*head, *problems, *tail]
+
+
+def _program() -> str:
+    """Return how the user's shell finds this program. After `make demo`, it is not on the PATH."""
+    own = Path(sysconfig.get_path("scripts"), "edgora")
+    if not own.exists() or ((found := shutil.which("edgora")) and own.samefile(found)):
+        return "edgora"
+    return shlex.quote(str(own.relative_to(Path.cwd()) if Path.cwd() in own.parent.parents else own))
 
 
 def format_paper(run: PaperRun) -> list[str]:
@@ -98,27 +109,25 @@ def _findings(report: Report) -> Iterator[tuple[str, str]]:
     if (call := report.call) is not None:
         yield "Python", f"a server computed {call.call} = {call.value}, for {format_money(call.amount)}"
         if call.channel_ms is not None:
-            yield (
-                "channel",
-                f"that call takes {call.channel_ms:g} ms in a channel and {call.plain_ms:g} ms as a task (medians)",
-            )
+            direct = f"{call.channel_ms:g} ms in a channel, which is a direct line to one server"
+            yield "Speed", f"that call takes {call.plain_ms:g} ms through the ledger, and {direct}"
     yield "Results", f"{report.verified:,} were computed again outside the sandbox, and are right"
     if (outcome := report.outcome) is not None and outcome.policy:
-        decided = f"{outcome.policy} decided {outcome.rounds_decided:,} of {outcome.rounds:,} rounds"
+        decided = f"{outcome.policy} decided {outcome.rounds_decided:,} of {outcome.rounds:,} rounds of scheduling"
         missed = sum(task.missed for task in outcome.tasks)
         yield "Policy", f"{decided}; {missed:,} of {len(outcome.tasks):,} tasks missed their deadline"
     if outcome is not None and outcome.why:
         yield "Missed", outcome.why
     if report.optimum:
         share = 100 * report.utility / report.optimum
-        best = "the proven optimum" if all(line.proven for line in report.rounds) else "a bound on the optimum"
-        yield "Allocation", f"{len(report.rounds):,} rounds reached {share:.1f} % of {best}"
-    yield from decisions(report)[:_MAX_DECISIONS]
+        best = "the most possible" if all(line.proven for line in report.rounds) else "a bound on what is possible"
+        yield "Allocation", f"the servers' profit was {share:.1f} % of {best}"
+    if decided_by := decisions(report)[:_MAX_DECISIONS]:
+        yield "Papers", "each by its short name, with what its algorithm did:"
+        yield from ((f"  {paper}", sentence) for paper, sentence in decided_by)
     money = report.money
-    yield (
-        "Cost",
-        f"{format_money(money.charged)} in all; settling took {report.gas.get('per_settled_task', 0):,.0f} gas a task",
-    )
+    gas = f"the contract used {report.gas.get('per_settled_task', 0):,.0f} gas for each task that it paid"
+    yield "Cost", f"{format_money(money.charged)} in all (a gwei is a billionth of an ether); {gas}"
     if wrong := len(money.mismatches()):
         yield "Money", f"{wrong} of {len(money.checks)} sums DIFFER between the ledger and the chain"
     else:

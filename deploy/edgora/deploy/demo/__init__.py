@@ -7,10 +7,10 @@ pricing      lets the servers' policies set their asks during a run
 decisions    says what each paper's algorithm decided in a run
 """
 
+from edgora.deploy.demo.python_call import collatz
 from edgora.deploy.demo.run import (
     DEMO_SETTINGS,
     SERVED_PER_MINUTE,
-    collatz,
     load_demo_scenario,
     run_demo,
     run_scenario,

@@ -32,8 +32,9 @@ def _plans(report: Report) -> Iterator[tuple[str, str]]:
     for policy in dict.fromkeys(wave.policy for wave in report.waves):
         own = [wave for wave in report.waves if wave.policy == policy]
         made = [wave for wave in own if wave.status != "fallback"]
-        what = f"planned server, band and clocks of {sum(wave.tasks for wave in made):,} tasks, "
-        what += f"and split {sum(wave.split for wave in made):,}"
+        what = f"chose server, bandwidth and speed for {sum(wave.tasks for wave in made):,} tasks"
+        if split := sum(wave.split for wave in made):
+            what += f", and split {split:,} between device and server"
         if len(made) < len(own):
             what += f"; {len(own) - len(made):,} of its {len(own):,} plans failed"
         yield _line(policy, "", what)
@@ -43,12 +44,12 @@ def _grants(report: Report) -> Iterator[tuple[str, str]]:
     races = Counter(report.grants)
     for policy, count in races.items():
         if policy:
-            powers = ", ".join(f"{miner.granted:.0f}" for miner in report.miners)
-            yield _line(policy, "baas", f"granted hash power in {count:,} of {races.total():,} races; means {powers}")
+            what = f"granted hash power in {count:,} of the servers' {races.total():,} races to publish payments"
+            yield _line(policy, "baas", what)
 
 
 def _puzzles(report: Report) -> Iterator[tuple[str, str]]:
     if report.privacy:  # the run's own policy comes first
         sent = [slot.sent for slot in report.mined if slot.puzzle_kb > 0]
-        what = f"sent {sum(sent):,} of {len(sent):,} puzzles to a server, and kept the others"
+        what = f"sent {sum(sent):,} of a device's {len(sent):,} mining puzzles to a server"
         yield _line(report.privacy[0].policy, "privacy", what)

@@ -9,11 +9,11 @@ the platform running instead.
 import asyncio
 import signal
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 from pathlib import Path
-from statistics import median
 
 from msgspec.structs import replace
 from rich.console import Console
@@ -21,9 +21,10 @@ from rich.console import Console
 from edgora.allocator.registry import PolicyError
 from edgora.board.settings import Rival
 from edgora.client import AsyncClient
-from edgora.client.account.sellers import advertisers
 from edgora.deploy.demo.all_papers import SERVED_SETTINGS, grants_policy, paper_settings, with_few_slots
 from edgora.deploy.demo.pricing import with_pricing
+from edgora.deploy.demo.progress import TaskProgress
+from edgora.deploy.demo.python_call import await_python, call_function
 from edgora.deploy.launch.allocator_port import describe_allocator
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.launch.phones import choose_address, interface_addresses, print_invitation
@@ -40,9 +41,7 @@ from edgora.timeouts import within
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import MAX_MINUTES
 from edgora.ue.records import FleetRun, TaskRecord
-from edgora.wire.errors import Broken, Unavailable
-from edgora.wire.tasks.runtimes import PYTHON
-from edgora.wire.versions import rules_of
+from edgora.wire.errors import Unavailable
 
 __all__ = [
     "DEMO_SETTINGS",
@@ -69,45 +68,12 @@ Proposals get more time than usual, because four nodes share one interpreter.
 """
 _MINING_SETTINGS = ("fleet.mining.policy=ddqn-vec",)
 """Makes one UE mine (solve puzzles or offload them), so that the report can show what its choices reveal about it."""
-_PLAIN_CALLS, _CHANNEL_CALLS = 5, 51
-_COLLATZ_START = 27
+_BRISK_SETTINGS = ("fleet.rate_per_s=6", "fleet.mining.slot_ms=400")
+"""The plain demo sends its tasks within four seconds. A user's settings start from the scenario's own pace."""
 _LIVE_S = 120.0
 """How long to wait for all servers to go live."""
 SERVED_PER_MINUTE = 30.0
 """The default task rate of `edgora demo --serve`: enough to watch, and light enough for a laptop."""
-
-
-class _Progress:
-    """Shows progress in one line that updates on a terminal. With `verbose`, also a line for each finished task."""
-
-    def __init__(self, console: Console, total: int, *, verbose: bool) -> None:
-        self._console = console
-        self._total = total
-        self._verbose = verbose
-        self._ended: set[int] = set()
-        self._answered: set[int] = set()
-        self.all_answered = asyncio.Event()
-        """Set once no task waits for its result any more. Most then still wait to be paid."""
-        self._start = time.monotonic()
-        self.status = console.status(f"0 of {total} tasks have ended")
-
-    def update(self, record: TaskRecord) -> None:
-        if record.done or "delivered" in record.seen_ms:
-            self._answered.add(record.number)
-            if len(self._answered) == self._total:
-                self.all_answered.set()
-        if not record.done:
-            return
-        self._ended.add(record.number)
-        self.status.update(f"{len(self._ended)} of {self._total} tasks have ended")
-        if self._verbose:
-            self._console.print(
-                f"{time.monotonic() - self._start:6.1f} s  task {record.number:2d}  device {record.ue}  "
-                f"{record.kernel:<10} {record.state:<9} {record.error or record.reason}",
-                markup=False,
-                highlight=False,
-                soft_wrap=True,
-            )
 
 
 async def wait_live(urls: Sequence[str]) -> None:
@@ -159,49 +125,6 @@ async def _run_load(cluster: Cluster, tasks: Load, on_change: Callable[[TaskReco
     return await cluster.unless_policy_fails(sending)
 
 
-def collatz(n: int) -> int:
-    """Count the steps from n down to 1. The demo has a server call this."""
-    steps = 0
-    while n != 1:
-        n, steps = 3 * n + 1 if n % 2 else n // 2, steps + 1
-    return steps
-
-
-async def _median_ms(call: Callable[[int], Awaitable[int]], count: int) -> float:
-    times_s = []
-    for _ in range(count):
-        began = time.monotonic()
-        if await call(_COLLATZ_START) != collatz(_COLLATZ_START):
-            raise Broken("a server's answer differs from that of this machine")
-        times_s.append(time.monotonic() - began)
-    return round(1000 * median(times_s), 1)
-
-
-async def _call_function(cluster: Cluster) -> CallLine | None:
-    """Call a function as a user does, and wait until it is paid. Return None if the servers have no Python."""
-    async with AsyncClient(list(cluster.urls.values()), genesis_id="0x" + cluster.setup.genesis.id.hex()) as edge:
-        if not any(seller.terms.engine(PYTHON) for seller in advertisers(await edge.servers())):
-            return None
-        value = await edge.call(collatz, _COLLATZ_START)
-        *_, called = edge.journal.tasks()
-        plain_ms = channel_ms = None
-        if rules_of(cluster.setup.genesis.version).channels:
-            plain_ms = await _median_ms(partial(edge.call, collatz), _PLAIN_CALLS)
-            async with edge.channel(collatz) as near:
-                channel_ms = await _median_ms(near, _CHANNEL_CALLS)
-        task = {task: await edge.finish(task) for task in edge.journal.tasks()}[called]
-    return CallLine(
-        call=f"collatz({_COLLATZ_START})",
-        value=value,
-        expected=collatz(_COLLATZ_START),
-        state=task.state,
-        amount=int(task.amount),
-        address="0x" + edge.session.wallet.address.hex(),
-        plain_ms=plain_ms,
-        channel_ms=channel_ms,
-    )
-
-
 async def run_scenario(
     scenario: Scenario,
     keep: Path | None,
@@ -210,11 +133,13 @@ async def run_scenario(
     with_call: bool = False,
     verbose: bool = False,
     is_study: bool | None = None,
+    python: Future[None] | None = None,
 ) -> Report:
     """Run a scenario once, in this process, and report. `keep` is the folder for the ledgers; None is temporary.
 
     `with_call` adds the call of a Python function to the scenario's tasks. `verbose` prints a line for each task.
     `is_study` says whether a missed deadline is a result and not a problem; by default the scenario does.
+    `python` is the end of an installation of that runtime, for which only the call waits.
     """
     began = time.monotonic()
     tasks = Load(scenario)
@@ -226,11 +151,13 @@ async def run_scenario(
         await _announce_when_live(cluster, progress, with_urls=verbose)
         if scenario.workloads:  # else the tasks of the first second would wait for it
             await within(asyncio.gather(*(node.api.see_chain() for node in cluster.nodes)), _LIVE_S)
-        display = _Progress(progress, len(tasks.arrivals), verbose=verbose)
+        display = TaskProgress(progress, len(tasks.arrivals), verbose=verbose)
 
         async def call_when_idle() -> CallLine | None:
+            if python is not None:
+                await await_python(cluster, python, progress)
             await display.all_answered.wait()  # so that no task slows the calls that are timed
-            return await _call_function(cluster) if with_call else None
+            return await call_function(cluster) if with_call else None
 
         calling = asyncio.create_task(call_when_idle())
         try:
@@ -273,10 +200,10 @@ def load_demo_scenario(path: Path | None, settings: Sequence[str]) -> Scenario:
 def load_city_with_papers(settings: Sequence[str], *, is_served: bool = False) -> Scenario:
     """Load the built-in city with all five papers at work, for one run or for `--serve`. Raises Refused."""
     plain = load_demo_scenario(None, settings)
-    served = ("faults.allowed=true", *SERVED_SETTINGS) if is_served else ()
+    pace = ("faults.allowed=true", *SERVED_SETTINGS) if is_served else () if settings else _BRISK_SETTINGS
     if is_served and plain.is_study:
         return load(None, [*DEMO_SETTINGS, "faults.allowed=true", *settings])
-    city = load_demo_scenario(None, [*paper_settings(plain, settings, is_served=is_served), *served, *settings])
+    city = load_demo_scenario(None, [*paper_settings(plain, settings, is_served=is_served), *pace, *settings])
     if is_served and not plain.servers:
         city = with_few_slots(city)
     if policy := grants_policy(plain, settings):  # the city has no tables of servers that a setting could change
@@ -286,18 +213,28 @@ def load_city_with_papers(settings: Sequence[str], *, is_served: bool = False) -
 
 
 def run_demo(
-    scenario: Path | None, settings: Sequence[str], keep: Path | None, progress: Console, *, verbose: bool = False
+    scenario: Path | None,
+    settings: Sequence[str],
+    keep: Path | None,
+    progress: Console,
+    *,
+    verbose: bool = False,
+    python: Future[None] | None = None,
 ) -> Report:
-    """Run `edgora demo`. `settings` are overrides of the scenario, each as a.b=value."""
+    """Run `edgora demo`. `settings` are overrides of the scenario, each as a.b=value. `python` is as for `run_scenario`."""
     loaded = load_demo_scenario(scenario, settings)
     is_study = loaded.is_study  # the papers' policies do not make the city one: each of its tasks must end as planned
     if scenario is None:
         loaded = load_city_with_papers(settings)
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
-    install_offered(progress)
+    if python is None:
+        install_offered(progress)
+    progress.out(f"starting a chain, {loaded.consortium.nodes} nodes and their allocators", highlight=False)
     report = asyncio.run(
-        run_scenario(loaded, keep, progress, with_call=scenario is None, verbose=verbose, is_study=is_study)
+        run_scenario(
+            loaded, keep, progress, with_call=scenario is None, verbose=verbose, is_study=is_study, python=python
+        )
     )
     report.problems += report.failures
     return report

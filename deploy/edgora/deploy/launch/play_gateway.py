@@ -16,7 +16,7 @@ __all__ = ["describe_gateway", "play_gateway"]
 
 def describe_gateway(url: str) -> tuple[str, str]:
     """Return two lines, so that the command can be copied whole."""
-    return f"gateway: {url}, with play money. Try:", curl_line(url)
+    return f"gateway: {url}, with play money. With a photo of yours as photo.jpg, try:", curl_line(url)
 
 
 @asynccontextmanager

@@ -2,19 +2,29 @@
 
 import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
 from rich.console import Console
 
 from edgora.compute.runtimes.installed.builds import Build
+from edgora.compute.runtimes.installed.child_installer import ChildInstaller
+from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.runtimes.installed.installer import install
 from edgora.node.host.settings import runtime_names
 from edgora.wire.errors import Unavailable
-from edgora.wire.tasks.runtimes import INSTALLED, ONNX
+from edgora.wire.tasks.runtimes import INSTALLED, ONNX, PYTHON
 
-__all__ = ["install_offered", "install_with_progress", "runtimes_offered", "shown_steps", "tell_missing"]
+__all__ = [
+    "install_offered",
+    "install_with_progress",
+    "python_meanwhile",
+    "runtimes_offered",
+    "shown_steps",
+    "tell_missing",
+]
 
 _ON_REQUEST = "EDGORA_INSTALL_ON_REQUEST"
 
@@ -26,15 +36,15 @@ def install_with_progress(name: str, progress: Console, wasm: bytes | None = Non
 
 
 @contextmanager
-def shown_steps(name: str, progress: Console) -> Iterator[Callable[[str], None]]:
-    """Yield what an installer tells its steps."""
+def shown_steps(name: str, progress: Console, *, in_lines: bool = False) -> Iterator[Callable[[str], None]]:
+    """Yield what an installer tells its steps. A terminal shows them in one line that changes, unless `in_lines`."""
     started_s, steps = time.monotonic(), []
     status = progress.status("")
 
     def report(step: str) -> None:
         steps.append(step)
         line = f"installing the runtime {name}, once for this machine: {step}"
-        if progress.is_terminal:
+        if progress.is_terminal and not in_lines:
             status.update(line)
             status.start()
         else:
@@ -53,12 +63,39 @@ def install_offered(progress: Console) -> None:
 
     `onnx` is not among them: it takes a minute or two, and many users never run a model.
     """
-    for name in runtime_names(os.environ.get("EDGORA_RUNTIMES", ",".join(INSTALLED))):
+    for name in _offered():
         try:
             if name != ONNX:
                 install_with_progress(name, progress)
         except Unavailable as error:
             tell_missing(name, error, progress)
+
+
+def _offered() -> Sequence[str]:
+    return runtime_names(os.environ.get("EDGORA_RUNTIMES", ",".join(INSTALLED)))
+
+
+@contextmanager
+def python_meanwhile(progress: Console) -> Iterator[Future[None] | None]:
+    """Install the runtime `python` in another process while the block runs. Running nodes take it up.
+
+    Yields its end, whose error is Unavailable; or None, if there is nothing to install. Leaving the block stops it.
+    """
+    folder = RuntimeFolder()
+    if PYTHON not in _offered() or folder.is_ready(PYTHON):
+        yield None
+        return
+    installer = ChildInstaller(PYTHON, folder.path)
+
+    def follow() -> None:
+        with shown_steps(PYTHON, progress, in_lines=True) as report:
+            installer.wait(report)
+
+    with ThreadPoolExecutor(1) as thread:
+        try:
+            yield thread.submit(follow)
+        finally:
+            installer.end()
 
 
 @contextmanager

@@ -1,0 +1,87 @@
+"""The demo's call of a Python function: as a task, and in a channel."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Future
+from functools import partial
+from statistics import median
+
+from rich.console import Console
+
+from edgora.client import AsyncClient
+from edgora.client.account.sellers import advertisers
+from edgora.deploy.launch.embedded import Cluster
+from edgora.deploy.reports.run import CallLine
+from edgora.deploy.setup.runtimes import tell_missing
+from edgora.timeouts import within
+from edgora.wire.errors import Broken, Unavailable
+from edgora.wire.tasks.runtimes import PYTHON
+from edgora.wire.versions import rules_of
+
+__all__ = ["await_python", "call_function", "collatz"]
+
+_PLAIN_CALLS, _CHANNEL_CALLS = 5, 51
+_COLLATZ_START = 27
+_ADVERTISED_S = 120.0
+
+
+async def await_python(cluster: Cluster, installed: Future[None], progress: Console) -> None:
+    """Wait until all servers offer the runtime that is being installed, or say why they will not."""
+
+    async def advertised() -> None:
+        async with AsyncClient(list(cluster.urls.values())) as edge:
+            while not all(seller.terms.engine(PYTHON) for seller in advertisers(await edge.servers())):  # noqa: ASYNC110 - REST
+                await asyncio.sleep(0.2)
+
+    try:
+        await asyncio.wrap_future(installed)
+        if rules_of(cluster.setup.genesis.version).long_forms:  # earlier adverts list no runtimes
+            await within(advertised(), _ADVERTISED_S)
+    except Unavailable as error:
+        tell_missing(PYTHON, error, progress)
+    except TimeoutError:
+        tell_missing(PYTHON, Unavailable(f"not every server offers it after {_ADVERTISED_S:.0f} s"), progress)
+
+
+def collatz(n: int) -> int:
+    """Count the steps from n down to 1. The demo has a server call this."""
+    steps = 0
+    while n != 1:
+        n, steps = 3 * n + 1 if n % 2 else n // 2, steps + 1
+    return steps
+
+
+async def _median_ms(call: Callable[[int], Awaitable[int]], count: int) -> float:
+    times_s = []
+    for _ in range(count):
+        began = time.monotonic()
+        if await call(_COLLATZ_START) != collatz(_COLLATZ_START):
+            raise Broken("a server's answer differs from that of this machine")
+        times_s.append(time.monotonic() - began)
+    return round(1000 * median(times_s), 1)
+
+
+async def call_function(cluster: Cluster) -> CallLine | None:
+    """Call a function as a user does, and wait until it is paid. Return None if the servers have no Python."""
+    async with AsyncClient(list(cluster.urls.values()), genesis_id="0x" + cluster.setup.genesis.id.hex()) as edge:
+        if not any(seller.terms.engine(PYTHON) for seller in advertisers(await edge.servers())):
+            return None
+        value = await edge.call(collatz, _COLLATZ_START)
+        *_, called = edge.journal.tasks()
+        plain_ms = channel_ms = None
+        if rules_of(cluster.setup.genesis.version).channels:
+            plain_ms = await _median_ms(partial(edge.call, collatz), _PLAIN_CALLS)
+            async with edge.channel(collatz) as near:
+                channel_ms = await _median_ms(near, _CHANNEL_CALLS)
+        task = {task: await edge.finish(task) for task in edge.journal.tasks()}[called]
+    return CallLine(
+        call=f"collatz({_COLLATZ_START})",
+        value=value,
+        expected=collatz(_COLLATZ_START),
+        state=task.state,
+        amount=int(task.amount),
+        address="0x" + edge.session.wallet.address.hex(),
+        plain_ms=plain_ms,
+        channel_ms=channel_ms,
+    )
