@@ -21,7 +21,7 @@ _when_imported(  # joblib has no entry points, and to import it here would take 
         "edgora", lambda **options: import_module("edgora.client.joblib_backend").Backend(**options)
     ),
 )
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 __all__ = [
     "AsyncChannel",

@@ -9,7 +9,7 @@ import pytest
 from markdown_it import MarkdownIt
 
 ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
 SOURCES = ("services", "allocator", "clients", "cli", "deploy", "contracts", "tests", "docs", ".ci")
 KINDS = {".py", ".js", ".css", ".html", ".sol", ".wat", ".toml", ".yml", ".env", ".txt", ".tpl"}
 NUMBERS = r"\d+(?:\.\d+)*(?:(?:, | and )\d+(?:\.\d+)*)*(?![\w%-])|F\d+(?:, F\d+)*"

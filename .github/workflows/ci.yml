@@ -1,0 +1,41 @@
+# The Makefile's targets, each on a machine of its own. .ci/run adds `make test-realtime`, with containers and Chromium.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  make:
+    name: make ${{ matrix.targets }} (Python ${{ matrix.python }})
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11"]
+        targets: [check docs, demo test-oldest, test, test-integration, test-slow, quick]
+        include:
+          - python: "3.14"
+            targets: demo test-python
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # some tests run earlier releases
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: ${{ matrix.python }}
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - run: sudo apt-get update -qq && sudo apt-get install -y -qq redis-server qemu-user
+      - run: make ${{ matrix.targets }}
