@@ -9,7 +9,8 @@ PAPERS  ?= privacy tcr baas dpe mta
 # Containers often forbid Python to keep what it compiles. Here dozens of processes start, and each would compile all again.
 export PYTHONDONTWRITEBYTECODE =
 
-PIP     = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --constraint constraints.txt
+BASE_PY = '$(or $(PYTHON),$(shell sh deploy/find_python.sh '$(PY)'))'
+GET_UV  = install --quiet --disable-pip-version-check --no-compile --constraint constraints.txt uv
 INSTALL = $(BIN)/uv pip install --quiet --python $(BIN)/python --constraint constraints.txt
 # torch comes before the extra that needs it: a resolver that may choose takes the newest build with gigabytes of CUDA.
 TORCH   = sh deploy/images/install_torch.sh $(BIN)/python constraints.txt
@@ -45,15 +46,16 @@ ifeq ($(wildcard $(BIN)/uv),)
   endif
 endif
 
-.PHONY: help test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart realtime-ray after-platforms left-out check layers house \
+.PHONY: help redis test-oldest test-integration test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart realtime-ray after-platforms left-out check layers house \
 	compile-kernels compile-tests compile-runtime quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 14
 
+# The machine's own pip, if it has one, saves the seconds that installing another takes.
 $(BIN)/uv:
-	'$(or $(PYTHON),$(shell sh deploy/find_python.sh '$(PY)'))' -m venv --clear $(VENV)
-	$(PIP) uv
+	$(BASE_PY) -m venv --clear --without-pip $(VENV)
+	@$(BASE_PY) -m pip --python $(BIN)/python $(GET_UV) 2>/dev/null || { $(BASE_PY) -m venv $(VENV) && $(BIN)/python -m pip $(GET_UV); }
 
 $(VENV)/.lab: pyproject.toml constraints.txt | $(BIN)/uv
 	$(INSTALL) -e '.[lab]'
@@ -96,11 +98,21 @@ demo: $(VENV)/.lab ## four nodes, a fleet, >= 24 real tasks, in one process; abo
 up: $(VENV)/.vision ## a platform on this machine, until Ctrl-C; it keeps its ledgers in run
 	$(BIN)/edgora up $(DEMO_ARGS)
 
-test: $(VENV)/.collected node_modules/.ready ## the units, and platforms in virtual time, without what is marked slow
+redis:
 	@command -v redis-server >/dev/null || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null \
 	  && { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq redis-server >/dev/null; }; } \
-	  || echo "redis-server is not installed: the Redis tests will be skipped" >&2
+	  || echo "redis-server is not installed: the tests that need it will be skipped" >&2
+
+test: $(VENV)/.collected node_modules/.ready redis ## the units, and platforms in virtual time, without what is marked slow
 	@$(PYTEST) $(WORKERS) 3 -m 'not realtime and not slow $(IN_CI)'
+
+test-integration: $(VENV)/.dev node_modules/.ready redis ## tasks across real processes of nodes, chain, Redis, allocator and gateway, with a lie and failures
+	@command -v redis-server >/dev/null || { echo "these tests need Redis: apt install redis-server, or brew install redis" >&2; exit 1; }
+	@$(BIN)/edgora runtime install python >/dev/null
+	@$(PYTEST) -vv --no-header $(addprefix tests/e2e/test_,journeys.py trust_live.py gateway_kills.py)
+
+test-oldest: | $(BIN)/uv ## the demo, with the oldest versions of the libraries that we allow
+	.ci/oldest
 
 test-python: $(VENV)/.dev ## of those and the slow ones, what depends on the version of Python: functions, signatures and host calls
 	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions tests/unit/compute/wasi_runtime/test_files.py \
@@ -245,7 +257,7 @@ bench: $(VENV)/.dev node_modules/.ready ## what trust costs: end to end beside t
 	$(BIN)/edgora bench spine
 
 run/release/.ready:
-	mkdir -p $(@D) && git archive 8e880e7b | tar -xC $(@D)
+	mkdir -p $(@D) && git archive adb6d4e1 | tar -xC $(@D)
 	$(MAKE) -C $(@D) .venv/.dev node_modules/.ready
 	@touch $@
 

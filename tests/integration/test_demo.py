@@ -1,5 +1,8 @@
 """`edgora demo`: the whole platform in a minute, and a report that adds up (or says what does not)."""
 
+import os
+import shlex
+import shutil
 import signal
 import subprocess
 import sys
@@ -281,6 +284,7 @@ def test_the_report_fits_one_screen_and_verbose_has_the_rest(monkeypatch: pytest
         for n in range(90)
     ]
     report = a_report(records=records, problems=[f"task {n} went wrong, {'very ' * 30}" for n in range(problems)])
+    monkeypatch.chdir(Path(sys.prefix).parent)  # as `make demo`, so that the commands' paths are short
     _, text = exit_status(report, monkeypatch)
     lines = text.splitlines()
     assert len(lines) <= 40
@@ -292,6 +296,16 @@ def test_the_report_fits_one_screen_and_verbose_has_the_rest(monkeypatch: pytest
     _, whole = exit_status(report, monkeypatch, "--verbose")
     assert "latency" in whole
     assert whole.count("PROBLEM") == problems
+
+
+@pytest.mark.parametrize("folder", [Path(sys.prefix).parent, Path(sys.prefix, "bin"), Path(__file__).parent])
+def test_a_shell_without_the_environment_finds_the_recommended_commands(monkeypatch, folder) -> None:
+    monkeypatch.setenv("PATH", os.defpath)
+    monkeypatch.chdir(folder)
+    _, text = exit_status(a_report(), monkeypatch)
+    lines = text.partition("Try next:\n")[2].splitlines()
+    [program] = {shlex.split(line, comments=True)[0] for line in lines}
+    assert Path(shutil.which(program)).samefile(Path(sys.prefix, "bin", "edgora"))
 
 
 def test_sums_that_differ_are_not_said_to_agree(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,6 +3,8 @@
 run          runs a scenario once, or serves it with the board
 all_papers   puts all five papers to work in the built-in city
 one_paper    `--paper`: one paper's own system, beside its baseline and our best solver
+python_call  calls a Python function as a user does
+progress     shows how far the tasks are
 pricing      lets the servers' policies set their asks during a run
 decisions    says what each paper's algorithm decided in a run
 """

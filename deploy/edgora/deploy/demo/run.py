@@ -68,8 +68,10 @@ Proposals get more time than usual, because four nodes share one interpreter.
 """
 _MINING_SETTINGS = ("fleet.mining.policy=ddqn-vec",)
 """Makes one UE mine (solve puzzles or offload them), so that the report can show what its choices reveal about it."""
-_BRISK_SETTINGS = ("fleet.rate_per_s=6", "fleet.mining.slot_ms=400")
-"""The plain demo sends its tasks within four seconds. A user's settings start from the scenario's own pace."""
+_BRISK_SETTINGS = ("fleet.rate_per_s=3", "fleet.mining.slot_ms=600")
+"""The plain demo is brisk, but not so brisk that its tasks are gone before the second planner has answered.
+
+A user's settings start from the scenario's own pace."""
 _LIVE_S = 120.0
 """How long to wait for all servers to go live."""
 SERVED_PER_MINUTE = 30.0

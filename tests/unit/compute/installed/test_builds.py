@@ -27,7 +27,7 @@ from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.runtimes.installed.installer import install
 from edgora.compute.runtimes.installed.recipes import RECIPES
 from edgora.compute.sandbox import Sandbox
-from edgora.deploy.setup.runtimes import install_offered
+from edgora.deploy.setup.runtimes import install_offered, python_meanwhile
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramInput
@@ -141,6 +141,22 @@ def test_a_platform_without_an_index_goes_on_and_says_what_it_lacks(index, monke
     said = capsys.readouterr().err
     assert "going on without the runtime python: pip cannot download tiny==1" in said
     assert "`edgora runtime install python`" in said
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("index")
+def test_an_installation_beside_the_demo_reports_its_failure_and_ends_with_the_demo(monkeypatch):
+    from edgora.cli.output import progress
+
+    monkeypatch.setenv("EDGORA_RUNTIMES", PYTHON)
+    with python_meanwhile(progress) as installed:  # another process has the real recipe, which this index lacks
+        assert "pip cannot download" in installed.exception().detail
+    with python_meanwhile(progress) as installed:
+        pass
+    assert "ended with status -15" in installed.exception(0).detail
+    install(PYTHON)
+    with python_meanwhile(progress) as installed:
+        assert installed is None
 
 
 @pytest.mark.usefixtures("index")
