@@ -13,6 +13,7 @@ from edgora.client.account.orders import Order, Quote
 from edgora.client.aio import AsyncClient
 from edgora.client.channels.asynchronous import AsyncChannel
 from edgora.client.channels.blocking import Channel
+from edgora.client.functions.opaque import Opaque
 from edgora.client.functions.values import RemoteError
 from edgora.client.generation.results import ChatReply, ChatStream, Phrase, Segment, ToolCall, Transcription
 from edgora.client.keys.trust import Trust, Untrusted
@@ -55,6 +56,7 @@ __all__ = [
     "MapProgress",
     "MemoryJournal",
     "NoResult",
+    "Opaque",
     "Order",
     "Outputs",
     "Phrase",

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from copy import copy
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, field, fields, replace
 from decimal import Decimal
 from functools import partial
 from numbers import Integral, Real
@@ -54,6 +54,8 @@ class Limits:
     """A choice and no bound: the last one holds. A client's choice passes over work that has only one runtime."""
     cores: int | None = None
     expected_seconds: float | None = None
+    unpickle: bool = field(default=False, compare=False)
+    """The client's own setting, which no operation changes."""
 
     @property
     def choices(self) -> dict[str, Any]:
@@ -72,7 +74,7 @@ class Limits:
                 raise Refused(f"verify is {value!r}", field=name, fix="give True or False")
             if name != "verify" and value is not None:
                 _measure(name, value)
-        tighter = Limits(**self.keywords(given), runtime=runtime, **choices)
+        tighter = Limits(**self.keywords(given), runtime=runtime, unpickle=self.unpickle, **choices)
         tighter.keywords({})  # its own two prices must agree
         return tighter
 
@@ -167,7 +169,7 @@ class Limits:
             raise Refused(detail, field="memory", fix="allow more, or leave the limit out")
 
 
-LIMITS = tuple(field.name for field in fields(Limits) if field.name not in CHOICES)
+LIMITS = tuple(each.name for each in fields(Limits) if each.compare and each.name not in CHOICES)
 """Every operation, command and route takes these."""
 
 

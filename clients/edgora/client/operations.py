@@ -215,17 +215,17 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
 
         Short calls that are made at the same time, from threads or asyncio, share a task.
 
-        Keywords go to the function, except for the limits `seconds`, `memory`, `max_cost` and `verify`, and the two
+        Keywords go to the function, except for the limits `seconds`, `memory`, `max_cost` and `verify`, and those
         below. The other keywords of `limited`, such as `deadline`, are limits too, unless the function accepts a
         keyword of that name. For such a function, write `edge.limited(deadline=5).call(f, x)`.
 
         packages: Installed packages to send besides those that the function is seen to use.
         files: Files and folders that it may read, as for a `Program`.
+        outputs: Files and folders that it writes, to be saved here. A function that accepts this keyword gets it instead.
         """
         with fix_shown():
-            make = partial(
-                single_call, function, args, keywords, runtime=runtime_for(self.limits.runtime, self.limits.cores)
-            )
+            runtime = runtime_for(self.limits.runtime, self.limits.cores)
+            make = partial(single_call, function, args, keywords, runtime=runtime, unpickle=self.limits.unpickle)
             batch = await self.perform(in_thread(make))  # it reads packages
             batch.program.may_share = True  # the `run` of a subclass may not take `share`
             outcome = batch.outcomes(await self.outcome(self.client.run(batch.program)))[0]
@@ -260,7 +260,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         max_cost: The most to pay for the whole map, in wei or as "0.001 ether". Repeated work counts.
         progress: Whether to show a bar on stderr, or a callback for each `MapProgress`. None: on a terminal only.
         proof: The file for the proof of the whole map, which `edgora verify` checks. It holds the results too.
-        options: For a function `kwargs`, `packages` and `files`; for a kernel `options`; for a path, what `Program`
+        options: For a function `kwargs`, `packages`, `files` and `outputs`; for a kernel `options`; for a path, what `Program`
         takes. For all: the limits of `limited`.
         """
         driver, items = map_driver(

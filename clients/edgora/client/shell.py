@@ -86,6 +86,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
     outvoted is avoided from then on, and all that it still gets is verified.
     only_given_nodes: Whether to wait for `nodes` when they all fail, and to choose no other source, which can read the
     input. Otherwise the client goes on with the other validators. With None, EDGORA_ONLY_GIVEN_NODES decides.
+    unpickle: Whether to unpickle the results that would otherwise be `Opaque`. A server can then run any code on your machine.
     """
 
     _new_http: Callable[..., HttpClient]
@@ -106,7 +107,10 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         budget: Budget | None = None,
         spot_checks: float = 0,
         only_given_nodes: bool | None = None,
+        unpickle: bool = False,
     ) -> None:
+        if type(unpickle) is not bool:
+            raise Refused(f"unpickle is {unpickle!r:.60}", field="unpickle", fix="give True or False")
         if not isinstance(budget, Budget | None):
             raise Refused(f"budget is {budget!r:.60}", field="budget", fix='give one such as Budget("0.01 ether")')
         self._pins: Pins | None = None
@@ -143,7 +147,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         self._saved_members = self.session.members
         self.journal = journal or MemoryJournal()
         self._handover = journal.handover() if isinstance(journal, Journal) else None
-        self._limits = Limits()
+        self._limits = Limits(unpickle=unpickle)
         self._maps = self._new_maps()
         self._ready_models: dict[str, Any] = {}
         self._on_progress = on_progress

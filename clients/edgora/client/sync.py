@@ -7,7 +7,17 @@ A flow is a generator that yields steps, such as "send this request", and is sen
 import os
 import threading
 import time
-from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
+from collections.abc import (
+    AsyncIterable,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Generator,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
@@ -24,6 +34,7 @@ from edgora.client.account.session import Session
 from edgora.client.channels.blocking import Channel, in_own_thread
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
+from edgora.client.files.places import OutputPaths
 from edgora.client.generation.work import generating_models
 from edgora.client.limits import CHOICES, refuse_unknown
 from edgora.client.maps.arguments import budget_of
@@ -204,13 +215,20 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         run = _operation(_Blocking.run)
 
     def executor(
-        self, *, packages: str | Iterable[str] = (), files: Files = (), max_cost: int | str | None = None, **limits: Any
+        self,
+        *,
+        packages: str | Iterable[str] = (),
+        files: Files = (),
+        max_cost: int | str | None = None,
+        outputs: OutputPaths = (),
+        **limits: Any,
     ) -> Executor:
         """Return a `concurrent.futures.Executor` whose calls run on the servers, for asyncio, Dask and the like.
 
         packages: Packages to send with every function, besides those that it is seen to use.
         files: Files and folders that every function may read.
         max_cost: The most to pay for all its calls, in wei or as "0.001 ether".
+        outputs: Files and folders that the functions write, to be saved here.
         limits: The others of `limited`.
         """
         refuse_unknown(
@@ -218,7 +236,12 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         )
         runtime = self._limits.choosing(limits.pop("runtime", None)).runtime
         limits = self._limits.keywords({**self._limits.choices, **limits, "max_cost": max_cost})
-        return Executor(self.session, self._maps, packages, files, budget_of(limits.pop("max_cost")), limits, runtime)
+        budget = budget_of(limits.pop("max_cost"))
+        results = {
+            "outputs": list(outputs) if isinstance(outputs, Iterator) else outputs,
+            "unpickle": self._limits.unpickle,
+        }
+        return Executor(self.session, self._maps, packages, files, budget, limits, runtime, **results)
 
     @property
     def _operations(self) -> _Blocking:

@@ -18,10 +18,16 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from edgora.crypto.seal import Tampered
 from edgora.wire.tasks.files import CHUNK_BYTES, Manifest, chunk_count
 
-__all__ = ["KEY_BYTES", "FileCipher", "SealedBytes"]
+__all__ = ["KEY_BYTES", "FileCipher", "SealedBytes", "checksum"]
 
 KEY_BYTES = 32
 _NONCE_BYTES, _TAG_BYTES = 12, 16
+_CHECKER = AESGCM(bytes(KEY_BYTES))
+
+
+def checksum(data: bytes | memoryview) -> bytes:
+    """Return what shows, several times faster than a hash, that one's own copy of a chunk is unchanged. It proves nothing."""
+    return _CHECKER.encrypt(bytes(_NONCE_BYTES), b"", data)
 
 
 class FileCipher:
@@ -47,9 +53,9 @@ class FileCipher:
                 return nonce + sealed
         return b"".join(self._seal(self._aead, index, plaintext, sha256(plaintext).digest()))
 
-    def hashes(self, index: int, plaintext: bytes) -> tuple[bytes, bytes]:
-        """Return the SHA-256 of the plaintext, and that of its chunk."""
-        digest = sha256(plaintext).digest()
+    def hashes(self, index: int, plaintext: bytes, digest: bytes = b"") -> tuple[bytes, bytes]:
+        """Return the SHA-256 of the plaintext, and that of its chunk. `digest` is the first, if that is known."""
+        digest = digest or sha256(plaintext).digest()
         if self._aead is None:
             return digest, digest
         nonce, sealed = self._seal(self._aead, index, plaintext, digest)

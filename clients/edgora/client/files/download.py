@@ -1,6 +1,6 @@
 """Downloads a result that is too large for its envelope, and so travels as a sealed file (protocol.md 3)."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from http import HTTPStatus
 from io import BytesIO
@@ -20,8 +20,18 @@ _PASSES = 4
 _PAUSE_MS = 500
 
 
-def download_result(session: Nodes, envelope: Envelope, key: bytes, limit: int, urls: Sequence[str]) -> Flow[bytes]:
+def download_result(
+    session: Nodes,
+    envelope: Envelope,
+    key: bytes,
+    limit: int,
+    urls: Sequence[str],
+    is_right: Callable[[bytes], bool] | None = None,
+) -> Flow[bytes | None]:
     """Return the output that a certified reference names. A chunk that one node lacks or falsifies comes from the next.
+
+    `is_right` compares an output with its certified digest, and None is returned if the certified file fails that. Only
+    then are the chunks hashed too, which shows whether the executor or another holder of the key is to blame.
 
     Raises SealError if the certified file is not a result for `key` of at most `limit` bytes, which only the executor
     can have caused. Raises Unavailable if no node has some part of it.
@@ -47,10 +57,12 @@ def download_result(session: Nodes, envelope: Envelope, key: bytes, limit: int, 
     cipher, window, output = FileCipher(key), Window(), BytesIO()
 
     def open_chunk(index: int, chunk: bytes) -> bytes | SealError | None:
+        if len(chunk) != manifest.span(index)[1]:
+            return None
         try:
-            return cipher.open(index, chunk) if manifest.matches(index, chunk) else None
+            return cipher.open(index, chunk) if is_right or manifest.matches(index, chunk) else None
         except SealError as error:
-            return error
+            return error if manifest.matches(index, chunk) else None
 
     def fetch(index: int) -> Flow[tuple[str, bytes | SealError | None]]:
         for attempt in range(_PASSES):
@@ -80,4 +92,8 @@ def download_result(session: Nodes, envelope: Envelope, key: bytes, limit: int, 
             order.insert(0, order.pop(order.index(url)))
         window.adapt((yield Now()) - began_ms, failed=False)
         yield from meter.tell(output.tell())
-    return output.getvalue()  # hands its buffer over without a copy
+    whole = output.getvalue()  # hands its buffer over without a copy
+    if is_right is None or (yield from in_thread(partial(is_right, whole))):
+        return whole
+    certified = yield from download_result(session, envelope, key, limit, urls)
+    return certified if certified is not None and is_right(certified) else None

@@ -4,18 +4,19 @@ import os
 import stat
 import time
 from bisect import bisect_right
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from hashlib import sha256
 from itertools import accumulate
 from pathlib import Path
 from typing import NamedTuple, Self
 
+from edgora.crypto.files import checksum
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.tasks.files import CHUNK_BYTES, MAX_CHUNKS
+from edgora.wire.tasks.files import CHUNK_BYTES, MAX_CHUNKS, chunk_count
 from edgora.wire.tasks.inputs import MAX_PATHS
 
-__all__ = ["Entry", "LocalFile"]
+__all__ = ["Entry", "InMemory", "LocalFile"]
 
 _MAX_BYTES = MAX_CHUNKS * CHUNK_BYTES
 _FINE_TICK_S, _COARSE_TICK_S = 0.05, 2.0
@@ -49,23 +50,75 @@ class _OnDisk(NamedTuple):
     version: _Version
 
 
+class InMemory:
+    """Buffers as one sequence of bytes. Each chunk is hashed once, for its name and for its nonce."""
+
+    def __init__(self, buffers: Sequence[memoryview]) -> None:
+        self._buffers = buffers
+        *self._offsets, self.size = accumulate(map(len, buffers), initial=0)
+        self._is_borrowed = any(type(buffer.obj) is not bytes for buffer in buffers)
+        self.digests, self._checksums = list[bytes](), list[bytes]()
+        for index in range(chunk_count(self.size)):
+            self.digests.append(sha256(chunk := self._chunk(index)).digest())
+            self._checksums.append(checksum(chunk) if self._is_borrowed else b"")
+        self.digest = sha256(b"".join(self.digests)).digest()
+        self.path = f".edgora/{self.digest.hex()}"
+        """Where a function's task finds it."""
+
+    def __len__(self) -> int:
+        return self.size
+
+    def _chunk(self, index: int) -> bytes:
+        return _joined(
+            index, self._offsets, self.size, lambda at, start, count: self._buffers[at][start : start + count]
+        )
+
+    def read(self, start: int, count: int) -> bytes:
+        """Raises Refused if its owner has changed it."""
+        chunks = {index: self._chunk(index) for index in range(start // CHUNK_BYTES, chunk_count(start + count))}
+        if self._is_borrowed and any(checksum(chunk) != self._checksums[index] for index, chunk in chunks.items()):
+            raise changed_error("a large value")
+        return b"".join(chunks.values())[start % CHUNK_BYTES :][:count]
+
+    def detached(self) -> Self:
+        """Copy what its owner could change."""
+        self._buffers = [each if type(each.obj) is bytes else memoryview(bytes(each)) for each in self._buffers]
+        return self
+
+
+_Source = str | os.PathLike[str] | bytes | InMemory
+
+
+def _joined(
+    index: int, offsets: Sequence[int], size: int, read: Callable[[int, int, int], bytes | memoryview]
+) -> bytes:
+    """Return a chunk of parts that begin at these offsets. `read` gets a part's number, a start in it, and a count."""
+    position, end, pieces = index * CHUNK_BYTES, min((index + 1) * CHUNK_BYTES, size), []
+    while position < end:
+        after = bisect_right(offsets, position)  # past equal offsets, so the part before is never empty
+        count = min([end, *offsets[after : after + 1]]) - position
+        pieces.append(read(after - 1, position - offsets[after - 1], count))
+        position += count
+    return b"".join(pieces)
+
+
 class LocalFile:
     """What is uploaded as one file. Links are followed, and a folder's files are joined in the order of their names."""
 
-    def __init__(self, sources: Mapping[str, str | os.PathLike[str] | bytes], *, public: bool = False) -> None:
+    def __init__(self, sources: Mapping[str, _Source], *, public: bool = False) -> None:
         """Raises Refused, naming the path, for what is missing, unreadable, too large, or neither file nor folder."""
         self.public = public
-        self._parts: list[_OnDisk | bytes] = []
+        self._parts: list[_OnDisk | bytes | InMemory] = []
         names, sizes, empty_folders = [], [], []
         for top, source in sources.items():
-            found = [(top, source)] if isinstance(source, bytes) else _walk(top, Path(source), ())
+            found = [(top, source)] if isinstance(source, bytes | InMemory) else _walk(top, Path(source), ())
             for name, part in found:
                 if part is None:
                     empty_folders.append(name)
                 else:
                     self._parts.append(part)
                     names.append(name)
-                    sizes.append(len(part) if isinstance(part, bytes) else part.version.size)
+                    sizes.append(part.version.size if isinstance(part, _OnDisk) else len(part))
                 if len(names) + len(empty_folders) > MAX_PATHS:
                     detail = f"{_label(top, source)} brings the number of files above {MAX_PATHS:,}"
                     raise TooLarge(detail, field="file", fix="name a smaller folder")
@@ -76,10 +129,7 @@ class LocalFile:
             raise TooLarge(detail, field="file", fix="split the work into several tasks")
         self.entries = tuple(map(Entry, names, self._offsets, sizes))
         self.empty_folders = tuple(name for name in empty_folders if name)
-        identities = [
-            sha256(part).digest() if isinstance(part, bytes) else (os.fsencode(part.path), repr(part.version))
-            for part in self._parts
-        ]
+        identities = list(map(_identity, self._parts))
         self.fingerprint = sha256(encode(("fingerprint", public, names, self.empty_folders, identities))).digest()
         """Equal fingerprints mean equal names and content."""
 
@@ -92,7 +142,7 @@ class LocalFile:
         return cls({"": data}, public=public)
 
     @classmethod
-    def pack(cls, sources: Mapping[str, str | os.PathLike[str] | bytes], public: bool = False) -> Self:
+    def pack(cls, sources: Mapping[str, _Source], public: bool = False) -> Self:
         """Join files, folders and bytes, each under its name."""
         return cls(sources, public=public)
 
@@ -111,27 +161,37 @@ class LocalFile:
 
     def read_chunk(self, index: int) -> bytes:
         """Return a chunk's plaintext. Raises Refused if a file cannot be read, or has changed since it was listed."""
-        position = index * CHUNK_BYTES
-        end = min(position + CHUNK_BYTES, self.size)
-        pieces = []
-        while position < end:
-            number = bisect_right(self._offsets, position) - 1  # the last of equal offsets, so never an empty file
-            entry, part = self.entries[number], self._parts[number]
-            start = position - entry.offset
-            count = min(entry.size - start, end - position)
-            pieces.append(part[start : start + count] if isinstance(part, bytes) else _read(part, start, count))
-            position += count
-        return b"".join(pieces)
+
+        def read(number: int, start: int, count: int) -> bytes:
+            part = self._parts[number]
+            if isinstance(part, bytes):
+                return part[start : start + count]
+            return part.read(start, count) if isinstance(part, InMemory) else _read(part, start, count)
+
+        return _joined(index, self._offsets, self.size, read)
+
+    def known_digest(self, index: int) -> bytes:
+        """Return the SHA-256 of a chunk's plaintext, or nothing if it has not been hashed yet."""
+        part = self._parts[0]
+        return part.digests[index] if isinstance(part, InMemory) and part.size == self.size else b""
 
     def __repr__(self) -> str:
         return f"LocalFile({self.label}, {self.size} bytes)"
+
+
+def _identity(part: _OnDisk | bytes | InMemory) -> object:
+    if isinstance(part, _OnDisk):
+        return os.fsencode(part.path), repr(part.version)
+    return sha256(part).digest() if isinstance(part, bytes) else [part.digest]
 
 
 def changed_error(label: object) -> Refused:
     return Refused(f"{label} changed while it was being sent", field="file", fix="submit again once it is written")
 
 
-def _label(name: str, source: str | os.PathLike[str] | bytes) -> str:
+def _label(name: str, source: _Source) -> str:
+    if isinstance(source, InMemory):
+        return "a large value"
     return (name or "the data") if isinstance(source, bytes) else os.fspath(source)
 
 

@@ -31,7 +31,7 @@ _CONFIRMED_MS = 60_000
 _MAX_CONFIRMED = 4_096
 _STALL_MS = 15_000
 """An upload gives up after this long without progress. A node's restart takes less."""
-_RETRY_MS = 500
+_RETRY_MS, _TURN_MS = 500, 20
 _MAX_STARTS = 3
 """How often an upload starts again because the node has dropped the file."""
 _PROBE_TIMEOUT_MS = 2_000
@@ -59,15 +59,22 @@ def upload_files(session: Session, files: Sequence[LocalFile], url: str) -> Flow
     Raises Refused if a file cannot be read or changes, NoSpace if the node has no room, and Unavailable if it fails.
     """
     uploaded = []
-    confirmed = session.files.confirmed
+    confirmed, uploading = session.files.confirmed, session.files.uploading
     for file in files:
-        known, cipher = yield from _identify(session, file)
-        manifest, sent = known.manifest, 0
-        if not (yield from _is_confirmed(session, url, manifest)):
-            sent = yield from _upload(session, file, manifest, cipher, url)
-            if len(confirmed) >= _MAX_CONFIRMED:
-                confirmed.clear()
-            confirmed[url, manifest.id] = yield Now()
+        while (url, file.fingerprint) in uploading:  # another call sends the same
+            yield Pause(_TURN_MS)
+        try:
+            if not session.files.is_at(url, session.wallet.address, file.fingerprint):
+                uploading.add((url, file.fingerprint))
+            known, cipher = yield from _identify(session, file)
+            manifest, sent = known.manifest, 0
+            if not (yield from _is_confirmed(session, url, manifest)):
+                sent = yield from _upload(session, file, manifest, cipher, url)
+                if len(confirmed) >= _MAX_CONFIRMED:
+                    confirmed.clear()
+                confirmed[url, manifest.id] = yield Now()
+        finally:
+            uploading.discard((url, file.fingerprint))
         uploaded.append(Uploaded(manifest.id, manifest.size, known.key, sent))
     return uploaded
 
@@ -139,7 +146,7 @@ def _identify(session: Session, file: LocalFile) -> Flow[tuple[KnownFile, FileCi
     cipher = FileCipher(key)
 
     def hash_chunks(indices: range) -> list[tuple[bytes, bytes]]:
-        return [cipher.hashes(index, file.read_chunk(index)) for index in indices]
+        return [cipher.hashes(index, file.read_chunk(index), file.known_digest(index)) for index in indices]
 
     yield from in_thread(file.wait_until_settled)
     meter = Meter("uploading", f"reading {file.label}", file.size, (yield Now()))

@@ -15,9 +15,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from copy import copy
 from hashlib import sha256
+from importlib.util import find_spec
+from pathlib import PurePath
 from typing import Any, Literal, NamedTuple, TextIO
 
 from edgora.client.files import LocalFile
+from edgora.client.files.local import InMemory
+from edgora.client.files.places import OutputPaths, Places
+from edgora.client.files.values import LARGE_BYTES, uploads_of
 from edgora.client.functions.array_uses import array_among, is_writable_map, lacks_numpy
 from edgora.client.functions.capture import PROTOCOL, Capture, capture
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
@@ -32,17 +37,26 @@ from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted, checked
 from edgora.client.programs.program import Files, Program, listed_files
 from edgora.client.programs.results import Result
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.market.transactions import ResultCode
+from edgora.wire.market.transactions import MAX_FILES, ResultCode
 from edgora.wire.tasks.imports import IMPORTS
 from edgora.wire.tasks.runtimes import PYTHON
 from edgora.wire.units import ceil_div
 
-__all__ = ["Batch", "Function", "Outcome", "RemoteTraceback", "fix_shown", "runtime_for", "single_call", "stages_of"]
+__all__ = [
+    "Batch",
+    "Function",
+    "Outcome",
+    "RemoteTraceback",
+    "fix_shown",
+    "runtime_for",
+    "single_call",
+    "size_of",
+    "stages_of",
+]
 
-_PARTS = ("classes", "errors", "instances", "objects", "values")
+_PARTS = ("classes", "errors", "instances", "objects", "pickles", "values")
 _MAX_INLINE_BYTES = 64 * 1024
 """A function that is larger, with its constants, travels as a file: once, and not with each task."""
-_CAPTURE_PATH = ".edgora/function"
 _CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 _SCALARS = frozenset((int, float, str, bytes, bool, type(None)))
 _FUEL_PER_NS = 4
@@ -67,6 +81,8 @@ class Outcome(NamedTuple):
     """For the first call of a native task: how long the task went on after it, by its server's word."""
     cut_off_ns: int = 0
     """The part of that which went into a call that the task had no time to finish."""
+    save: Callable[[], None] | None = None
+    """For the first call of a task that has written files: saves them."""
 
     def show(self) -> None:
         """Print what the call printed. A terminal gets no control characters."""
@@ -76,8 +92,10 @@ class Outcome(NamedTuple):
             _write(sys.stderr, self.stderr)
 
     def unwrap(self) -> Any:
-        """Print what the call printed, and return its value or raise its exception."""
+        """Print what the call printed, save its files, and return its value or raise its exception."""
         self.show()
+        if self.save is not None:
+            self.save()
         if self.error is not None:
             raise self.error
         return self.value
@@ -97,14 +115,26 @@ class Batch(NamedTuple):
     calls: int
     sent: Sent
     has_arrays: bool = False
+    places: Places | None = None
 
     def outcomes(self, result: Result) -> list[Outcome]:
         """Return an outcome for each call that was made. Raises ProgramFailed if a limit or a crash left no answer."""
         has_answered = result.code in {ResultCode.MEMORY, ResultCode.TRAP} and result.exit_status in {0, OUT_OF_MEMORY}
         outcomes = self.read((result if has_answered else result.check()).stdout)
         if outcomes and result.stderr:  # it has bypassed `sys.stderr`, as by a logging handler that an import has made
-            outcomes[0] = outcomes[0]._replace(stderr=outcomes[0].stderr + result.stderr.decode(errors="replace"))
+            lines = (line for line in io.BytesIO(result.stderr) if not line.endswith((b"\x1e\n", b"\x1f\n")))
+            outcomes[0] = outcomes[0]._replace(stderr=outcomes[0].stderr + b"".join(lines).decode(errors="replace"))
+        if outcomes and result.files:
+            outcomes[0] = outcomes[0]._replace(save=functools.partial(self._save, result.files, outcomes[0].value))
         return outcomes
+
+    def _save(self, files: Mapping[str, bytes], value: object) -> None:
+        try:
+            (self.places or Places((), ())).save(files, self.program.name)
+        except Refused as error:
+            vars(error).update(value=value, files=files)
+            error.add_note("nothing is lost: this error has the call's `value` and its `files`")
+            raise
 
     def read(self, stdout: bytes) -> list[Outcome]:
         """Return an outcome for each call, from the task's output. Raises Refused if that is not an answer.
@@ -146,12 +176,19 @@ class Batch(NamedTuple):
         return outcomes
 
 
+class _LargeItem(bytes):
+    """An encoded call whose large values travel as files."""
+
+    values: Sequence[InMemory]
+    new_bytes: int
+    """Of those values that the call before it did not have."""
+
+
 class _Stage(NamedTuple):
     """What a guest loads before its items: first the function, then each class or package that an item brought up."""
 
     capture: Capture
-    stream: bytes | str
-    """Or the path of a file that has it."""
+    stream: Sequence[bytes | InMemory]
     uploads: Sequence[LocalFile]
     """The packages of this stage and of those before it."""
     wanted: Wanted | None
@@ -165,6 +202,8 @@ class Function:
     calls: How often `encode` is called. "one" and "some" promise that the first time is at once.
     runtime: As for `Client.limited`. None takes the sandbox if that can run it.
     data: Large objects that many calls will have among their arguments. They are sent once, with the function.
+    outputs: Files and folders that it writes, and that are saved here.
+    unpickle: As for `Client`.
     """
 
     def __init__(
@@ -177,6 +216,8 @@ class Function:
         may_yield: bool = False,
         runtime: str | None = SANDBOX,
         data: Sequence[object] = (),
+        outputs: OutputPaths = (),
+        unpickle: bool = False,
     ) -> None:
         if not callable(function):
             detail = f"a {type(function).__name__} is not a function"
@@ -191,7 +232,11 @@ class Function:
             raise Refused(
                 detail, field="function", fix="return a list of what it yields; a channel takes a plain generator"
             )
-        self._files = listed_files(files)
+        if outputs and may_yield:
+            raise Refused("a channel returns no files", field="outputs", fix="use call or map, or return their content")
+        self._files, self._is_channel, self._unpickle = listed_files(files), may_yield, unpickle
+        self._places = Places(self._files, outputs or ()) if self._files or outputs else None
+        self._latest_values: set[bytes] = set()
         self._calls, self._is_called_once, self._has_encoded = calls, calls == "one", False
         self._function, self._runtime, self._cause = function, runtime, ""
         self._data = tuple(data)
@@ -222,19 +267,24 @@ class Function:
             _warn_of_used_up(first)
         self.identities = (*first.identities, *map(id, self._data))
         """With the `fingerprint`, these tell whether another `Function` may stand in for this one."""
-        stream = first.stream
-        self._as_file = [LocalFile.pack({_CAPTURE_PATH: stream})] if len(stream) > _MAX_INLINE_BYTES else []
+        stream = first.take(may_borrow=self._is_called_once)
+        if isinstance(stream[0], bytes) and len(stream) == 1 and len(stream[0]) > _MAX_INLINE_BYTES:
+            stream = [b"", InMemory([memoryview(stream[0])])]
         self._stages: list[_Stage] = []
-        self._stages.append(self._stage(first, _CAPTURE_PATH if self._as_file else stream))
+        self._stages.append(self._stage(first, stream))
         self._looks_for_files = looks_for_files(first.mentions, first.libraries)
         self._functions, self._factories = dict(first.functions), set(first.mentions.factories)
         self._lock = threading.Lock()
         self._check_memory_maps(first, (), {})
-        texts = (self.name, *(source.text for source in first.sources), *([str(len(stream))] if self._data else ()))
+        texts = (
+            self.name,
+            *(source.text for source in first.sources),
+            *([str(sum(map(len, stream)))] if self._data else ()),
+        )
         self.code = sha256("\0".join(texts).encode()).hexdigest()
         """Equal for functions with the same source, whatever their variables hold."""
 
-    def _stage(self, captured: Capture, stream: bytes | str) -> _Stage:
+    def _stage(self, captured: Capture, stream: Sequence[bytes | InMemory]) -> _Stage:
         packages = captured.packages
         wanted = packages.wanted(self._runtime or NATIVE, self._cause) if packages.is_native else None
         if wanted is None and (captured.has_arrays or any(stage.wanted for stage in self._stages)):
@@ -304,9 +354,15 @@ class Function:
             warn(f"{self.name} gets a copy of the memory map {min(captured.memory_maps)}; to change the file, {fix}")
 
     def _check_paths(self, captured: Capture, arguments: Iterable[object]) -> None:
+        for path in sorted(captured.mentions.saved) if captured.sources else ():
+            if PurePath(path).suffix and "tmp" not in PurePath(path).parts and not self._is_output(path):
+                warn(f"{self.name} writes {path}, which stays on the server; name it in outputs= of a call or a map")
         if looks_for_files(captured.mentions, captured.libraries):
             texts = {argument for argument in arguments if type(argument) is str}
             check_paths(captured.mentions, texts | captured.texts, self._files, self.name)
+
+    def _is_output(self, path: str) -> bool:
+        return self._places is not None and self._places.is_output(path)
 
     @functools.cached_property
     def _writes_to_variables(self) -> bool:
@@ -337,11 +393,12 @@ class Function:
                     self._stages[0].capture.streams[0].watch()
                 self._has_encoded = True
         arguments = *args, *call[1].values()
-        if _SCALARS.issuperset(map(type, arguments)) and not self._looks_for_files:
+        apart = [e for e in arguments if type(e) not in _SCALARS or sys.getsizeof(e) >= LARGE_BYTES]
+        if not (apart or self._looks_for_files):
             return pickle.dumps(call, PROTOCOL)
         with self._lock:
             last, whole = self._stages[-1].capture, list(call)
-            item = capture(whole, label, last, is_item=not self._is_called_once)
+            item = capture(whole, label, last, is_item=not self._is_called_once, apart=apart)
             self._check_paths(item, arguments)
             self._check_memory_maps(item, *call)
             self._has_arrays |= item.has_arrays
@@ -350,22 +407,32 @@ class Function:
             elif item.classes or item.packages.modules != last.packages.modules:
                 stage = capture(tuple(item.classes.values()), label, last, named=item.mentions)
                 stage.packages = item.packages
-                item = capture(whole, label, self._add_stage(stage), is_item=True)
+                item = capture(whole, label, self._add_stage(stage), is_item=True, apart=apart)
             self._functions |= item.functions
             self._factories |= item.mentions.factories
-            return bytes((0, item.has_arrays)) + len(self._stages).to_bytes(3) + item.stream
+            stream = item.take(is_inline=self._is_channel)  # a channel's files are fixed when it opens
+            encoded = bytes((0, item.has_arrays)) + len(self._stages).to_bytes(3) + _pickled(_named(stream))
+            values = {each.digest: each for each in stream if isinstance(each, InMemory)}
+            earlier, self._latest_values = self._latest_values, set(values)
+        if not values:
+            return encoded
+        large = _LargeItem(encoded)
+        large.values, large.new_bytes = list(values.values()), sum(values[key].size for key in values.keys() - earlier)
+        return large
 
     def _add_stage(self, stage: Capture) -> Capture:
         objects = stage.keep_objects()
         if not self._is_called_once:
             objects.watch()
         self._functions |= stage.functions
-        self._stages.append(self._stage(stage, stage.stream))
+        self._stages.append(self._stage(stage, stage.take(may_borrow=self._is_called_once)))
         return stage
 
     def _variables(self, last: _Stage) -> dict[str, str]:
         packages = last.capture.packages
         variables = {"PYTHONPATH": f"/{FOLDER}"} if packages.modules else {}
+        if self._places and self._places.has_absolute:
+            variables["EDGORA_ABSOLUTE_PATHS"] = "1"
         ahead = [
             *packages.imported,
             *(name for name in self._first_imports if re.split("[.:]", name)[0] in packages.modules),
@@ -394,36 +461,47 @@ class Function:
         stages = self._stages[: max(map(stages_of, items), default=1)]
         wanted = stages[-1].wanted or next(filter(None, map(self.wanted, items)), None)
         calls, is_native = len(items), wanted is not None
-        names = [*_PARTS, "science"] if is_native else [*_PARTS]
+        names = [*_PARTS, "science", "tables"] if is_native else [*_PARTS]
         if self._has_arrays or is_resident:  # a later call of a channel may bring the first array
             names += "arrays", "scalars", "rare_scalars"
         if is_resident:
             names, items = [*names, "channel", "states"], []
         elif calls > 1:
             names += "packs", "states"
+        common = [each for stage in stages for each in stage.stream if isinstance(each, InMemory)]
+        own = [item.values for item in items if isinstance(item, _LargeItem)]
+        choices = dict(self._places.choices) if self._places else {}
+        if common or own or choices:
+            names.append("files")
+        if self._unpickle:
+            choices["unpickle"] = True
+        if is_native and not _has_pyarrow():
+            choices["lacks pyarrow"] = True
         parts = {name: part(name, is_native=is_native) for name in names}
         stop_ns = ceil_div(stop_after_fuel or 0, _FUEL_PER_NS)
         given = (
             parts,
-            [stage.stream for stage in stages],
-            list(items),
+            [_named(stage.stream) for stage in stages],
+            list(map(bytes, items)),
             stop_ns,
             stop_after_bytes or 0,
             calls > 1 and self._writes_to_variables,
+            choices,
         )
         packages = stages[-1].capture.packages.modules
         program = Program(
             source_of("boot"),
             _pickled(part("calls", is_native=is_native), given),
-            # A file keeps its absolute path in the sandbox if an argument names it, and the function may have that path.
-            args=[path for name, path in self._files if name is None and path.is_absolute()],
             env=self._variables(stages[-1]),
-            files=[path if name is None else (name, path) for name, path in self._files],
+            files=self._places.files if self._places else (),
             name=self.name,
             runtime=PYTHON,
             **limits,
         )
-        program.attach([*stages[-1].uploads, *self._as_file])
+        values = [*common, *(value for each in own for value in each)]
+        room = MAX_FILES - len(program.files) - len(stages[-1].uploads)
+        program.attach([*stages[-1].uploads, *(uploads_of(values, room) if values else ())])
+        program.loaded_bytes = sum(map(len, common)) + min((sum(map(len, each)) for each in own), default=0)
         program.start_fuel = import_fuel(stages[-1].uploads)
         program.salt = secrets.randbits(64) if salt is None else salt
         program.time_ms = time.time_ns() // 10**6 if salt is None else None
@@ -442,9 +520,27 @@ class Function:
                 frozenset(packages),
                 wanted is not None,
                 stages[-1].capture.handed,
+                self._unpickle,
             ),
             self._has_arrays,
+            self._places,
         )
+
+
+@functools.cache
+def _has_pyarrow() -> bool:
+    return find_spec("pyarrow") is not None
+
+
+def _named(stream: Sequence[bytes | InMemory]) -> list[bytes | str]:
+    """Return a stream for the guest. Unless it has files, it is one piece."""
+    named = [each if isinstance(each, bytes) else each.path for each in stream]
+    return named if str in map(type, named) else [b"".join(each for each in named if isinstance(each, bytes))]
+
+
+def size_of(item: bytes) -> int:
+    """Return the bytes that an item adds to a task which has the item before it."""
+    return len(item) + getattr(item, "new_bytes", 0)
 
 
 def stages_of(item: bytes) -> int:
@@ -479,7 +575,7 @@ def _warn_of_used_up(function: Capture) -> None:
 
 
 def _pickled(*values: object) -> bytes:
-    """Return pickles one after the other. To join them afterwards would copy a large argument once more."""
+    """Return pickles one after the other."""
     stream = io.BytesIO()
     for value in values:
         pickle.dump(value, stream, PROTOCOL)
@@ -517,11 +613,16 @@ def _accepts(function: Callable[..., Any], keyword: str) -> bool:
 
 
 def single_call(
-    function: Callable[..., Any], args: tuple[Any, ...], keywords: Mapping[str, Any], *, runtime: str | None = SANDBOX
+    function: Callable[..., Any],
+    args: tuple[Any, ...],
+    keywords: Mapping[str, Any],
+    *,
+    runtime: str | None = SANDBOX,
+    unpickle: bool = False,
 ) -> Batch:
     """Return the task of `Client.call`, whose `keywords` are its own options and the function's arguments together."""
     options = {name: keywords[name] for name in _OPTIONS if name in keywords}
-    for name in (*LIMITS, *CHOICES):
+    for name in (*LIMITS, *CHOICES, "outputs"):
         if name in keywords and not _accepts(function, name):
             options[name] = keywords[name]
     kwargs = {name: value for name, value in keywords.items() if name not in options}
@@ -529,7 +630,8 @@ def single_call(
     runtime = runtime_for(runtime if asked is None else checked_choice(asked), options.get("cores"))
     if inspect.isfunction(function) or inspect.ismethod(function) or isinstance(function, functools.partial):
         _check_arguments(function, args, kwargs, options)
-    captured = Function(function, options.pop("packages", ()), options.pop("files", ()), calls="one", runtime=runtime)
+    packages, files, outputs = (options.pop(name, ()) for name in ("packages", "files", "outputs"))
+    captured = Function(function, packages, files, calls="one", runtime=runtime, outputs=outputs, unpickle=unpickle)
     captured, item = captured.route(args, kwargs)
     batch = captured.batch([item], **options)
     batch.program.chosen_runtime = asked

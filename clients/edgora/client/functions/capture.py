@@ -15,7 +15,7 @@ import random
 import re
 import sys
 from collections import defaultdict, deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, is_dataclass
 from datetime import date
@@ -24,9 +24,11 @@ from importlib import import_module
 from importlib.util import resolve_name
 from operator import attrgetter
 from pathlib import Path, PurePath
-from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType, UnionType
+from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType, SimpleNamespace, UnionType
 from typing import Any
 
+from edgora.client.files.local import InMemory
+from edgora.client.files.values import LARGE_BYTES, pieces_of
 from edgora.client.functions.array_uses import array_among, is_writable_map, overlaps_earlier
 from edgora.client.functions.classes import (
     annotations_of,
@@ -36,7 +38,7 @@ from edgora.client.functions.classes import (
     reduce_class,
     registrations,
 )
-from edgora.client.functions.guest import calls, classes
+from edgora.client.functions.guest import calls, classes, pickles
 from edgora.client.functions.guest.instances import fields_of
 from edgora.client.functions.handed import Handed, is_of_sklearn
 from edgora.client.functions.imports import (
@@ -49,6 +51,7 @@ from edgora.client.functions.imports import (
     not_installed,
     origin_of,
 )
+from edgora.client.functions.opaque import Opaque
 from edgora.client.functions.packages import Packages
 from edgora.client.functions.reducers import Call, by_name, needs_taking_apart, reduce_instance, reduce_known
 from edgora.client.functions.science.sending import (
@@ -77,6 +80,7 @@ _CALL_NOTHING = frozenset(("builtins", "abc", "typing", "enum"))
 _WORD = re.compile(r"\w+")
 _QUERY_VARIABLE = re.compile(r"(?<!\w)@(\w+)")
 _SQL_TABLE = re.compile(r"\b(?:from|join)\s+(\w+)", re.IGNORECASE)
+_FORMULA_CALL = re.compile(r"(?<![\w.])(\w+)\(")
 _IMMUTABLE_TYPE = 1 << 8
 """In `__flags__` of a class that is written in C."""
 
@@ -131,6 +135,7 @@ def capture(
     is_item: bool = False,
     named: Mentions | None = None,
     data: tuple[object, ...] = (),
+    apart: Sequence[object] = (),
 ) -> "Capture":
     """Raises Refused, naming `label` or a global variable, for what cannot be sent or cannot run.
 
@@ -138,14 +143,20 @@ def capture(
     is_item: Whether the guest forgets this one's objects when it loads the next item.
     named: What code that follows later mentions.
     data: Objects that only go along so that later captures can refer to them.
+    apart: Parts of the value that are pickled before it. A large one then has the same bytes, whatever comes with it.
     """
+    apart = [*data, *apart]
     try:
-        return Capture(earlier, is_item=is_item).whole(value, label, data)
+        made = Capture(earlier, is_item=is_item).whole(value, label, data, apart)
+        if len(apart) > 1 and (order := made.large_first(len(apart))) != sorted(order):
+            made = Capture(earlier, is_item=is_item).whole(value, label, data, [apart[at] for at in order])
     except Refused as error:
         refusal = error
+    else:
+        return made
     named = Mentions() if named is None else named.copy()
     while True:  # the cause may be a method that is never called: send only those that the code names
-        sparing = Capture(earlier, is_item=is_item, spares=(named, refusal)).whole(value, label, data)
+        sparing = Capture(earlier, is_item=is_item, spares=(named, refusal)).whole(value, label, data, apart)
         named.add(sparing.mentions)
         if not any(map(named.may_reach, sparing.spared)):
             return sparing
@@ -157,8 +168,10 @@ class Capture(pickle.Pickler):
     def __init__(
         self, earlier: "Capture | Packages", *, is_item: bool, spares: tuple[Mentions, Refused] | None = None
     ) -> None:
-        self._stream = io.BytesIO()
-        super().__init__(self._stream, PROTOCOL)
+        self._written: list[Any] = []
+        """Pickle hands over a large buffer itself, so nothing is copied before `take`."""
+        self._records: list[list[Any]] = []
+        super().__init__(SimpleNamespace(write=self._written.append), PROTOCOL)
         self.packages: Packages = (earlier.packages if isinstance(earlier, Capture) else earlier).copy()
         self.handed: Handed = earlier.handed if isinstance(earlier, Capture) else Handed()
         self.classes: dict[int, type] = {}
@@ -188,14 +201,28 @@ class Capture(pickle.Pickler):
         self._user = ""
         self._has_shared_memory = False
 
-    @property
-    def stream(self) -> bytes:
-        return self._stream.getvalue()
+    def take(self, *, is_inline: bool = False, may_borrow: bool = False) -> list[bytes | InMemory]:
+        """Return the stream, with its large values apart unless it `is_inline`. Call this once, before they change."""
+        records, self._records = self._records, []
+        written = [pickle.PickleBuffer(each).raw() for record in records for each in record]
+        if is_inline or sum(map(len, written)) < LARGE_BYTES:
+            return [b"".join(written)]
+        return list(pieces_of(records, may_borrow=may_borrow))
 
-    def whole(self, value: object, label: str, data: tuple[object, ...] = ()) -> "Capture":
+    def large_first(self, count: int) -> list[int]:
+        """Return an order for the first records. Pickle numbers its objects, so their bytes depend on all earlier ones."""
+        frames = ([len(e) for e in record if type(e) is bytes and len(e) < LARGE_BYTES] for record in self._records)
+        sizes = [sum(each) // LARGE_BYTES for each in frames]
+        return sorted(range(count), key=lambda at: -sizes[at])
+
+    def whole(
+        self, value: object, label: str, data: tuple[object, ...] = (), apart: Sequence[object] = ()
+    ) -> "Capture":
         if not self.streams:  # the function itself, which the guest only calls
             self.handed.note_variable("", value.func if isinstance(value, functools.partial) else value)
-        self._dump_with_variables(value, label)
+        for each in apart:
+            self._dump((each,), f"an argument of {label}" if data else label)
+        self._dump_with_variables((value,), label)
         if data:
             self._dump_with_variables((calls.same, _IMPORTED, Call(calls.keep, data)), f"an argument of {label}")
         while self.sources or not self._is_item:
@@ -209,7 +236,7 @@ class Capture(pickle.Pickler):
                 break
         if self.has_arrays and any(changed := changed_numpy_settings()):
             self._dump_with_variables((calls.same, _IMPORTED, Call(calls.set_numpy, changed)), "the settings of numpy")
-        self.dump(None)
+        self._dump(None, label)
         return self
 
     def keep_objects(self) -> SentObjects:
@@ -256,6 +283,12 @@ class Capture(pickle.Pickler):
         yield from library_settings(self.packages.modules)
         for variables in (vars(sys.modules["__main__"]), *(home.variables for home in sent.homes.values())):
             yield from assigned_settings(variables, libraries)
+        for home in (
+            sent.homes.values() if libraries & {"patsy", "formulaic"} else ()
+        ):  # a formula may name any of these
+            for name, held in list(home.variables.items()):
+                if isinstance(held, ModuleType) and held.__name__.partition(".")[0] in {*libraries, "math"}:
+                    yield (id(home), name), Call(setattr, (home, name, held))
         kinds = {id(kind): kind for kind, _ in sent.definitions if isinstance(kind, type)}
         for base, kind in registrations() if kinds else ():
             if (id(base) in kinds or not self._is_own(base.__module__)) and (
@@ -294,6 +327,8 @@ class Capture(pickle.Pickler):
         except (pickle.PicklingError, TypeError, AttributeError, ValueError, RuntimeError) as error:
             fix = "make it inside the function, or pass plain data"
             raise Refused(f"{label} cannot be sent: {error}", field="function", fix=fix) from None
+        self._records.append(self._written.copy())
+        self._written.clear()
 
     def _key(self, value: object) -> int:
         key = ~len(self._sent.keys) if self._is_item else len(self._sent.keys)
@@ -337,6 +372,11 @@ class Capture(pickle.Pickler):
 
     def _instance(self, value: Any) -> Any:
         kind: Any = type(value)
+        if kind is Opaque:
+            _, data, own, modules = value.__reduce__()[1]
+            for module in modules:
+                self._need(module)
+            return pickles.unpickled, (data, own)
         if kind is _Home:
             path = {"__path__": ()} if "__path__" in value.variables else {}
             attributes = {"__package__": value.variables.get("__package__"), **path}
@@ -579,6 +619,9 @@ class Capture(pickle.Pickler):
         if uses.mentions.has_call("sql", "execute", "query"):  # and DuckDB and polars look up tables
             tables = {word for text in uses.mentions.texts for word in _SQL_TABLE.findall(text)}
             names += tuple(sorted(word for word in tables if hasattr(type(home.variables.get(word)), "columns")))
+        for text in sorted(uses.mentions.texts):  # and patsy looks up what a formula calls
+            words = _FORMULA_CALL.findall(text) if "~" in text else ()
+            names += tuple(word for word in words if callable(home.variables.get(word)))
         for name in filter(home.variables.__contains__, names):
             value = home.variables[name]
             is_module = isinstance(value, ModuleType)

@@ -7,6 +7,7 @@ with a function or an address. So these checks look only at exact types, which a
 import sys
 from collections import Counter
 from collections.abc import Callable, Sequence
+from importlib import import_module
 from typing import Any, NoReturn
 
 from edgora.wire.errors import Refused
@@ -15,12 +16,14 @@ __all__ = [
     "Allowance",
     "Form",
     "Missing",
+    "UnusableAttribute",
     "array_of",
     "exactly",
     "is_library_type",
     "list_of",
     "malformed",
     "of",
+    "private",
     "require",
 ]
 
@@ -36,7 +39,7 @@ def malformed(why: object, fix: str = "with verify=True, several servers must ag
     return Refused(f"the server's answer is not a function's result: {str(why)[:200]}", field="result", fix=fix)
 
 
-class _MissingAttribute(TypeError, AttributeError):
+class UnusableAttribute(TypeError, AttributeError):
     """Lets `hasattr` answer, which scikit-learn asks of each parameter of an estimator."""
 
 
@@ -58,7 +61,7 @@ class Missing:
     __hash__ = None  # type: ignore[assignment]
 
     def __getattr__(self, name: str) -> NoReturn:
-        raise AttributeError(name) if name.startswith("_") else _MissingAttribute(self._why)
+        raise AttributeError(name) if name.startswith("_") else UnusableAttribute(self._why)
 
 
 class Allowance:
@@ -86,6 +89,18 @@ class Allowance:
         self._bytes -= max(0, size)
         if self._bytes < 0:
             raise malformed("building it would take far more memory than its size warrants")
+
+
+def private(owner: Any, name: str) -> Any:
+    """Return what a library does not promise to keep, from an object or a module's name. Raises Refused if it is gone."""
+    try:
+        return getattr(import_module(owner) if isinstance(owner, str) else owner, name)
+    except (ImportError, AttributeError):
+        place = owner if isinstance(owner, str) else f"{type(owner).__module__}.{type(owner).__name__}"
+        top = place.partition(".")[0]
+        version = getattr(sys.modules.get(top), "__version__", "(not installed)")
+        fix = f"install the version of {top} that Edgora's constraints.txt names"
+        raise Refused(f"Edgora needs {place}.{name}, which {top} {version} lacks", field="packages", fix=fix) from None
 
 
 def require(holds: object, otherwise: str) -> None:

@@ -17,6 +17,7 @@ from weakref import WeakKeyDictionary, WeakSet
 from edgora.client.functions.forms import array_of, is_library_type
 from edgora.client.functions.guest import instances
 from edgora.client.functions.imports import Mentions
+from edgora.client.functions.opaque import Opaque
 
 __all__ = ["OPTIONS", "Handed", "is_of_sklearn", "parts_of"]
 
@@ -45,7 +46,7 @@ def parts_of(values: Iterable[object], seen: dict[int, object]) -> Iterator[Any]
             continue
         seen[id(each)] = each
         yield each
-        if kind is str or issubclass(kind, type | FunctionType | ModuleType | Enum):
+        if kind is str or issubclass(kind, type | FunctionType | ModuleType | Enum | Opaque):
             continue
         if _is_array(each):
             if each.dtype.hasobject:

@@ -1,6 +1,5 @@
 """Says how to make an object again where pickle cannot, or would make another. Each answer is as from `__reduce__`."""
 
-import builtins
 import copyreg
 import functools
 import gc
@@ -17,8 +16,10 @@ import weakref
 from collections.abc import Callable, Mapping
 from enum import Enum
 from pathlib import Path, PurePath, PurePosixPath
+from pickle import PickleBuffer
 from typing import Any, NamedTuple
 
+from edgora.client.files.values import LARGE_BYTES
 from edgora.client.functions.guest import calls, classes, instances
 from edgora.client.functions.imports import NeedsNative
 
@@ -136,7 +137,10 @@ def _reduce_array(value: Any) -> Any:
     if value.dtype.hasobject or value.dtype.names:
         raise NeedsNative(f"an array of {value.dtype} is not a plain buffer, as its .tolist() would be")
     dtype, order = value.dtype.newbyteorder("<"), "F" if value.flags.fnc else "C"
-    return calls.array, (dtype.str, value.shape, value.astype(dtype, copy=False).tobytes(), value.dtype.str, order)
+    plain = value.astype(dtype, copy=False)
+    is_lent = plain.nbytes >= LARGE_BYTES and plain.flags.c_contiguous
+    data = PickleBuffer(plain.reshape(-1).view("u1")) if is_lent else plain.tobytes()
+    return calls.array, (dtype.str, value.shape, data, value.dtype.str, order)
 
 
 def needs_taking_apart(kind: type) -> bool:
@@ -160,6 +164,6 @@ def reduce_instance(value: Any) -> Any:
     fields = None if instances.is_own_namespace(value) else instances.fields_of(value)
     made: tuple[Any, ...] = instances.allocate, (kind, None if type(content) in instances.MUTABLE else content)
     if isinstance(value, BaseException):
-        built_in: Any = next(base for base in kind.__mro__ if vars(builtins).get(base.__name__) is base)
+        built_in = instances.built_in_base(kind)
         made = instances.exception, (kind, built_in, built_in.__reduce__(value)[1])
     return *made, (content, fields), None, None, instances.restore

@@ -6,19 +6,32 @@ from collections.abc import Collection
 from contextlib import suppress
 from functools import cached_property
 from operator import is_, methodcaller
-from types import BuiltinFunctionType, FunctionType, ModuleType
+from types import BuiltinFunctionType, FunctionType, ModuleType, SimpleNamespace
 from typing import Any
+
+from edgora.crypto.files import checksum
 
 __all__ = ["SentObjects"]
 
 _VALUES = frozenset((str, bytes, tuple, frozenset))
 """Whether two equal ones are the same object differs from process to process, and the bytes of a call must not."""
 _NAMED = (type, ModuleType, FunctionType, BuiltinFunctionType)
+
+
+def _checksums(value: object) -> tuple[bytes, ...]:
+    """Its arrays are read where they lie, because this is asked for each call of a loop."""
+    written: list[Any] = []
+    pickle.dump(value, SimpleNamespace(write=written.append), 5)
+    views = (pickle.PickleBuffer(each).raw() for each in written)
+    return tuple(checksum(view[at : at + 2**30]) for view in views for at in range(0, len(view), 2**30))
+
+
 _OWN_BYTES: dict[str, Any] = {
-    **dict.fromkeys(("ndarray", "memmap", "array", "matrix", "recarray", "Image"), methodcaller("tobytes")),
+    "ndarray": lambda array: array.tobytes() if array.dtype.hasobject else _checksums(array),
+    **dict.fromkeys(("memmap", "array", "matrix", "recarray", "Image"), methodcaller("tobytes")),
     **dict.fromkeys(("BytesIO", "StringIO"), lambda file: (file.tell(), file.getvalue())),
     **dict.fromkeys(("count", "repeat", "bytearray"), repr),
-    **dict.fromkeys(("DataFrame", "Series", "MaskedArray", "Generator", "RandomState", "Tensor"), pickle.dumps),
+    **dict.fromkeys(("DataFrame", "Series", "MaskedArray", "Generator", "RandomState", "Tensor"), _checksums),
     "Random": methodcaller("getstate"),
 }
 """By the name of a type, how to read the state that the garbage collector does not see."""

@@ -48,9 +48,6 @@ def check_surroundings(code: Mentions, libraries: Collection[str], user: str) ->
     for chosen in map(locale.setlocale, categories):
         if chosen.partition(".")[0] not in {"C", "POSIX"}:
             warn(f"{user} may depend on the locale, and a task's is C, not {chosen}; format the result at home")
-    for path in sorted(code.saved):
-        if PurePath(path).suffix and "tmp" not in PurePath(path).parts:
-            warn(f"{user} writes {path}, which stays on the server; return its content, and save it at home")
     if not code.members.isdisjoint((("plt", "show"), ("pyplot", "show"))):
         warn(f"{user} shows a plot, and a server has no screen; return the bytes of savefig(io.BytesIO())")
     if ("sys", "argv") in code.members:

@@ -3,12 +3,11 @@
 Nothing in an answer is imported, unpickled or called by its name. It chooses among the types listed here and the
 classes and functions that the caller sent as source. A constructor gets only fields whose exact types were checked.
 An instance is allocated and given its fields: of the caller's code only what finds a key or a flag runs, such as
-`__hash__` and `__eq__`.
+`__hash__` and `__eq__`. Any other value stays a pickle inside an `Opaque`, unless the caller has chosen `unpickle`.
 """
 
 import argparse
 import array
-import builtins
 import gc
 import ipaddress
 import json
@@ -26,16 +25,19 @@ from fractions import Fraction
 from itertools import accumulate
 from pathlib import Path, PurePosixPath
 from types import FunctionType, MappingProxyType, MemberDescriptorType, MethodType, NoneType, SimpleNamespace
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from edgora.client.functions.forms import Allowance, Missing, exactly, is_library_type, list_of, malformed, of, require
 from edgora.client.functions.guest import instances
 from edgora.client.functions.guest.objects import harmless
+from edgora.client.functions.guest.science import LIBRARIES
 from edgora.client.functions.guest.values import MAX_DEPTH
 from edgora.client.functions.handed import Handed, is_of_sklearn, parts_of
+from edgora.client.functions.opaque import Opaque
 from edgora.client.functions.science.estimators import check_estimator
 from edgora.client.functions.science.values import build, is_shareable, is_zone
 from edgora.client.functions.sharing import SentObjects
+from edgora.client.functions.surroundings import warn
 from edgora.wire.errors import EdgoraError, Refused
 
 __all__ = ["RemoteError", "Sent", "decode", "malformed"]
@@ -90,6 +92,8 @@ class Sent(NamedTuple):
     is_native: bool = False
     """Whether it may have the values of `science`."""
     handed: Handed = Handed()
+    unpickle: bool = False
+    """Whether the caller trusts the servers with its machine."""
 
 
 def decode(document: bytes, data: bytes | memoryview, sent: Sent) -> Any:
@@ -104,6 +108,8 @@ def decode(document: bytes, data: bytes | memoryview, sent: Sent) -> Any:
     reader = _Reader(data, sent, allowance)
     try:
         value = json.loads(document.decode(), object_pairs_hook=reader.build)
+        if sent.unpickle:
+            return value
         reader.require_handed(reader.estimators, "an estimator")  # only now, when nothing in them can change any more
         for estimator in reader.estimators if sent.is_native else ():
             check_estimator(estimator, sent.handed.texts, allowance)
@@ -245,6 +251,8 @@ class _Reader:
         match tag:
             case "science" if self._sent.is_native:
                 return self._science(*fields)
+            case "opaque":
+                return self._opaque(*fields)
             case "new":
                 return self._new(*fields)
             case "shared":
@@ -286,6 +294,17 @@ class _Reader:
                 is_special = issubclass(type(key), str) and str.startswith(key, "__") and str.endswith(key, "__")
                 require(not is_special or type(held) in _INERT, "a key that would pass for a special method")
         return value
+
+    def _opaque(self, name: str, own: list[Any], modules: list[str], data: bytes) -> Any:
+        # The next call sends these modules, so a server may name only what this one has had.
+        known = self._sent.packages, LIBRARIES if self._sent.is_native else ()
+        needed = tuple(each for each in _all_of(modules, str) if any(each in among for among in known))
+        value = Opaque(of(str, name), of(bytes, data), tuple(of(list, own)), needed)
+        try:
+            return value.load() if self._sent.unpickle else value
+        except Exception as error:  # it is paid for, and another call may still read it
+            warn(f"{value!r} cannot be unpickled here: {error!r}")
+            return value
 
     def _science(self, name: str, *fields: Any) -> Any:
         value = self._noted(build(of(str, name), fields, self._allowance))
@@ -367,7 +386,7 @@ class _Reader:
     def _new(self, number: int, name: str | int) -> None:
         """Make an empty object, to which its own parts may refer."""
         require(type(name) in {str, int}, "a shared object without a type")
-        if name == "science":  # none of these has itself as a part
+        if name in {"science", "opaque"}:  # none of these has itself as a part
             self._shared.pop(of(int, number), None)
             return
         kind = _CHANGEABLE[name] if isinstance(name, str) else self._class(name)
@@ -377,8 +396,10 @@ class _Reader:
         self._unfilled[number] = False
 
     def _fill(self, number: int, _: None, value: Any) -> Any:
-        if of(int, number) not in self._shared and self._sent.is_native:
-            require(is_shareable(value), "a value that cannot be shared")  # a tuple could double its size at each level
+        if of(int, number) not in self._shared:
+            require(
+                type(value) is Opaque or is_shareable(value) or self._sent.unpickle, "a value that cannot be shared"
+            )  # a tuple could double its size at each level
             return self._shared.setdefault(number, value)
         empty, is_referred_to = self._shared[number], self._unfilled.pop(number)
         of(type(empty), value)
@@ -397,13 +418,20 @@ class _Reader:
         return self._shared[number]
 
     def _exception(
-        self, bases: list[Any], given: list[Any], names: list[str], held: list[Any], notes: list[str]
+        self,
+        bases: list[Any],
+        given: list[Any],
+        names: list[str],
+        held: list[Any],
+        notes: list[str],
+        text: Sequence[Any] = (),
     ) -> Any:
+        """`text` has what the exception prints, and whether it would print something else from these fields."""
         found = (self._exception_class(*of(list, base)) for base in bases)
         index, kind = next(((index, kind) for index, kind in enumerate(found) if kind), (1, Exception))
-        if index:
-            kind = _stand_in(of(str, bases[0][1]), of(str, bases[0][2]), kind)
-        built_in: Any = next(base for base in kind.__mro__ if vars(builtins).get(base.__name__) is base)
+        if is_stand_in := index or (text and of(bool, text[1])):
+            kind = _stand_in(of(str, bases[0][1]), of(str, bases[0][2]), kind, is_known=not index)
+        built_in = instances.built_in_base(kind)
         if issubclass(kind, BaseExceptionGroup):
             of(list, given[1])
         if issubclass(kind, UnicodeError | SyntaxError):
@@ -412,6 +440,8 @@ class _Reader:
         error = instances.exception(kind, built_in, given if _may_interpret(kind, given) else ())
         if not _may_interpret(kind, given):
             object.__setattr__(error, "args", tuple(given))
+        if is_stand_in and text:
+            vars(error)["__text__"] = of(str, text[0])
         if notes:
             vars(error)["__notes__"] = [of(str, note) for note in notes]
         return _with_fields(error, dict(zip(map(str.__str__, names), held, strict=True)))
@@ -424,7 +454,8 @@ class _Reader:
         elif (top := module.partition(".")[0]) in _EXCEPTION_MODULES or top in self._sent.packages:
             kind = getattr(sys.modules.get(module), "__dict__", {}).get(name)
             kind = re.error if (module, name) == ("re", "PatternError") else kind  # its name since Python 3.13
-        return kind if isinstance(kind, type) and issubclass(kind, Exception) else None
+        is_exception = isinstance(kind, type) and issubclass(kind, Exception)
+        return cast("type[Exception]", kind) if is_exception and instances.can_allocate(kind) else None
 
 
 def _hashed_by_own_code(keys: Iterable[Any]) -> Iterator[object]:
@@ -452,14 +483,18 @@ def _may_interpret(kind: type, given: list[Any]) -> bool:
 _stand_ins: dict[tuple[str, str, type], type[Exception]] = {}
 
 
-def _stand_in(module: str, name: str, base: type[Exception]) -> type[Exception]:
-    if not all(part.strip("<>").isidentifier() for part in f"{module}.{name}".split(".")):
+def _text_of(error: Exception) -> str:
+    return str(vars(error)["__text__"]) if "__text__" in vars(error) else Exception.__str__(error)
+
+
+def _stand_in(module: str, name: str, base: type[Exception], *, is_known: bool) -> type[Exception]:
+    if not (name and f"{module}.{name}".isprintable()):
         raise ValueError("an exception without a name")
     if (module, name, base) not in _stand_ins:
         if len(_stand_ins) >= _MAX_STAND_INS:
             return RemoteError
-        bases = (RemoteError,) if base is Exception else (base, RemoteError)
-        body = {"__module__": module, "__qualname__": name}
+        bases = (base,) if is_known else (RemoteError,) if base is Exception else (base, RemoteError)
+        body = {"__module__": module, "__qualname__": name, "__str__": _text_of, "__repr__": Exception.__repr__}
         _stand_ins[module, name, base] = type(name.rpartition(".")[2], bases, body)
     return _stand_ins[module, name, base]
 

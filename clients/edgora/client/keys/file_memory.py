@@ -48,12 +48,19 @@ class FileMemory:
         self._folder = folder
         self._notes: dict[bytes, bytes] = {}
         self._pruned = False
+        self.uploading: set[tuple[str, bytes]] = set()
+        """The files that are on their way now, by the node's URL and their fingerprint."""
         self.confirmed: dict[tuple[str, bytes], int] = {}
         """When a node last had a whole file, on the monotonic clock in ms, by the node's URL and the file's id."""
 
     def recall(self, account: bytes, fingerprint: bytes) -> KnownFile | None:
         content = self._read(_name(account, fingerprint))
         return None if content is None else _known_file(self._read(content))
+
+    def is_at(self, url: str, account: bytes, fingerprint: bytes) -> bool:
+        """Whether this process has seen the file at a node. This never blocks."""
+        known = _known_file(self._notes.get(self._notes.get(_name(account, fingerprint), b"")))
+        return known is not None and (url, known.manifest.id) in self.confirmed
 
     def remember(self, account: bytes, fingerprint: bytes, content_digest: bytes, file: KnownFile) -> KnownFile:
         """Note a file. If its content is known already, return that earlier key and manifest instead."""

@@ -156,10 +156,18 @@ def work_of(what: object, options: dict[str, Any], limits: Limits, *, for_channe
     if callable(what):
         kwargs = options.pop("kwargs", None)
         with_kwargs = partial(what, **kwargs) if kwargs else what
-        packages, files = options.pop("packages", ()), options.pop("files", ())
+        packages, files, outputs = (options.pop(name, ()) for name in ("packages", "files", "outputs"))
         options = limits.choices | options
         runtime = runtime_for(limits.choosing(options.pop("runtime", None)).runtime, options.get("cores"))
-        function = Function(with_kwargs, packages, files, may_yield=for_channel, runtime=runtime)
+        function = Function(
+            with_kwargs,
+            packages,
+            files,
+            may_yield=for_channel,
+            runtime=runtime,
+            outputs=outputs,
+            unpickle=limits.unpickle,
+        )
         refuse_unknown(options, "a function", CHOICES, fix="its own keywords go into kwargs={...}")
         return FunctionWork(function, _of_a_task(limits).keywords(options))
     if isinstance(what, ProgramWork):

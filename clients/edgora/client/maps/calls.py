@@ -5,7 +5,7 @@ from hashlib import sha256
 from typing import Any, NamedTuple
 
 from edgora.client.account.session import Session
-from edgora.client.functions.calls import Batch, Function, Outcome
+from edgora.client.functions.calls import Batch, Function, Outcome, size_of
 from edgora.client.maps.schedule import Attempt, Ending
 from edgora.client.maps.sizing import Declared, Place, Sizer, Unit, needs_of_one, with_timing
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
@@ -113,7 +113,7 @@ class CallWork:
         wanted, digest = _plan_key(function, arguments), sha256(arguments).digest()
         kind = function.name if wanted is None else f"{function.name} {hash(wanted)}"
         new_sizer = self._plans[wanted][0].new_sizer if wanted in self._plans else None
-        unit = Unit(Place(index), call, len(arguments), digest, (function, wanted), kind, None, new_sizer)
+        unit = Unit(Place(index), call, size_of(arguments), digest, (function, wanted), kind, None, new_sizer)
         if wanted is not None and not self.is_channel:
             setting = f"{function.fingerprint} {self._limits.get('cores') or 1}".encode()
             unit = unit._replace(likeness=sha256(setting + (steady or digest)).digest())

@@ -67,7 +67,10 @@ class Executor(concurrent.futures.Executor):
         budget: int | None,
         limits: Mapping[str, Any],
         runtime: str | None = None,
+        **results: Any,
     ) -> None:
+        self._results = results
+        """How results come back, as keywords of `Function`."""
         self._runtime = runtime_for(runtime, limits.get("cores"))
         self._packages, self._files = [packages] if isinstance(packages, str) else list(packages), files
         work = CallWork(limits)
@@ -149,7 +152,9 @@ class Executor(concurrent.futures.Executor):
     def _captured(self, fn: Callable[..., Any] | Function, data: Sequence[object] = ()) -> Function:
         if isinstance(fn, Function):
             return fn
-        function = Function(fn, self._packages, self._files, calls="some", runtime=self._runtime, data=data)
+        function = Function(
+            fn, self._packages, self._files, calls="some", runtime=self._runtime, data=data, **self._results
+        )
         fingerprint = f"{function.fingerprint} {hash(function.identities)}"
         with self._lock:
             function = self._functions[fingerprint] = self._functions.pop(fingerprint, function)
@@ -243,11 +248,12 @@ class Executor(concurrent.futures.Executor):
                 if isinstance(outcome, Exception):
                     future.set_exception(outcome)
                     continue
-                outcome.show()
-                if outcome.error is None:
-                    future.set_result(outcome.value)
+                try:
+                    value = outcome.unwrap()
+                except Exception as raised:
+                    future.set_exception(raised)
                 else:
-                    future.set_exception(outcome.error)
+                    future.set_result(value)
         except Exception as failure:
             error = failure
         with self._lock:

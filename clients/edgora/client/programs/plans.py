@@ -247,6 +247,7 @@ def _order(
     may_be_verified: bool = False,
 ) -> Order:
     """`run_ms` is the top of the ladder, and None for the classic runtime."""
+    program.require_room(PAGE * ladder.top.memory_pages)
     if run_ms is None:
         plaintext = TaskInput(b"\0".join(map(str.encode, program.args)), program.stdin_bytes()).pack()
     else:

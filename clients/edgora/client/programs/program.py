@@ -141,6 +141,8 @@ class Program:
         """Whether `run` treats it as if it had `share=True`."""
         self.chosen_runtime: str | None = None
         """The runtime that its operation has named, which holds instead of the client's."""
+        self.loaded_bytes = 0
+        """So much of its input it is sure to read into its memory."""
         self.start_fuel = 0
         self._checked: object = None
         """What the first attempt gets besides its usual fuel."""
@@ -182,6 +184,17 @@ class Program:
     def has_files(self) -> bool:
         """Whether the program is given files by name."""
         return bool(self._named)
+
+    def require_room(self, memory_bytes: int) -> None:
+        """Raise TooLarge if it cannot even begin with this memory. A native task holds all its input there too."""
+        if (needed := self.loaded_bytes + (self.input_bytes if self.wanted else 0)) > memory_bytes:
+            detail = f"the data of {self.name} needs {format_bytes(needed)} of memory, and it may have {format_bytes(memory_bytes)}"
+            fix = (
+                "give each call a part of the data"
+                if self.memory_pages is None
+                else "allow more, or leave the limit out"
+            )
+            raise TooLarge(detail, field="memory", fix=fix)
 
     def attach(self, uploads: Sequence[LocalFile]) -> None:
         """Add files that are already packed under their names in the sandbox. Raises Refused."""
@@ -368,14 +381,10 @@ def _open_files(files: _Listed, mentioned: str, *, public: bool) -> list[tuple[S
 
     Each path is an upload of its own, so that other tasks can use it. If there are too many, the smallest share one.
     """
-    opened = [
-        (
-            _names_of(path, mentioned) if name is None else (_plain_name(PurePath(name)),),
-            path,
-            LocalFile.open(path, public=public),
-        )
-        for name, path in files
-    ]
+    named: dict[Path, list[str]] = {}
+    for name, path in files:
+        named.setdefault(path, []).extend(_names_of(path, mentioned) if name is None else [_plain_name(PurePath(name))])
+    opened = [(names, path, LocalFile.open(path, public=public)) for path, names in named.items()]
     most = (MAX_FILES - 1) // 2  # private and public files, and stdin
     if len(opened) <= most:
         return [(names, file) for names, _, file in opened]

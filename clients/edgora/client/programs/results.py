@@ -106,11 +106,14 @@ class ProgramFailed(EdgoraError):
     code = "program_failed"
 
     def __init__(self, result: Result) -> None:
-        lines = result.stderr.decode(errors="replace").splitlines()
+        text = result.stderr.decode(errors="replace").replace("\x1e\n", "")  # see `Printed` of a function's guest
+        lines = ["".join(filter(str.isprintable, line.expandtabs())) for line in text.splitlines()]
         last_lines = lines[lines.index(STACK_HEADING) :] if STACK_HEADING in lines else lines[-5:]
         first_line = "; ".join(filter(None, (result.reason, result.fix)))
         super().__init__("\n".join((first_line, *last_lines)), fix=result.fix or None)
         self.result = result
+        if "\x1f\n" in text and (earlier := lines[: -len(last_lines)]):
+            self.add_note("\n".join(("before that, it printed:", *earlier)))
 
 
 def fetch_result(session: Session, task: bytes, patience_ms: int | None = None) -> Flow[Result]:

@@ -356,12 +356,14 @@ def _verify_and_open(
         if offer.runtime and ticket.secret is not None and is_reference(envelope):
             key = result_key(ticket.secret, ticket.task, certified.result_digest)
             urls = yield from _holder_urls(session, (certified.executor, *sealed.holders))
-            output = yield from download_result(session, envelope, key, offer.output_octets, urls)
+            is_right = partial(_is_certified, ticket, certified)
+            output = yield from download_result(session, envelope, key, offer.output_octets, urls, is_right)
         else:
             output = open_result(envelope, certified.result_digest, ticket.secret, ticket.task, sealing_key, context)
+            output = output if _is_certified(ticket, certified, output) else None
     except SealError as error:
         raise _ExecutorLied(f"server {certified.executor} sealed a result that does not open: {error.detail}") from None
-    if not _is_certified(ticket, certified, output):
+    if output is None:
         raise _ExecutorLied(f"server {certified.executor} sealed another result than it filed", field="result")
     log = None
     is_bundled = bool(ticket.label)  # the label is the kernel's name, and empty for the user's own program

@@ -89,7 +89,9 @@ def test_a_memory_error_fails_the_task_so_that_any_engine_certifies_it_and_the_a
     batch = function.batch([function.encode((size,)) for size in (2**62, 3)])
     stdout = run(batch.program, status=OUT_OF_MEMORY)
     for code in (ResultCode.MEMORY, ResultCode.TRAP):
-        failed, other = batch.outcomes(SimpleNamespace(code=code, exit_status=OUT_OF_MEMORY, stdout=stdout, stderr=b""))
+        failed, other = batch.outcomes(
+            SimpleNamespace(code=code, exit_status=OUT_OF_MEMORY, stdout=stdout, stderr=b"", files={})
+        )
         assert (type(failed.error), other.value) == (MemoryError, 3)
 
 

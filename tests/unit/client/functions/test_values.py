@@ -103,8 +103,8 @@ def test_each_call_fails_by_itself_and_with_its_own_type() -> None:
         (lambda: sys.exit(3), RemoteError, "3"),
         (local_error, KeyError, "object"),
         (group, ExceptionGroup, "2 sub-exceptions"),
-        (lambda: (b"lost", nested(300)), ValueError, "nested more than 200"),
-        (lambda: map(abs, []), TypeError, "map, which cannot come back: return list"),
+        (lambda: (b"lost", nested(300), lambda: 0), ValueError, "nested more than 200"),
+        (lambda: (n for n in ()), TypeError, "generator, which cannot come back: return list"),
     ]
     *failed, last = outcomes(lambda case: case(), [(case,) for case, _, _ in failing] + [(lambda: b"kept",)])
     for outcome, (_, kind, words) in zip(failed, failing, strict=True):

@@ -22,8 +22,10 @@ made: dict[int, Any] = {}
 """The caller's modules, functions, cells, classes and sets, by their numbers. Those of one item are negative."""
 loaders: list[Any] = []
 """The unpickler of each stream before the items, or else its objects by their numbers."""
-streams: list[bytes | str] = []
-"""What is loaded before the items: pickles, or the paths of files with them."""
+streams: list[list[bytes | str]] = []
+"""What is loaded before the items: pickles, each in pieces that are bytes or the paths of files."""
+choices: dict[str, Any] = {}
+"""What the caller has chosen for results and files, and what follows from its task."""
 loaded: list[Any] = []
 """The value of each stream. The first is the function, or what its loading has raised."""
 kept_data: list[object] = []
@@ -36,8 +38,30 @@ compiled: dict[Any, CodeType] = {}
 when_loaded: list[tuple[Any, str, Any]] = []
 blobs: list[bytes] = []
 """The binary data of the answer, in the order in which its JSON mentions them."""
-out, err = io.BytesIO(), io.BytesIO()
-stdout, stderr = (io.TextIOWrapper(kept, "utf-8", "backslashreplace", write_through=True) for kept in (out, err))
+
+
+class Printed(io.BytesIO):
+    """Keeps what a call prints. A copy goes to the real standard error, whose end outlasts a limit or a crash.
+
+    There each line ends with the byte 1F, and a part of a line with 1E, so that the caller can tell the copy.
+    """
+
+    copied = copies = 0
+
+    def flush(self) -> None:
+        # A write costs the sandbox more than a print, so of a flood the last lines may be lost.
+        least = 1 if self.copies < 1000 or "science" in parts else 1024
+        if (end := self.tell()) - self.copied >= least:
+            self.seek(max(self.copied, end - 2**14))
+            text = self.read().replace(b"\n", b"\x1f\n")
+            os.write(2, text if text.endswith(b"\n") else text + b"\x1e\n")
+            self.copied, self.copies = end, self.copies + 1
+
+
+out, err = Printed(), Printed()
+stdout, stderr = (
+    io.TextIOWrapper(kept, "utf-8", "backslashreplace", line_buffering=True, write_through=True) for kept in (out, err)
+)
 real_stdout = sys.stdout
 Answer = tuple[str, list[bytes], int | None, list[str], int]
 """Of one call: its JSON, its binary data, an exit status if it has raised, what it has printed, and the size of all."""
@@ -150,11 +174,17 @@ class Loader(pickle.Unpickler):
         return made[key]
 
     def whole(self) -> Any:
-        """Load a value, and then the global variables that it needs."""
-        value = self.load()
-        while variable := self.load():
-            setattr(*variable)
+        """Load a value after some of its parts, and then the global variables that it needs."""
+        while record := self.load():
+            if len(record) == 1:
+                (value,) = record
+            else:
+                setattr(*record)
         return value
+
+
+def opened(pieces: Any) -> Any:
+    return io.BytesIO(pieces[0]) if len(pieces) == 1 else io.BufferedReader(part("files").Joined(pieces))
 
 
 def load(item: bytes) -> Any:
@@ -164,7 +194,8 @@ def load(item: bytes) -> Any:
         return pickle.loads(item)  # noqa: S301 - inside the sandbox, from the task's owner
     for key in [key for key in made if key < 0]:
         del made[key]
-    return Loader(io.BytesIO(item[5:])).whole()
+    with opened(pickle.loads(item[5:])) as file:  # noqa: S301 - as above
+        return Loader(file).whole()
 
 
 def set_clock(unix_ms: int) -> None:
@@ -174,13 +205,13 @@ def set_clock(unix_ms: int) -> None:
 
 def load_function() -> None:
     """Load the function with all that goes with it, in the place of an earlier copy."""
-    is_large = bool(made) and str in map(type, streams)
+    is_large = bool(made) and any(len(pieces) > 1 or len(pieces[0]) > 2**16 for pieces in streams)
     earlier: Any
     for earlier in (made, loaders, loaded, kept_data, referred, when_loaded, *indexes.values()):
         earlier.clear()
     try:
         for stream in streams:
-            with io.BytesIO(stream) if isinstance(stream, bytes) else io.BufferedReader(io.FileIO(stream)) as file:
+            with opened(stream) as file:
                 loaders.append(Loader(file))
                 loaded.append(loaders[-1].whole())
         for variable in when_loaded:
@@ -194,8 +225,13 @@ def load_function() -> None:
 def main() -> None:
     sys.modules[GUEST + "calls"] = sys.modules["__main__"]
     sys.dont_write_bytecode = True
-    texts, streams[:], items, stop_ns, stop_bytes, writes = load(sys.stdin.buffer.read())
+    texts, streams[:], items, stop_ns, stop_bytes, writes, chosen = load(sys.stdin.buffer.read())
     parts.update(texts)
+    choices.update(chosen, root=os.getcwd().rstrip("/") + "/")  # noqa: PTH109 - pathlib takes long to import
+    if len(items) == 1:  # no later call can change its result, so that needs no copy
+        choices["is alone"] = True
+    if "folders" in choices:
+        part("files").prepare()
     if "EDGORA_REPEATABLE" not in os.environ:  # the sandbox, where a call runs that only prefers an environment
         parts.pop("science", None)
     set_clock(int(os.environ.get("EDGORA_TIME_MS", "0")))
@@ -233,27 +269,33 @@ def answer(call: Any, item: bytes) -> Answer:
     if out.tell() or err.tell():
         printed = [stream.getvalue().decode(errors="replace") for stream in (out, err)]
         size += len(to_json(printed))
-        for stream in (stdout, stderr):
-            stream.seek(0)
-            stream.truncate()
+        for stream in (out, err):
+            stream.copied = stream.truncate(stream.seek(0))
     return text, data, status, printed, size
 
 
 def output_of(answers: list[Answer], timing: str = "") -> tuple[bytes, int]:
     """Return the output and the exit status. `timing` is further numbers of the document, each after a comma."""
+    pieces, status = pieces_of(answers, timing)
+    return b"".join(pieces), status
+
+
+def pieces_of(answers: list[Answer], timing: str) -> tuple[list[bytes], int]:
     errors = {index: each[2] for index, each in enumerate(answers) if each[2] is not None}
     printed = to_json([(index, *each[3]) for index, each in enumerate(answers) if each[3]])
     values = ",".join([each[0] for each in answers])
     document = f"[[{values}],{list(errors)},{printed}{timing}]".encode()
     data = [blob for each in answers for blob in each[1]]
     sizes = sum(map(len, data)).to_bytes(4), len(document).to_bytes(4)
-    return b"".join((*data, document, *sizes)), max(errors.values(), default=0)
+    return [*data, document, *sizes], max(errors.values(), default=0)
 
 
 def finish(answers: list[Answer], timing: str = "") -> None:
-    output, status = output_of(answers, timing)
+    pieces, status = pieces_of(answers, timing)
+    if "folders" in choices:
+        part("files").collect()
     real_stdout.flush()
-    real_stdout.buffer.write(output)
+    real_stdout.buffer.writelines(pieces)
     real_stdout.flush()
     os._exit(status)  # nobody sees what an orderly end would tidy up
 

@@ -24,14 +24,36 @@ def failure(error: BaseException) -> list[Any]:
     return [encode(error, 0), "".join(report.format())]
 
 
-def _data(value: object, depth: int) -> Any:
-    """An exception must come back even if something in it cannot."""
-    mark = len(blobs)
+def _text(value: object, show: Any = str) -> str:
     try:
-        return part("values").within(None, value, depth + 1)
+        return str(show(value))
+    except Exception:
+        return f"<a {type(value).__name__} that cannot be printed>"
+
+
+def _data(value: object, depth: int, lost: set[int]) -> Any:
+    """An exception must come back even if something in it cannot. `lost` gets the ids of what the caller cannot read."""
+    mark, values = len(blobs), part("values")
+    changes = values.Meetings.changes
+    try:
+        encoded = values.within(None, value, depth + 1)
     except (TypeError, ValueError):
         del blobs[mark:]
-        return repr(value)
+        encoded, changes = _text(value, repr), None
+    if changes != values.Meetings.changes:
+        lost.add(id(value))
+    return encoded
+
+
+def _text_of_copy(kind: type, arguments: Any, state: dict[str, Any], lost: set[int]) -> str | None:
+    """Return what the exception would print once the caller has made it from its fields."""
+    instances = part("instances")
+    try:
+        given = [object() if id(each) in lost else each for each in arguments]
+        fields = {name: object() if id(each) in lost else each for name, each in state.items()}
+        return str(instances.restore(instances.exception(kind, instances.built_in_base(kind), given), (None, fields)))
+    except Exception:
+        return None
 
 
 def encode(error: BaseException, depth: int) -> dict[str, Any]:
@@ -42,8 +64,11 @@ def encode(error: BaseException, depth: int) -> dict[str, Any]:
         arguments = (error.errno, error.strerror, error.filename, None, error.filename2)
     if isinstance(error, BaseExceptionGroup):
         arguments = (error.message, list(error.exceptions))
-    given = [_data(argument, depth) for argument in arguments]
+    lost: set[int] = set()
+    given = [_data(argument, depth, lost) for argument in arguments]
     state = part("objects").attributes(error) if vars(error) or hasattr(error, "__slots__") else {}
-    held = [_data(value, depth) for value in state.values()]
+    held = [_data(value, depth, lost) for value in state.values()]
     notes = list(map(str, getattr(error, "__notes__", ())))
-    return {"exception": [names, given, list(state), held, notes]}
+    text = _text(error)
+    differs = text != _text_of_copy(type(error), arguments, state, lost)
+    return {"exception": [names, given, list(state), held, notes, [text, differs]]}

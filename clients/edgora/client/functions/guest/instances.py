@@ -3,6 +3,7 @@
 Pickle would pass a value through `__new__`, `__init__` or `__setitem__` a second time, and these may change it.
 """
 
+import builtins
 from collections import OrderedDict, defaultdict, deque
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta
@@ -80,6 +81,17 @@ def allocate(kind: type, content: Any = None) -> Any:
     if base is None or base in MUTABLE:
         return (base or object).__new__(kind)
     return base.__new__(kind, *(content.__reduce_ex__(4)[1] if base in _TIMES else (content,)))
+
+
+def built_in_base(kind: Any) -> Any:
+    return next(base for base in kind.__mro__ if vars(builtins).get(base.__name__) is base)
+
+
+def can_allocate(kind: Any) -> bool:
+    """Whether `exception` can make one of this class. It cannot if compiled code keeps the fields."""
+    with suppress(TypeError):
+        return issubclass(kind, BaseExceptionGroup) or built_in_base(kind).__new__(kind) is not None
+    return False
 
 
 def exception(kind: type, built_in: Any, given: Any) -> Any:

@@ -35,7 +35,7 @@ def _zone(value: Any) -> list[Any]:
 
 def _defaults(value: Any) -> list[Any]:
     """Without its factory, a missing key raises KeyError."""
-    return [value.default_factory if _reference(value.default_factory) else None, dict(value)]
+    return [value.default_factory if reference(value.default_factory) else None, dict(value)]
 
 
 def _memory(view: memoryview) -> list[Any]:
@@ -96,7 +96,7 @@ def _place_of(value: object) -> list[int] | None:
     return _places.get(id(value))
 
 
-def _reference(value: Any) -> Any:
+def reference(value: Any) -> Any:
     """Return the encoding of a class, a function or a sentinel that the caller has itself, or else None."""
     key = key_of(value)
     if isinstance(value, type) and key is not None:
@@ -147,11 +147,13 @@ def encode(value: Any, depth: int) -> Any:
         return (
             shared(value, kind.__name__, depth, _standard) if kind.__name__ in _CHANGEABLE else _standard(value, depth)
         )
-    if (key is None or isinstance(value, type)) and (reference := _reference(value)):
-        return reference
-    if kind is MethodType and _is_of_its_class(value) and _reference(value.__func__):
+    if (key is None or isinstance(value, type)) and (found := reference(value)):
+        return found
+    if kind is MethodType and _is_of_its_class(value) and reference(value.__func__):
         return {"method": each((value.__func__, value.__self__), depth)}
     instances = part("instances")
+    if "science" in parts and hasattr(kind, "fit") and not part("science").can_be_checked(value):
+        raise TypeError(f"the result has a {kind.__name__}, which cannot come back: return its predictions")
     if key is not None and (instances.base_of(kind) or instances.is_plain(kind)):
         return shared(value, key, depth, _instance) if instances.is_changeable(kind) else _instance(value, depth)
     if base := instances.base_of(kind):

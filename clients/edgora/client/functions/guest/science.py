@@ -5,10 +5,10 @@ import sys
 from contextlib import suppress
 from typing import Any
 
-from edgora.client.functions.guest.calls import blobs, library
-from edgora.client.functions.guest.values import each, note, shared, strictly
+from edgora.client.functions.guest.calls import blobs, choices, library, part
+from edgora.client.functions.guest.values import each, key_of, note, shared, strictly
 
-LIBRARIES = frozenset(("numpy", "scipy", "pandas", "sklearn", "PIL"))
+LIBRARIES = frozenset(("numpy", "scipy", "pandas", "sklearn", "PIL", "pyarrow", "polars"))
 CLASSES = {
     "numpy.linalg._linalg": "EigResult EighResult QRResult SVDResult SlogdetResult",
     "numpy.lib._arraysetops_impl": "UniqueAllResult UniqueCountsResult UniqueInverseResult",
@@ -103,15 +103,8 @@ NAMED = {
 """The constants, functions and classes that a result may hold."""
 BIT_GENERATORS = "MT19937 PCG64 PCG64DXSM"
 POLYNOMIALS = ("poly1d", "Polynomial", "Chebyshev", "Hermite", "HermiteE", "Laguerre", "Legendre")
-ARROW_TYPES = {
-    **{f"{kind.lower()}{bits}": f"{kind}{bits}" for kind in ("Int", "UInt") for bits in (8, 16, 32, 64)},
-    "bool": "boolean",
-    "float": "Float32",
-    "double": "Float64",
-    "string": "string",
-    "large_string": "string",
-}
-"""A column that pyarrow holds travels as the type of pandas that holds the same."""
+MAX_STEPS = 10_000
+"""pandas applies some offsets step by step."""
 SHARED = frozenset(("ndarray", "DataFrame", "Series", "RandomState", "Generator"))
 """Like an estimator, each of these comes back as one object wherever it occurs."""
 SPARSE_PARTS = {
@@ -124,7 +117,7 @@ _places: dict[tuple[int, int], list[str]] = {}
 
 def array(code: str, shape: tuple[int, ...] | None, data: bytes, own_code: str = "", order: str = "C") -> Any:
     """Make an argument that was sent so that the sandbox could read it too. Without a shape it is a scalar."""
-    made = library("numpy").ndarray(shape or (), code, data).astype(own_code or code, order)
+    made = library("numpy").ndarray(shape or (), code, data).astype(own_code or code, order, copy=type(data) is bytes)
     return made[()] if shape is None else made
 
 
@@ -150,6 +143,35 @@ def encode(value: Any, depth: int) -> Any:
     return shared(value, "science", depth, _encoded) if is_changeable else _encoded(value, depth)
 
 
+def fields_of(value: Any) -> list[Any] | None:
+    """Return the name of its builder and its fields, or None if the caller could not build and check it."""
+    top = type(value).__module__.partition(".")[0]
+    readers = {"numpy": _of_numpy, "scipy": _of_scipy, "pandas": _of_pandas, "PIL": _of_pillow}
+    reader = part("tables").fields_of if top in {"pyarrow", "polars"} else readers.get(top, _of_sklearn)
+    fields: list[Any] | None = reader(value)
+    if fields is None and (place := _place(CLASSES, type(value))) and can_be_checked(value):
+        content = next((base(value) for base in (tuple, dict) if isinstance(value, base)), None)
+        state = {name: held for name, held in getattr(value, "__dict__", {}).items() if name != "_stop_words_id"}
+        fields = ["instance", *place, content, state]
+    return fields
+
+
+def can_be_checked(value: Any) -> bool:
+    """False for an honest estimator that the caller's `check_estimator` would refuse."""
+    if not any(str(base.__module__).startswith("sklearn.") for base in type(value).__mro__):
+        return True
+    get = getattr(value, "__dict__", {}).get
+    distances = (get("effective_metric_params_") or {}).values()
+    return not (
+        (get("_predictors") and get("_preprocessor") is not None)
+        or (get("_dual_coef_") is not None and (callable(get("kernel")) or get("kernel") == "precomputed"))
+        or (get("n_trees_per_iteration_") and get("init") not in (None, "zero"))
+        or (get("memory") is not None or get("input", "content") != "content")
+        or not all(each is None or isinstance(each, library("numbers").Real) for each in distances)
+        or max(get(name) or 1 for name in ("n_jobs", "_n_threads", "n_threads")) > 64
+    )
+
+
 def _encoded(value: Any, depth: int) -> Any:
     kind, numpy = type(value), sys.modules.get("numpy")
     if numpy and isinstance(value, numpy.ndarray | numpy.dtype) and getattr(value, "dtype", value).metadata:
@@ -158,16 +180,11 @@ def _encoded(value: Any, depth: int) -> Any:
         if value.dtype.char in "gG":
             raise TypeError("the result has long doubles, which differ among machines: return .astype(float) of it")
         order = "F" if value.flags.fnc else "C"
-        blobs.append(value.tobytes(order))
+        blobs.append(
+            value.ravel(order).view("u1").data if value.nbytes and "is alone" in choices else value.tobytes(order)
+        )
         return {"science": ["array", value.dtype.str, list(value.shape), order, {"view": len(blobs[-1])}]}
-    top = kind.__module__.partition(".")[0]
-    fields = {"numpy": _of_numpy, "scipy": _of_scipy, "pandas": _of_pandas, "PIL": _of_pillow}.get(top, _of_sklearn)(
-        value
-    )
-    if fields is None and (place := _place(CLASSES, kind)):
-        content = next((base(value) for base in (tuple, dict) if isinstance(value, base)), None)
-        state = {name: held for name, held in getattr(value, "__dict__", {}).items() if name != "_stop_words_id"}
-        fields = ["instance", *place, content, state]
+    top, fields = kind.__module__.partition(".")[0], fields_of(value)
     if fields is None:
         raise TypeError(
             f"the result has a {kind.__name__} of {top}, which cannot come back: return its arrays or numbers"
@@ -237,10 +254,15 @@ def _of_scipy(value: Any) -> list[Any] | None:
             "sparse",
             name,
             *map(int, value.shape),
-            *(getattr(held, part) for part in SPARSE_PARTS[held.format].split()),
+            *(getattr(held, each) for each in SPARSE_PARTS[held.format].split()),
         ]
-    if name.endswith("_frozen") and type(value.dist) in map(type, vars(library("scipy.stats")).values()):
-        return ["distribution", value.dist.name, value.args, value.kwds]
+    if (
+        name.endswith("_frozen")
+        and hasattr(value, "kwds")
+        and type(value.dist) in map(type, vars(library("scipy.stats")).values())
+    ):
+        is_plain = all(map(library("numpy").isscalar, (*value.args, *value.kwds.values())))
+        return ["distribution", value.dist.name, value.args, value.kwds] if is_plain else None
     return ["inverse hessian", value.sk, value.yk] if name == "LbfgsInvHessProduct" else None
 
 
@@ -248,12 +270,36 @@ def _column(value: Any) -> Any:
     return value.to_numpy() if isinstance(value.dtype, library("numpy").dtype) else value.array
 
 
-def _frequency(offset: Any) -> str | None:
-    """Return the name of an offset, unless it has more than its name says."""
-    with suppress(ValueError):
-        if offset is not None and library("pandas").tseries.frequencies.to_offset(offset.freqstr) == offset:
-            return str(offset.freqstr)
+def is_offset_field(value: Any) -> bool:
+    plain = {"builtins": "NoneType bool int float str", "datetime": "time timedelta", "numpy": "datetime64"}
+    kinds = map(type, value if type(value) is tuple else [value])
+    return all(kind.__name__ in plain.get(kind.__module__, "").split() for kind in kinds)
+
+
+def _of_offset(offset: Any) -> list[Any] | None:
+    offsets, name = library("pandas").offsets, type(offset).__name__
+    keywords = {key: held for key, held in offset.kwds.items() if key != "calendar"}  # it follows from the others
+    if all(map(is_offset_field, keywords.values())) and (
+        isinstance(offset, offsets.Tick) or abs(offset.n) <= MAX_STEPS
+    ):
+        with suppress(KeyError, TypeError, ValueError):
+            again = vars(offsets)[name](offset.n, offset.normalize, **keywords)
+            if again == offset and _working_days(again) == _working_days(offset):
+                return ["offset", name, offset.n, offset.normalize, keywords]
     return None
+
+
+def _working_days(offset: Any) -> Any:
+    calendar = offset.kwds.get("calendar")
+    return calendar and (calendar.weekmask.tolist(), calendar.holidays.tolist())
+
+
+def _has_own_labels(value: Any, name: str) -> bool:
+    """Whether pandas would have to compare instances of the caller's classes in order to build it."""
+    labels = list(value.names) if name.endswith("Index") else [value.name] if name == "Series" else []
+    for index in value.levels if name == "MultiIndex" else [value.categories] if name == "CategoricalDtype" else ():
+        labels += list(index) if index is not None and index.dtype == object else ()
+    return any(key_of(kind) is not None and not hasattr(kind, "__members__") for kind in set(map(type, labels)))
 
 
 def _text_type(kind: Any) -> str:
@@ -265,6 +311,8 @@ def _text_type(kind: Any) -> str:
 def _of_pandas(value: Any) -> list[Any] | None:
     pandas, name = library("pandas"), type(value).__name__
     match name:
+        case _ if _has_own_labels(value, name):
+            return None
         case "DataFrame" | "Series" if not value.flags.allows_duplicate_labels:
             return ["unique labels", value.set_flags(allows_duplicate_labels=True)]
         case "DataFrame":
@@ -278,15 +326,16 @@ def _of_pandas(value: Any) -> list[Any] | None:
         case "Index" | "CategoricalIndex" | "IntervalIndex" | "PeriodIndex":
             return ["index", value.name, _column(value), None]
         case "DatetimeIndex" | "TimedeltaIndex":
-            if (frequency := _frequency(value.freq)) is None and value.freq is not None:
+            if (frequency := value.freq) is not None and not _of_offset(frequency):
+                frequency = None
                 note(f"an index has come back without its freq, {value.freq}")
             return ["index", value.name, _column(value), frequency]
         case "NumpyExtensionArray" if value.dtype.kind in "biufc":
             return ["wrapped", value.to_numpy()]
         case "SparseArray" if value.dtype.kind in "biuf":
             return ["sparse column", value.to_dense(), value.fill_value, value.kind]
-        case "ArrowExtensionArray" if (held := str(value.dtype.pyarrow_dtype)) in ARROW_TYPES:
-            return ["arrow column", held, value.astype(ARROW_TYPES[held])]
+        case "ArrowExtensionArray":
+            return ["arrow column", value.__arrow_array__()]
         case "StringDtype":
             return ["pandas type", _text_type(value)]
         case "ArrowDtype" | "SparseDtype" | "NumpyEADtype":
@@ -310,8 +359,8 @@ def _of_pandas(value: Any) -> list[Any] | None:
             return ["intervals", value.left, value.right, value.closed]
         case "Timestamp" | "Timedelta" | "Period":
             return ["element", pandas.array([value])]
-    if isinstance(value, pandas.offsets.BaseOffset) and _frequency(value):
-        return ["offset", value.freqstr]
+    if isinstance(value, pandas.offsets.BaseOffset):
+        return _of_offset(value)
     return ["pandas type", value.name] if isinstance(value, pandas.api.extensions.ExtensionDtype) else None
 
 
@@ -326,12 +375,6 @@ def _of_pillow(value: Any) -> list[Any] | None:
 
 def _of_sklearn(value: Any) -> list[Any] | None:
     name = type(value).__name__
-    # The caller could not check these, and would refuse the whole result.
-    has_categories = name.startswith("HistGradientBoosting") and vars(value).get("_preprocessor") is not None
-    has_own_kernel = hasattr(value, "_dual_coef_") and (callable(value.kernel) or value.kernel == "precomputed")
-    if has_categories or has_own_kernel:
-        what = "categories" if has_categories else "a kernel of its own"
-        raise TypeError(f"the result has a {name} with {what}, which cannot come back: return its predictions")
     if name == "Tree":
         state = value.__getstate__()
         return ["tree", value.n_features, value.n_classes, state["max_depth"], state["nodes"], state["values"]]

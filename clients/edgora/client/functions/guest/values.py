@@ -1,13 +1,18 @@
 """Turns a result into JSON's types. Whatever JSON lacks is an object with one key, which names the type."""
 
 import sys
+from contextlib import suppress
 from typing import Any
 
-from edgora.client.functions.guest.calls import PLAIN, blobs, indexes, made, part
+from edgora.client.functions.guest.calls import PLAIN, blobs, choices, indexes, made, part
 
 MAX_DEPTH = 200
 """The deepest nesting of a result. JSON takes up to three levels for each, and Python recurses 1,000 deep."""
 _keys: dict[int, int] = indexes["keys"]
+
+
+class TooDeep(ValueError):
+    """The whole result is then pickled, and not only its deepest part."""
 
 
 def each(container: Any, depth: int) -> list[Any]:
@@ -25,13 +30,9 @@ def each_or_missing(container: Any, depth: int) -> list[Any]:
         return each(values, depth)
     encoded, errors = [], []
     for value in values:
-        blob_count, met_count = len(blobs), len(meetings.met)
         try:
             encoded.append(encode(value, depth + 1))
         except TypeError as error:
-            del blobs[blob_count:]
-            while len(meetings.met) > met_count:
-                meetings.dropped.append(meetings.met.popitem())
             encoded.append({"missing": [str(error)]})
             errors.append(str(error))
     if len(errors) == len(values):
@@ -42,17 +43,17 @@ def each_or_missing(container: Any, depth: int) -> list[Any]:
 
 
 def strictly(container: Any, depth: int) -> list[Any]:
-    """Like `each`, for keys and labels, in which no part may be missing."""
-    meetings = Meetings.current or Meetings({})
-    was_strict, meetings.is_strict = meetings.is_strict, True
+    """Like `each`, for keys and labels, in which no part may be missing or opaque."""
+    was_strict, Meetings.is_strict = Meetings.is_strict, True
     try:
         return each(container, depth)
     finally:
-        meetings.is_strict = was_strict
+        Meetings.is_strict = was_strict
 
 
 def note(text: str) -> None:
     """Tell the caller that its result is not quite what the function has returned."""
+    Meetings.changes += 1
     if Meetings.current is not None:
         Meetings.current.notes[text] = None
 
@@ -73,6 +74,9 @@ class Meetings:
     """The changeable objects that one result has had so far, by their ids."""
 
     current: "Meetings | None" = None
+    is_strict = False
+    changes = 0
+    """How many parts of all results have become opaque, or have got a note."""
 
     def __init__(self, numbers: dict[int, int]) -> None:
         self.met: dict[int, object] = {}
@@ -80,15 +84,15 @@ class Meetings:
         """Of those that occur more than once."""
         self.dropped: list[object] = []
         """Those inside a part that is left out. They are kept, so that no other gets one of their ids."""
+        self.pickled: set[int] = set()
         self.notes: dict[str, None] = {}
-        self.is_strict = False
 
 
 def within(meetings: Meetings | None, value: object, depth: int) -> Any:
     """Without `meetings`, an object is encoded anew wherever it occurs."""
     outer, Meetings.current = Meetings.current, meetings
     limit = sys.getrecursionlimit()
-    sys.setrecursionlimit(max(limit, 10 * MAX_DEPTH))
+    sys.setrecursionlimit(max(limit, 16 * MAX_DEPTH))
     try:
         return encode(value, depth)
     finally:
@@ -98,8 +102,14 @@ def within(meetings: Meetings | None, value: object, depth: int) -> Any:
 
 def whole(value: object) -> Any:
     """Encode a result. That takes a second pass if it has an object twice."""
-    mark, first = len(blobs), Meetings({})
+    mark, first, changes = len(blobs), Meetings({}), Meetings.changes
     encoded = within(first, value, 0)
+    if "unpickle" in choices and changes != Meetings.changes:  # in one pickle, its parts stay exact and share objects
+        end = len(blobs)
+        with suppress(Exception):
+            encoded = part("pickles").encode(value, 0)
+            del blobs[mark:end]
+            return encoded
     sys.stderr.writelines(f"edgora: warning: {text}\n" for text in first.notes)
     if not first.numbers:
         return encoded
@@ -131,8 +141,38 @@ def encode(value: Any, depth: int) -> Any:
         return value
     if kind is int:
         return value if value.bit_length() < 64 else {"int": hex(value)}
+    meetings = Meetings.current
+    marks = len(blobs), len(meetings.met) if meetings else 0
+    if meetings and Meetings.is_strict and id(value) in meetings.pickled:
+        raise TypeError(f"the result has a {kind.__name__} among its keys or labels, which cannot come back")
+    try:
+        return _as_data(value, kind, depth)
+    except (TypeError, ValueError, AttributeError) as error:
+        _forget_since(*marks)
+        if Meetings.is_strict or (depth and isinstance(error, TooDeep)):  # what holds it is pickled instead
+            raise
+        try:
+            encoded = shared(value, "opaque", depth, part("pickles").encode)
+        except MemoryError:
+            raise
+        except Exception:  # a class may refuse pickle with any exception
+            _forget_since(*marks)
+            raise error from None
+    Meetings.changes += 1
+    if meetings:
+        meetings.pickled.add(id(value))
+    return encoded
+
+
+def _forget_since(blob_count: int, met_count: int) -> None:
+    del blobs[blob_count:]
+    while (meetings := Meetings.current) and len(meetings.met) > met_count:
+        meetings.dropped.append(meetings.met.popitem())
+
+
+def _as_data(value: Any, kind: type, depth: int) -> Any:
     if depth >= MAX_DEPTH:
-        raise ValueError(f"the result is nested more than {MAX_DEPTH} deep")
+        raise TooDeep(f"the result is nested more than {MAX_DEPTH} deep")
     if kind in _CONTAINERS:
         return shared(value, kind.__name__, depth, _CONTAINERS[kind])
     if kind in {tuple, frozenset}:

@@ -12,10 +12,11 @@ from importlib import import_module
 from types import FunctionType, NoneType
 from typing import Any
 
-from edgora.client.functions.forms import Allowance, Missing, array_of, is_library_type, malformed, of, require
+from edgora.client.functions.forms import Allowance, Missing, array_of, is_library_type, malformed, of, private, require
 from edgora.client.functions.guest.instances import fields_of
 from edgora.client.functions.guest.science import LIBRARIES
 from edgora.client.functions.handed import OPTIONS, parts_of
+from edgora.client.functions.opaque import Opaque
 
 __all__ = ["check_estimator", "checked_tree"]
 
@@ -76,13 +77,12 @@ def _checked_depth(inner: Any, left: Any, right: Any, features: Any, width: int)
 
 
 def checked_tree(width: int, classes: Any, depth: int, nodes: Any, values: Any) -> Any:
-    trees = import_module("sklearn.tree._tree")
-    require(nodes.dtype == trees.NODE_DTYPE and classes.dtype == "intp", "no nodes")
+    require(nodes.dtype == private("sklearn.tree._tree", "NODE_DTYPE") and classes.dtype == "intp", "no nodes")
     _array(values, "f", len(nodes), len(classes), classes.max())
     left, right = nodes["left_child"], nodes["right_child"]
     require(classes.min() > 0 and (right[left == -1] == -1).all(), "a leaf with a child")
     require(_checked_depth(left != -1, left, right, nodes["feature"], width) <= depth <= len(nodes), "a wrong depth")
-    tree = trees.Tree(width, classes, len(classes))
+    tree = private("sklearn.tree._tree", "Tree")(width, classes, len(classes))
     tree.__setstate__({"max_depth": depth, "node_count": len(nodes), "nodes": nodes, "values": values})
     return tree
 
@@ -132,7 +132,7 @@ def _boosting(fields: _Fields, allowance: Allowance, *, classifies: bool) -> Non
 
 def _histogram_boosting(fields: _Fields, allowance: Allowance) -> None:
     require(fields["_preprocessor"] is None and "_in_fit" not in fields, "histogram boosting with categories")
-    known = import_module("sklearn.ensemble._hist_gradient_boosting.common").PREDICTOR_RECORD_DTYPE
+    known = private("sklearn.ensemble._hist_gradient_boosting.common", "PREDICTOR_RECORD_DTYPE")
     allowance.spend(len(of(list, fields["_predictors"])))
     for tree in (each for stage in fields["_predictors"] for each in of(list, stage)):
         require(is_library_type(tree, "sklearn", "TreePredictor"), "no tree")
@@ -219,7 +219,7 @@ def _is_callers_code(value: Any) -> bool:
     """Whether it can be called, and is not of a library that a result may name."""
     owner = value if issubclass(type(value), type | FunctionType) else type(value)
     is_listed = str(owner.__module__).partition(".")[0] in {*LIBRARIES, "builtins"}
-    return callable(value) and owner is not Missing and (not is_listed or owner.__name__ == "method")
+    return callable(value) and owner not in (Missing, Opaque) and (not is_listed or owner.__name__ == "method")
 
 
 def _require_callers_options(fields: _Fields, texts: Collection[str], allowance: Allowance) -> None:

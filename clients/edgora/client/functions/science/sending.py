@@ -6,6 +6,7 @@ from contextvars import Context
 from functools import partial
 from typing import Any
 
+from edgora.client.functions.forms import private
 from edgora.client.functions.reducers import Call
 
 __all__ = ["changed_numpy_settings", "is_generator", "library_settings", "reduce_native"]
@@ -47,7 +48,7 @@ def library_settings(libraries: Collection[str]) -> Iterator[tuple[str, Call]]:
         yield "numpy's handling of errors", Call(partial(numpy.seterr, **numpy.geterr()), ())
         yield "numpy's print options", Call(partial(numpy.set_printoptions, **numpy.get_printoptions()), ())
     if sklearn := loaded.get("sklearn"):
-        usual = vars(sys.modules["sklearn._config"])["_global_config"]
+        usual = private("sklearn._config", "_global_config")
         if changed := {name: value for name, value in sklearn.get_config().items() if value != usual[name]}:
             yield "scikit-learn's configuration", Call(partial(sklearn.set_config, **changed), ())
     if pandas := loaded.get("pandas"):

@@ -17,18 +17,30 @@ from math import prod
 from types import NoneType
 from typing import Any, NamedTuple
 
-from edgora.client.functions.forms import Allowance, Form, array_of, exactly, is_library_type, list_of, of, require
+from edgora.client.functions.forms import (
+    Allowance,
+    Form,
+    array_of,
+    exactly,
+    is_library_type,
+    list_of,
+    of,
+    private,
+    require,
+)
 from edgora.client.functions.guest import instances
 from edgora.client.functions.guest.science import (
-    ARROW_TYPES,
     BIT_GENERATORS,
     CLASSES,
     LOSSES,
+    MAX_STEPS,
     NAMED,
     POLYNOMIALS,
     SHARED,
     SPARSE_PARTS,
+    is_offset_field,
 )
+from edgora.client.functions.science import tables
 from edgora.client.functions.science.estimators import checked_tree
 
 __all__ = ["build", "is_shareable", "is_zone"]
@@ -58,7 +70,7 @@ def _pandas() -> Any:
 
 def _listed(table: Mapping[str, str], module: str, name: str) -> Any:
     require(name in table[module].split(), "a name that is not listed")
-    return import_module(f"{module}.{name}") if name == "numpy" else getattr(import_module(module), name)
+    return import_module(f"{module}.{name}") if name == "numpy" else private(module, name)
 
 
 # ---- the forms of fields
@@ -78,6 +90,10 @@ def _matching(pattern: re.Pattern[str]) -> Form:
 
 def _of_pandas(*bases: str) -> Form:
     return lambda value: is_library_type(value, "pandas", *bases)
+
+
+def _of_arrow(*bases: str) -> Form:
+    return lambda value: is_library_type(value, "pyarrow", *bases)
 
 
 def _is_size(value: Any) -> bool:
@@ -126,6 +142,8 @@ def _is_level(index: Any) -> bool:
         return len(index) <= _MAX_RANGE
     if is_library_type(index, "pandas", "MultiIndex"):  # its own levels were checked
         return True
+    if is_library_type(index, "pandas", "Index") and type(index.dtype).__name__ == "ArrowDtype":
+        return bool(len(index) <= 8 * index.nbytes)
     return is_library_type(index, "pandas", "Index") and (index.dtype != "O" or all(map(_is_label, index.to_numpy())))
 
 
@@ -326,12 +344,12 @@ def _range(name: Any, start: int, stop: int, step: int) -> Any:
     return _pandas().RangeIndex(start, stop, step, name=name)
 
 
-def _index(name: Any, column: Any, frequency: str | None) -> Any:
+def _index(name: Any, column: Any, frequency: Any) -> Any:
     require(column.dtype.kind not in "SU", "no labels")
     index = _pandas().Index(column, column.dtype, name=name, tupleize_cols=False)
     if frequency is None:
         return index
-    require(len(frequency) <= 64 and _of_pandas("DatetimeIndex", "TimedeltaIndex")(index), "no frequency")
+    require(_of_pandas("DatetimeIndex", "TimedeltaIndex")(index), "no frequency")
     return type(index)(index, freq=frequency)
 
 
@@ -396,8 +414,15 @@ def _interval(left: Any, right: Any, closed: str) -> Any:
     return _pandas().Interval(left, right, closed)
 
 
-def _offset(name: str) -> Any:
-    return _pandas().tseries.frequencies.to_offset(name)
+def _offset(name: str, count: int, normalize: bool, keywords: dict[str, Any]) -> Any:
+    offsets = _pandas().offsets
+    require(issubclass(kind := vars(offsets)[name], offsets.BaseOffset), "no offset")
+    require(issubclass(kind, offsets.Tick) or abs(count) <= MAX_STEPS, "an offset of too many steps")
+    return kind(count, normalize, **keywords)
+
+
+def _is_offsets_keywords(value: Any) -> bool:
+    return type(value) is dict and all(map(_TEXT, value)) and all(map(is_offset_field, value.values()))
 
 
 def _wrapped(array: Any) -> Any:
@@ -416,9 +441,8 @@ def _unique_labels(allowance: Allowance, table: Any) -> Any:
     return table
 
 
-def _arrow_column(name: str, column: Any) -> Any:
-    require(column.dtype.name == ARROW_TYPES[name], "a column of another type")
-    return column.astype(_pandas().ArrowDtype(import_module("pyarrow").type_for_alias(name)))
+def _arrow_column(column: Any) -> Any:
+    return _pandas().arrays.ArrowExtensionArray(column)
 
 
 def _element(column: Any) -> Any:
@@ -492,7 +516,7 @@ _BUILDERS: Mapping[str, _Builder] = {
         lambda part: _INDEX(part) or _ARRAY(part) or type(part) in {int, NoneType},
         allocates=True,
     ),
-    "index": _Builder(_index, (_is_label, _is_column, _OPTIONAL_TEXT)),
+    "index": _Builder(_index, (_is_label, _is_column, lambda step: step is None or _of_pandas("BaseOffset")(step))),
     "categories": _Builder(_categories, (array_of("i", 1), _of_pandas("CategoricalDtype"))),
     "category type": _Builder(
         _category_type, (lambda names: names is None or _is_level(names), exactly(bool, NoneType)), allocates=True
@@ -505,14 +529,34 @@ _BUILDERS: Mapping[str, _Builder] = {
     "intervals": _Builder(_intervals, (_INDEX, _INDEX, _among("left", "right", "both", "neither")), allocates=True),
     "element": _Builder(_element, (_of_pandas("DatetimeArray", "TimedeltaArray", "PeriodArray", "IntervalArray"),)),
     "interval": _Builder(_interval, (_is_end, _is_end, _TEXT)),
-    "offset": _Builder(_offset, (_matching(re.compile(r"[\w-]{1,32}")),)),
+    "offset": _Builder(_offset, (_TEXT, _INT, _FLAG, _is_offsets_keywords)),
     "unique labels": _Builder(_unique_labels, (_of_pandas("DataFrame", "Series"),), allocates=True),
     "wrapped": _Builder(_wrapped, (array_of("biufc", 1),)),
     "sparse column": _Builder(
         lambda dense, fill, kind: _pandas().arrays.SparseArray(dense, fill_value=fill, kind=kind),
         (array_of("biuf", 1), _is_number, _among("integer", "block")),
     ),
-    "arrow column": _Builder(_arrow_column, (_TEXT, _of_pandas("BaseMaskedArray", "BaseStringArray"))),
+    "arrow column": _Builder(_arrow_column, (_of_arrow("ChunkedArray"),)),
+    "arrow": _Builder(
+        tables.array,
+        (
+            _TEXT,
+            list_of(exactly(str, int, bool, NoneType)),
+            _is_size,
+            list_of(exactly(bytes, NoneType)),
+            list_of(tables.is_label),
+        ),
+        tables.is_array,
+        allocates=True,
+    ),
+    "chunks": _Builder(tables.chunks, (), tables.is_array),
+    "table": _Builder(
+        tables.table,
+        (_among("Table", "RecordBatch"), tables.is_metadata, list_of(tables.is_label)),
+        _of_arrow("Array", "ChunkedArray"),
+        allocates=True,
+    ),
+    "polars": _Builder(tables.polars_table, (_among("DataFrame", "Series"), _of_arrow("Table"))),
     "letters": _Builder(_letters, (exactly(str, bytes),)),
     "seeds": _Builder(_seeds, (lambda entropy: _is_seed(entropy) or list_of(_is_seed)(entropy), _SHAPE, _is_size)),
     "polynomial": _Builder(_polynomial, (_among(*POLYNOMIALS), _TEXT, array_of("biufc", 1)), array_of("iufc", 1)),
