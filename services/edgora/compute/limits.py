@@ -56,6 +56,10 @@ class Limits:
     """For an environment: each millisecond of the run uses the fuel of so many cores."""
     is_shared: bool = False
     """Whether the plaintext is a `SharedInput`, whose runs have their own limits within these."""
+    valued_speed: int = 0
+    """For its executor: end before a further run that would make the task slow at this speed (`times.is_slow`)."""
+    filed_fuel: int = 0
+    """For its auditors: end after the run with which the executor did."""
 
     def __post_init__(self) -> None:
         largest = RUNTIMES[WASI]  # the ledger holds an offer to the limits of its own runtime

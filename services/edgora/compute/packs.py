@@ -1,7 +1,8 @@
 """Runs a pack (`wire.tasks.packs`): the same module on one input after another.
 
 A run that ends OK or TRAP is recorded in the pack's output. Any other ending is that of the whole task, with the fuel
-of all runs so far. In a shared task (`wire.tasks.shares`), a run that meets its own limit is recorded too.
+of all runs so far. In a shared task (`wire.tasks.shares`), a run that meets its own limit is recorded too,
+and a later run that would make the task slow is left out unpaid. So only the first can cost more than its fuel.
 
 A pack can also be stopped between two runs. Each start is charged first, so that no two places at
 which it can stop have the same fuel, and `Limits.stop_fuel` leads an auditor to the very same one.
@@ -18,6 +19,7 @@ from edgora.compute.limits import Limits, Progress, RunResult
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import WireError
+from edgora.wire.market.times import ordinary_ms
 from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import START_FUEL, PackedRun, PackInput, PackOutput
@@ -71,11 +73,16 @@ def run_pack(
         return ending(ResultCode.OUTPUT, RunLog(reason, output_wanted=wanted))
 
     for one_input in pack.inputs:
-        if fuel and (fuel >= pack.enough_fuel or size >= pack.enough_bytes):
+        if fuel and (fuel >= pack.enough_fuel or size >= pack.enough_bytes or fuel == limits.filed_fuel):
             break
+        cpu_ms = None if limits.cpu_ms is None else limits.cpu_ms - cpu_us // 1000
+        spare_ms = None
+        if shares and limits.valued_speed and cpu_ms is not None:
+            cpu_ms = spare_ms = min(cpu_ms, ordinary_ms(fuel, limits.valued_speed) - cpu_us // 1000)
+            if spare_ms <= 0:
+                break
         fuel += SHARE_FUEL if limits.is_shared else START_FUEL
         wall_ms = limits.wall_ms - int(1000 * (time.monotonic() - started_s))
-        cpu_ms = None if limits.cpu_ms is None else limits.cpu_ms - cpu_us // 1000
         stop_fuel = None if limits.stop_fuel is None else limits.stop_fuel - fuel
         if fuel >= limits.fuel:
             return ending(ResultCode.OUT_OF_FUEL, RunLog(f"out of fuel: the limit is {limits.fuel:,}"))
@@ -99,7 +106,11 @@ def run_pack(
         began_s = time.thread_time()
         result = run(given, left, RunProgress(progress, fuel, cpu_us // 1000))
         # A run reports whole milliseconds, which a short one does not reach. A long one is in another process.
-        cpu_us += max(1000 * result.cpu_ms, int(10**6 * (time.thread_time() - began_s)))
+        took_us = max(1000 * result.cpu_ms, int(10**6 * (time.thread_time() - began_s)))
+        if spare_ms is not None and (result.code is ResultCode.SLOW or took_us > 1000 * spare_ms):
+            fuel -= SHARE_FUEL
+            break
+        cpu_us += took_us
         if result.tariff_fuel is not None:
             tariff_fuel = max(tariff_fuel, fuel + result.tariff_fuel)
         fuel += result.fuel_used

@@ -24,7 +24,7 @@ from edgora.market.model.records import Conviction, Server, Task
 from edgora.market.model.rules import Refusal, require
 from edgora.market.payments import facts, settlement, stakes
 from edgora.market.queries import BatchView, MarketView, RoundView
-from edgora.market.tasks import absence, checks, debts, lifecycle, packs, rounds, standstills
+from edgora.market.tasks import absence, checks, debts, full_table, lifecycle, packs, rounds, standstills
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.encoding.eip712 import Domain
@@ -255,6 +255,7 @@ class Market(MarketView):
     def _task(self, sender: bytes, payload: TaskPayload, dry: bool) -> bytes:
         admitted = checks.task(self.execution, sender, payload)
         if not dry:
+            full_table.make_room(self.execution)
             lifecycle.open_task(self.execution, admitted.offer_id, admitted.offer, admitted.voucher)
         return admitted.offer_id
 

@@ -101,6 +101,7 @@ SENTENCES = {
     # how a task ended
     "SETTLED": "paid by batch {0}",
     "EXPIRED": "expired: no server could have met the deadline of {0:unix_ms} any more at {1:unix_ms}",
+    "DISPLACED": "dropped from a full table: with {0:,} open tasks, its account had the most for its deposit",
     "CANCELLED": "cancelled by its device",
     "DONE_LATE": "late: server {0} was done {1:,} ms after the deadline",
     "DEADLINE_SHORT": "late: its deadline left server {0} less time than a busy server may take; set a later one",

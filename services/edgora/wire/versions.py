@@ -115,6 +115,10 @@ class RuleSet:
     """Whether a round opens follows from the state alone, and not from what the search of an earlier block found."""
     blank_unconfirmed_leaves: bool = False
     """The leaf of a task with VERIFY has a result's digest only if f + 1 servers have filed that result."""
+    accounts_take_turns: bool = False
+    """Scarce room goes to the account that holds least, and a full table drops a task of the one that has most."""
+    measured_time: bool = False
+    """Native work is paid by the time that it took, and a shared task ends before a call that would make it slow."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -215,7 +219,11 @@ _FIFTH = replace(
 )
 _SIXTH = replace(
     _FIFTH,
-    changes="Every block looks for tasks that can be placed. A verified task shows the chain only a confirmed result.",
+    changes="Every block looks for tasks that can be placed. A verified task shows the chain only a confirmed result. "
+    "When room is scarce, accounts take turns. Native work pays for its measured time. "
+    "A slow call does not stop the others in its shared task.",
+    accounts_take_turns=True,
+    measured_time=True,
     searches_every_block=True,
     blank_unconfirmed_leaves=True,
 )

@@ -82,6 +82,13 @@ MARGINS = (
         lambda scene, outcome: outcome.bill * rests_on_its_word(scene, outcome),
     ),
     Margin(
+        "a verified native run may take half as long again as its verifier's",
+        Fraction(2, 5),
+        lambda scene, outcome: (
+            _of_faulty(outcome.run_pay) * (scene.is_native and scene.verify and outcome.executor in outcome.deviants)
+        ),
+    ),
+    Margin(
         "a stop or a draw comes a moment later",
         Fraction(3, 100),
         lambda _, outcome: outcome.bill * outcome.was_cut_short,

@@ -120,11 +120,30 @@ async def _send_what_nobody_can_run(turn: Turn[Neighbours, None]) -> None:
     await asyncio.gather(*(send(client) for client in turn.message.clients for _ in range(3)))
 
 
+async def _flood(turn: Turn[Neighbours, None]) -> None:
+    """One account has five times the tasks that the servers hold, at a higher price and with higher limits."""
+    order = Order(
+        module=bare_program().module,
+        plaintext=ProgramInput(("program", "ordinary")).pack(),
+        fuel_limit=_FUEL,
+        run_ms=1000 * _SHORT_S,
+        output_octets=1024,
+        memory_pages=2 * _PACK_BYTES // PAGE,
+        runtime=WASI,
+        price=_BID,
+        auditable=False,
+    )
+    for _ in range(_PACKS):
+        with suppress(EdgoraError):
+            await turn.message.clients[0].submit(order)
+
+
 NEIGHBOUR = Step[Neighbours, None](
     "neighbour",
     Actor.FAULTY_USER,
     {
         "idle": _hold_idle_packs,
+        "flood": _flood,
         "trickle": _trickle,
         "busy": _crowd_the_cores,
         "near-deadline": _sign_near_deadlines,

@@ -81,7 +81,7 @@ def violations(scene: Scene, case: Case, outcome: Outcome) -> Iterator[tuple[str
                 f"server {server}, which has only crashed," if server in outcome.crashed else f"honest server {server}"
             )
             yield "stake", f"{who} is fined {format_money(wei)} for a task of {format_money(outcome.worth)}"
-    if scene.is_native and dict(case).keys() == {FUNCTION.name} and 100 * outcome.bill < 99 * outcome.worth:
+    if scene.is_native and dict(case).keys() == {FUNCTION.name} and 100 * outcome.bill < 99 * _price_of_run(outcome):
         yield "gain", f"a function has its runs for {format_money(outcome.bill)}"
     if dict(case).keys() == {NEIGHBOUR.name} and outcome.longest_wait_ms > _LONGEST_WAIT_MS:
         yield "turn", f"the user waits {outcome.longest_wait_ms // 1000} s for a server"
@@ -96,6 +96,12 @@ def violations(scene: Scene, case: Case, outcome: Outcome) -> Iterator[tuple[str
     is_faulty_user = any(STEPS[step].actor is Actor.FAULTY_USER for step, _ in case if step != NEIGHBOUR.name)
     if not is_faulty_user and (wrong := _wrong_to_user(scene, case, outcome)):
         yield "user", wrong
+
+
+def _price_of_run(outcome: Outcome) -> float:
+    """What the time of the last executor is worth."""
+    runs_s = [] if outcome.executor is None else outcome.runs_s[outcome.executor]
+    return outcome.worth * min(1, max(runs_s, default=FUEL_LIMIT) * SPIN_SPEED / FUEL_LIMIT)
 
 
 def _wrong_to_server(outcome: Outcome) -> str | None:

@@ -237,7 +237,8 @@ class _Runner:
 
     async def run(self, job: Job) -> RunResult:
         if not kind_of(job.runtime).is_repeatable:
-            return await self._script.take(steps.LIMIT, self._index, job, self._run)
+            run = partial(self._script.take, steps.LIMIT, self._index, send=self._run)
+            return await self._script.take(steps.TIME, self._index, job, run)
         return await self._run(job)
 
     async def _run(self, job: Job) -> RunResult:

@@ -28,6 +28,7 @@ from edgora.wire.ledger.blocks import Receipt
 from edgora.wire.market.terms import LongAdvert
 from edgora.wire.market.transactions import Advert, Draw, Held, ResultCode, ResultHash, TaskState
 from edgora.wire.tasks import peer
+from edgora.wire.tasks.environments import signed_ms
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
 from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.units import Millis
@@ -207,6 +208,15 @@ async def _stops_early(turn: Running) -> RunResult:
     return dataclasses.replace(result, cpu_ms=Millis(limits.cpu_ms or result.cpu_ms))
 
 
+def _claims_signed_time(percent: int = 100, *, waits: bool) -> Way[Job, RunResult]:
+    async def way(turn: Running) -> RunResult:
+        result, ms = await turn.send(turn.message), signed_ms(turn.message.limits.fuel) * percent // 100
+        await turn.script.sleep(waits * max(0, ms - result.wall_ms) / 1000)
+        return dataclasses.replace(result, cpu_ms=Millis(ms))
+
+    return way
+
+
 def _ends_as(code: ResultCode) -> Way[Job, RunResult]:
     async def way(_: Running) -> RunResult:
         return RunResult(code)
@@ -256,6 +266,17 @@ LIMIT = Step[Job, RunResult](
     "limit", Actor.FAULTY_SERVER, {"time": _ends_as(ResultCode.OUT_OF_FUEL), "memory": _ends_as(ResultCode.MEMORY)}
 )
 """A native server, executor or not, says without a run that a limit was met."""
+TIME = Step[Job, RunResult](
+    "time",
+    Actor.FAULTY_SERVER,
+    {
+        "lingered": _claims_signed_time(75, waits=True),
+        "dawdled": _claims_signed_time(waits=True),
+        "overstated": _claims_signed_time(waits=False),
+        "none": _times(0),
+    },
+)
+"""What a native server, executor or not, says that its run took. One that dawdles also holds its seat for that long."""
 SEAL = Step[bytes, bytes]("seal", Actor.FAULTY_SERVER, {"wrong": answers(_flipped)})
 AUDIT = Step[Job, RunResult](
     "audit",
@@ -424,7 +445,7 @@ AUDIT_STANDSTILL = Step("audit-ledger", Actor.ACCIDENT, {"still": _stands_still}
 _IN_ORDER: tuple[Step[Any, Any], ...] = (
     *(ADVERT, NEIGHBOUR, PROGRAM, FUNCTION, DEADLINE, UPLOAD, SUBMIT),
     *(SOURCE_CRASH, RUN_CRASH, RUN_STANDSTILL, CANCEL, INPUT, FILES, MODULE, UPLOAD_AGAIN),
-    *(RUN, LIMIT, SIGNED, ANSWER, CALL, CALLS, SILENCE, SEAL, HOLD, RESULT, DELIVERY, DISPUTE, DOUBT, DRAW),
+    *(RUN, LIMIT, TIME, SIGNED, ANSWER, CALL, CALLS, SILENCE, SEAL, HOLD, RESULT, DELIVERY, DISPUTE, DOUBT, DRAW),
     *(
         FILED_CRASH,
         AUDITOR_CRASH,

@@ -89,7 +89,7 @@ def file_result(execution: Execution, given: ExecutorFiling) -> None:
         execution.state.run_proofs.put(task.offer_id, RunProof(given.run_key))
     if code in PAID_CODES or (code in STOPPED_CODES and given.holders):
         by_time = execution.kind_of(task.offer).is_paid_by_time
-        task = slow_runs.with_signed_time(task) if by_time else slow_runs.with_filing(task, given.spent)
+        task = slow_runs.with_native_time(execution, task) if by_time else slow_runs.with_filing(task, given.spent)
         _handle_paid_code(execution, task, executor)
         return
     _emit_filed(execution, task, executor, audit=None)

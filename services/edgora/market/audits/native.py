@@ -6,6 +6,9 @@
     fewer have run it in two draws   DISPUTED, and free. No task can keep an honest server from filing
 
 Among 2f + 1 servers, f + 1 are honest. So the third case proves that the task does not repeat, and no liar can cause it.
+
+Under measured time a verifier files the executor's fuel, and its own time beside that. The price of a run is the
+executor's time as far as f verifiers back it. One verifier's low figure only makes the ledger wait for the others.
 """
 
 from collections.abc import Sequence
@@ -19,6 +22,7 @@ from edgora.market.tasks import lifecycle
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
 from edgora.wire.market.transactions import PAID_CODES, Reason, TaskState
+from edgora.wire.tasks.environments import backed_fuel
 
 __all__ = ["evaluate"]
 
@@ -32,25 +36,36 @@ def evaluate(execution: Execution, task: Task, *, is_draw_over: bool, is_out_of_
     runs = {server: f for server, f in sorted(filed.items()) if f.code in PAID_CODES and execution.counts(server)}
     groups = ([server for server in runs if runs[server] == filing] for filing in runs.values())
     agreeing = next((group for group in groups if len(group) > execution.f), [])
-    if not (agreeing or is_draw_over):
+    charge = _backed_charge(execution, task, list(runs))
+    awaits_timing = executor in agreeing and charge < task.charged_fuel and len(runs) <= 2 * execution.f
+    is_decided = agreeing and not awaits_timing
+    if not (is_decided or is_draw_over):
         return
-    if not agreeing and audit.number == 1 and not is_out_of_time:
+    if not is_decided and audit.number == 1 and not is_out_of_time:
         draw_auditors(execution, task, 2, seed=keccak(audit.seed + execution.block_hash), witness=None)
         return
     task = _dismiss_auditors(execution, task)
     if executor in agreeing:
         code, digest, fuel = result.filing.code, result.filing.result_digest, result.filing.fuel_used
         execution.emit(events.Verdict(task.offer_id, True, code, digest, fuel, tuple(agreeing), (), ()))
-        _pay(execution, task, agreeing)
+        _pay(execution, task, agreeing, charge)
     elif agreeing and not (task.reopened or task.run.cancel_ms) and lifecycle.can_reassign(execution, task, executor):
         excluded = tuple(sorted((*task.excluded, executor)))
         lifecycle.take_back(execution, replace(task, reopened=True, excluded=excluded), "OUTVOTED")
     elif agreeing or len(runs) > 2 * execution.f:
-        _pay(execution, task, agreeing or list(runs))
+        _pay(execution, task, agreeing or list(runs), charge)
     else:
         lifecycle.end_unpaid(
             execution, task, TaskState.DISPUTED, Reason("NO_VERDICT", task.offer_id.hex(), (executor,))
         )
+
+
+def _backed_charge(execution: Execution, task: Task, servers: Sequence[int]) -> int:
+    """With the executor's, f + 1 figures are about as large. So one of them is honest."""
+    figures = sorted(spent for server, spent in task.run.timings if server in servers)
+    if not (execution.rules.measured_time and 0 < execution.f <= len(figures)):
+        return task.charged_fuel
+    return min(task.charged_fuel, backed_fuel(figures[-execution.f], task.offer.cores))
 
 
 def _dismiss_auditors(execution: Execution, task: Task) -> Task:
@@ -64,9 +79,9 @@ def _dismiss_auditors(execution: Execution, task: Task) -> Task:
     )
 
 
-def _pay(execution: Execution, task: Task, servers: Sequence[int]) -> None:
-    units, _ = task.offer.line(task.charged_fuel)  # the contract rounds each line up
-    share = min(task.charged_fuel, min(task.offer.runs, execution.f + 1) * units // len(servers) * task.offer.LINE_FUEL)
+def _pay(execution: Execution, task: Task, servers: Sequence[int], charge: int) -> None:
+    units, _ = task.offer.line(charge)  # the contract rounds each line up
+    share = min(charge, min(task.offer.runs, execution.f + 1) * units // len(servers) * task.offer.LINE_FUEL)
     task = with_run(task, replace(task.run, charge=share if task.executor in servers else 0))
     lifecycle.finalise(execution, task)
     lifecycle.book_auditors(execution, task, ((server, share) for server in servers if server != task.executor))

@@ -31,7 +31,7 @@ __all__ = [
     "may_stop",
     "overran",
     "with_filing",
-    "with_signed_time",
+    "with_native_time",
     "with_timing",
 ]
 
@@ -76,10 +76,12 @@ def with_filing(task: Task, spent: int) -> Task:
     return with_run(task, replace(task.run, charge=_payable(task, fuel)))
 
 
-def with_signed_time(task: Task) -> Task:
-    """`with_filing` for a native run. No figure of its server counts: a stopped one pays for the ledger's time."""
+def with_native_time(execution: Execution, task: Task) -> Task:
+    """`with_filing` for a native run: the filed time, as far as the ledger's clock allows for its cores."""
     assert task.result is not None
     run, charge = task.run, task.result.filing.fuel_used
+    if execution.rules.measured_time:
+        charge = min(charge, task.offer.cores * FUEL_PER_MS * max(1, execution.now_ms - task.assigned_ms))
     if (run.cancel_ms or task.code in STOPPED_CODES) and not task.offer.is_channel:  # a call outlasts a cancel
         until_ms = run.cancel_ms + _STOP_MS if run.cancel_ms else task.offer.deadline_ms
         charge = min(charge, task.offer.cores * FUEL_PER_MS * max(0, until_ms - task.assigned_ms))

@@ -20,6 +20,7 @@ position in the chain's log.
 """
 
 from bisect import bisect_left, insort
+from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -153,6 +154,8 @@ class State:
         """The server id of each signer address."""
         self.lock_ues: dict[bytes, int] = {}
         """The number of locks of each UE that has any."""
+        self.locked_wei = Counter[bytes]()
+        """The sum of each UE's locks."""
         self.lock_deadlines: list[tuple[int, bytes]] = []
         """(deadline_s, key) of every lock, ascending."""
         self.pending: dict[int, dict[int, bytes]] = {}
@@ -276,13 +279,15 @@ class State:
     def delete_lock(self, key: bytes) -> None:
         lock = self.locks[key]
         self.lock_ues[lock.ue] -= 1
+        self.locked_wei[lock.ue] -= lock.wei
         if not self.lock_ues[lock.ue]:
-            del self.lock_ues[lock.ue]
+            del self.lock_ues[lock.ue], self.locked_wei[lock.ue]
         del self.lock_deadlines[bisect_left(self.lock_deadlines, (lock.deadline_s, key))]
         self.locks.delete(key)
 
     def _index_lock(self, key: bytes, lock: records.Lock) -> None:
         self.lock_ues[lock.ue] = self.lock_ues.get(lock.ue, 0) + 1
+        self.locked_wei[lock.ue] += lock.wei
         insort(self.lock_deadlines, (lock.deadline_s, key))
 
     def put_entry(self, order: int, entry: records.Entry) -> None:

@@ -21,6 +21,7 @@ from edgora.market.model.costs import MAX_WEI, auditable, gwei_down, gwei_up, is
 from edgora.market.model.execution import U48_MAX, Execution
 from edgora.market.model.records import Auditor, Server, Task
 from edgora.market.model.rules import Refusal, ceil_div, require, run_ms
+from edgora.market.tasks import full_table
 from edgora.wire.chain.settlement import Voucher, lock_key
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.encoding.hashing import keccak
@@ -35,7 +36,6 @@ from edgora.wire.market.transactions import (
     MAX_DESIRED_MS,
     MAX_FILES,
     MAX_INPUT,
-    MAX_OPEN,
     MAX_OPEN_PER_UE,
     MAX_OUTPUT,
     MAX_PACK_BYTES,
@@ -111,7 +111,7 @@ def task(execution: Execution, sender: bytes, payload: TaskPayload) -> CheckedOf
     source = execution.state.servers.get(offer.source)
     if source is None or not source.registered:
         raise Refusal(Code.SOURCE_UNKNOWN, offer.source)
-    require(len(execution.state.open) < MAX_OPEN, Code.TASKS_FULL, len(execution.state.open))
+    require(full_table.has_room(execution, offer.ue), Code.TASKS_FULL, len(execution.state.open))
     if (open_tasks := execution.state.open_of.get(offer.ue, 0)) >= MAX_OPEN_PER_UE:
         raise Refusal(Code.UE_TASKS_FULL, open_tasks)
     _check_settlement_lag(execution)
@@ -429,7 +429,8 @@ def result(execution: Execution, sender: bytes, filing: ResultHash) -> ExecutorF
     if task is None:
         raise Refusal(Code.TASK_UNKNOWN)
     require(filing.fuel_used <= task.offer.fuel_limit, Code.FUEL_OVER, filing.fuel_used, task.offer.fuel_limit)
-    if execution.kind_of(task.offer).is_paid_by_time and filing.code in PAID_CODES:  # clients read the cost here
+    pays_limit = execution.kind_of(task.offer).is_paid_by_time and not execution.rules.measured_time
+    if pays_limit and filing.code in PAID_CODES:  # clients read the cost here
         require(filing.fuel_used == task.offer.fuel_limit, Code.NATIVE_FUEL, filing.fuel_used, task.offer.fuel_limit)
     spent = 0
     if task.run.speed:  # it was assigned under version 3

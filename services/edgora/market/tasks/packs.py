@@ -7,6 +7,8 @@ limit for each account would not help, because accounts are free. Instead:
 - While tasks wait, a server's packs hold at most half of the room that long runs leave. They also leave enough for the
   task that has waited longest.
 - An executor closes packs that do little when others wait for their room. `wanted_room` tells it how much to free.
+
+Since version 6, `turns` takes the place of the first two wherever servers sell their cores.
 """
 
 from collections import Counter
@@ -24,7 +26,7 @@ from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.market import times
 from edgora.wire.market.transactions import LiveServer, OpenTask
 
-__all__ = ["WantedRoom", "in_turns", "wanted_room"]
+__all__ = ["WantedRoom", "in_turns", "nearest_first", "wanted_room"]
 
 
 @dataclass(slots=True)
@@ -130,16 +132,21 @@ def in_turns(
     for task in queue.packs():
         takers = [seller for seller in queue.takers(task) if lightest[seller.id] <= queue.rooms[seller.id].free]
         pack, source = queue.as_open(task), by_id.get(task.offer.source)
-        takers.sort(
-            key=lambda s: (s is not source, _is_troubled(execution, pack, s.id), -rules.pair_value(pack, s, source))
-        )
-        for seller in takers:
+        for seller in nearest_first(execution, pack, takers, source):
             room, weight = queue.rooms[seller.id], rules.pair_weight(pack, seller)
             if room.takes_pack(weight):
                 room.free, room.of_packs = room.free - weight, room.of_packs + weight
                 chosen[task.offer_id] = replace(pack, excluded=tuple(sorted({*pack.excluded, *by_id} - {seller.id})))
                 break
     return chosen
+
+
+def nearest_first(
+    execution: Execution, pack: OpenTask, takers: Sequence[LiveServer], source: LiveServer | None
+) -> list[LiveServer]:
+    return sorted(
+        takers, key=lambda s: (s is not source, _is_troubled(execution, pack, s.id), -rules.pair_value(pack, s, source))
+    )
 
 
 def _is_troubled(execution: Execution, pack: OpenTask, server: int) -> bool:

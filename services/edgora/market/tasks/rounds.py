@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from edgora.market.model import rules
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import RoundRecord, Voter
-from edgora.market.tasks import packs, soonest
+from edgora.market.tasks import packs, soonest, turns
 from edgora.market.tasks.lifecycle import assign
 from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.encoding.codec import to_u128
@@ -76,6 +76,8 @@ def placeable(
     if all(room < max(1, min_weight) for min_weight, room in rooms):  # a task weighs at least one slot's share
         return [], sellers
     placements.drop_if_stale(execution, sellers)
+    if turns.apply_to(execution, sellers):
+        return turns.next_tasks(execution, placements, sellers, opening_ms, most), sellers
     start_ms = opening_ms + execution.params.proposal_ms + execution.params.slack_ms
     due_packs = packs.in_turns(execution, placements, sellers, opening_ms) if execution.rules.packs_give_way else None
     tasks: list[OpenTask] = []
@@ -162,7 +164,8 @@ def _next_instance(execution: Execution, placement_cache: PlacementCache) -> Rou
     state.placement_dirty = bool(tasks)  # False skips this search until a change could allow a placement
     if not tasks:
         return None
-    tasks = soonest.narrowed(execution, tasks, sellers)
+    if not turns.apply_to(execution, sellers):
+        tasks = soonest.narrowed(execution, tasks, sellers)
     head = (state.meta.round + 1, execution.now_ms + params.proposal_ms, params.slack_ms)
     if not any(isinstance(task, LongOpenTask) for task in tasks):
         return RoundInstance(*head, tuple(tasks), tuple(sellers))
@@ -346,7 +349,10 @@ def close_round(execution: Execution, round_cache: RoundCache) -> None:
     round_, table = execution.state.round, round_cache.table
     assert round_ is not None
     candidates = _candidates(execution, round_cache)
-    winner = _pick_winner(execution, candidates)
+    least = len(candidates[0].plan.pairs) if turns.apply_to(execution, table.instance.servers) else 0
+    winner = _pick_winner(
+        execution, [each for each in candidates if len(each.plan.pairs) >= least]
+    )  # or it skips a turn
     at_once = round_.opened_ms == execution.now_ms
     execution.emit(_closed_event(execution, table, candidates, winner, at_once=at_once))
     for j, server in winner.plan.pairs:

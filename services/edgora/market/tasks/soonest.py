@@ -16,7 +16,7 @@ from edgora.wire.market import times
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.market.transactions import LiveServer, OpenTask
 
-__all__ = ["narrowed"]
+__all__ = ["Loads", "measured_sellers", "narrowed", "only_on"]
 
 _SPREAD_PERCENT, _SPREAD_MS = 150, 20
 """So much later still counts as equally soon, because alike hosts do not measure exactly the same speed."""
@@ -28,16 +28,25 @@ def narrowed(execution: Execution, tasks: Sequence[OpenTask], sellers: Sequence[
     """Return the tasks with the later servers excluded. A task that some server could take keeps at least one."""
     if not execution.rules.soonest_servers:
         return list(tasks)
-    with_cores = [seller for seller in sellers if seller.cores and execution.counts(seller.id)]
-    if execution.params.prefer or len(with_cores) <= execution.f:
-        if not len(execution.state.bans):
-            return list(tasks)
-        with_cores = []
-    loads = _Loads(execution, sellers, with_cores)
+    with_cores = measured_sellers(execution, sellers)
+    if not with_cores and not len(execution.state.bans):
+        return list(tasks)
+    loads = Loads(execution, sellers, with_cores)
     return [task if execution.state.tasks[task.offer_id].offer.is_channel else loads.place(task) for task in tasks]
 
 
-class _Loads:
+def measured_sellers(execution: Execution, sellers: Sequence[LiveServer]) -> list[LiveServer]:
+    """The members that sell their cores. A study has none."""
+    with_cores = [seller for seller in sellers if seller.cores and execution.counts(seller.id)]
+    return [] if execution.params.prefer or len(with_cores) <= execution.f else with_cores
+
+
+def only_on(task: OpenTask, kept: Sequence[LiveServer], *, among: Sequence[LiveServer]) -> OpenTask:
+    excluded = {*task.excluded, *(seller.id for seller in among)}.difference(seller.id for seller in kept)
+    return replace(task, excluded=tuple(sorted(excluded)))
+
+
+class Loads:
     """The runs and the room of each server, with the round's earlier tasks where greedy would put them."""
 
     def __init__(self, execution: Execution, sellers: Sequence[LiveServer], measure: Sequence[LiveServer]) -> None:
@@ -46,33 +55,38 @@ class _Loads:
         self._sellers = {seller.id: seller for seller in sellers}
         self._believed = _believed(execution, sellers, measure) if measure else {}
         self._unreached = {seller.id for seller in sellers if measure and is_unreached(execution, seller.id)}
-        self._rooms = {seller.id: rules.room_of(seller) for seller in sellers}
+        self.rooms = {seller.id: rules.room_of(seller) for seller in sellers}
         self._runs = _runs_under_way(execution)
         self._closes_ms, self._slack_ms = execution.now_ms + execution.params.proposal_ms, execution.params.slack_ms
 
     def place(self, task: OpenTask) -> OpenTask:
         source = self._sellers.get(task.source)
-        values = {
-            server: value
-            for server, seller in self._sellers.items()
-            if self._may_take(task, seller) and (value := rules.pair_value(task, seller, source)) >= 0
-        }
-        if not values:
+        takers = [
+            s for s in self._sellers.values() if self._may_take(task, s) and rules.pair_value(task, s, source) >= 0
+        ]
+        if not takers:
             return task
+        soon = self.soonest(task, takers)
+        self.add(task, soon[0])
+        return only_on(task, soon, among=takers)
+
+    def soonest(self, task: OpenTask, takers: Sequence[LiveServer]) -> list[LiveServer]:
+        """Those on which the task would end about soonest, with greedy's choice first."""
+        values = {seller.id: rules.pair_value(task, seller, self._sellers.get(task.source)) for seller in takers}
         ends_ms = {server: self._end_ms(task, server) if self._believed else 0 for server in values}
         for server in values:
             is_banned = task.ue in self._ban_causes(task.source, server)
             if is_banned or (server in self._unreached and server != task.source):
                 ends_ms[server] = _TROUBLE_FACTOR * ends_ms[server] + _TROUBLE_MS
         latest_ms = min(ends_ms.values()) * _SPREAD_PERCENT // 100 + _SPREAD_MS
-        soon = [server for server, end_ms in ends_ms.items() if end_ms <= latest_ms]
-        chosen = max(soon, key=values.__getitem__)
-        self._rooms[chosen] -= rules.pair_weight(task, self._sellers[chosen])
-        self._runs[chosen] += task.cores
-        return replace(task, excluded=tuple(sorted({*task.excluded, *values}.difference(soon))))
+        return sorted((s for s in takers if ends_ms[s.id] <= latest_ms), key=lambda seller: -values[seller.id])
+
+    def add(self, task: OpenTask, seller: LiveServer, *, is_pack: bool = False) -> None:
+        self.rooms[seller.id] -= rules.pair_weight(task, seller)
+        self._runs[seller.id] += 0 if is_pack else task.cores
 
     def _may_take(self, task: OpenTask, seller: LiveServer) -> bool:
-        source, room = self._sellers.get(task.source), self._rooms[seller.id]
+        source, room = self._sellers.get(task.source), self.rooms[seller.id]
         return rules.pair_ok(task, seller, source, now_ms=self._closes_ms, slack_ms=self._slack_ms, room=room)
 
     def _end_ms(self, task: OpenTask, server: int) -> int:

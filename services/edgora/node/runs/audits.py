@@ -29,6 +29,7 @@ from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.workers import TaskWorkers
 from edgora.node.runs.channels.audit import PackAudit
 from edgora.node.runs.control import AuditControl
+from edgora.node.runs.native_time import spent_of
 from edgora.node.runs.task_run import NO_DIGEST, RunOutcome, TaskRunner
 from edgora.node.view.engines import has_engine
 from edgora.node.view.member import Member
@@ -46,7 +47,6 @@ from edgora.wire.market.events import (
     TaskEnded,
     Verdict,
 )
-from edgora.wire.market.times import spent_fuel
 from edgora.wire.market.transactions import (
     DETERMINISTIC_CODES,
     Code,
@@ -164,6 +164,7 @@ class Audits:
             duty.offer_id,
             PackAudit(duty, self._member) if duty.offer.is_channel else AuditControl(duty),
         )
+        control.measures_time = self._member.market.rules.measured_time
         try:
             result = await self._run_again(duty, control)
         except Exception:
@@ -186,7 +187,7 @@ class Audits:
         # executor gave one, so do we, and our digest also covers the sealed (encrypted) result.
         if duty.needs_proof and result.sealed_output is not None and result.proof_key is not None:
             proof = proof_of_run(result.proof_key, offer_id, index, self._member.genesis.ledger_domain())
-            proof = replace(proof, seen_ms=spent_fuel(result.cpu_ms, duty.speed) if duty.budget_ms else 0)
+            proof = replace(proof, seen_ms=spent_of(duty.offer, result.cpu_ms, duty.speed) if duty.budget_ms else 0)
             filing = replace(
                 filing, result_digest=audit_digest(result.digest, result.sealed_output.cipher_digest), held=(proof,)
             )

@@ -10,7 +10,7 @@ from msgspec import structs
 from edgora.compute.limits import Progress, RunResult
 from edgora.compute.stop import Stop
 from edgora.market.duties import AuditDuty
-from edgora.node.runs.signed_time import run_for_signed_time
+from edgora.node.runs.native_time import run_by_time, verify_by_time
 from edgora.ports.runner import Job, Runner
 from edgora.wire.market.transactions import PAID_CODES, STOPPED_CODES, ResultCode
 from edgora.wire.tasks.runtimes import kind_of
@@ -33,6 +33,10 @@ class RunControl:
     cancelled: bool = False
     progress: Progress = field(default_factory=Progress)
     stop: Stop = field(default_factory=Stop)
+    measures_time: bool = False
+    """`RuleSet.measured_time`."""
+    speed: int = 0
+    """The speed at which the ledger values processor time."""
 
     def cancel(self) -> None:
         """Stop the run because its UE asks for that."""
@@ -40,7 +44,11 @@ class RunControl:
         self.stop.cancel()
 
     async def compute(self, runner: Runner, job: Job) -> RunResult:
-        return await (run_for_signed_time(runner, job) if kind_of(job.runtime).is_paid_by_time else runner.run(job))
+        if kind_of(job.runtime).is_paid_by_time:
+            return await run_by_time(runner, job, job.limits.fuel, None if self.measures_time else job.limits.fuel)
+        if job.limits.is_shared and self.measures_time:
+            job = replace(job, limits=replace(job.limits, valued_speed=self.speed))
+        return await runner.run(job)
 
     def meet_deadline(self) -> None:
         self.stop.cancel()
@@ -69,7 +77,9 @@ class AuditControl(RunControl):
 
     async def compute(self, runner: Runner, job: Job) -> RunResult:
         if kind_of(job.runtime).is_paid_by_time:
-            return await run_for_signed_time(runner, job, self._duty.code)
+            return await verify_by_time(runner, job, self._duty.code, self._duty.fuel)
+        if job.limits.is_shared and self.measures_time and self._duty.code is ResultCode.OK:
+            job = replace(job, limits=replace(job.limits, filed_fuel=self._duty.fuel))
         return await runner.run(job)
 
     def conclude(self, result: RunResult) -> RunResult:

@@ -30,6 +30,7 @@ from edgora.node.duties.workers import TaskWorkers
 from edgora.node.runs.channels.crowding import Crowding, Work
 from edgora.node.runs.channels.executor import OpenPack
 from edgora.node.runs.control import RunControl
+from edgora.node.runs.native_time import spent_of
 from edgora.node.runs.pacing import FILE_LEAD_MS, Pacing
 from edgora.node.runs.task_run import RunOutcome, TaskRunner
 from edgora.node.view.engines import has_engine
@@ -39,9 +40,9 @@ from edgora.ports.tracing import Stage
 from edgora.wire.errors import EdgoraError, NoSpace, NotFound, TooMany, Unavailable
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import CancelAsked, Event, TaskAssigned, TaskEnded, TaskReopened
-from edgora.wire.market.times import spent_fuel
 from edgora.wire.market.transactions import PAID_CODES, HeldPart, Reason, ResultCode, ResultHash, code_name
 from edgora.wire.tasks import peer
+from edgora.wire.tasks.inputs import NOT_COMPILED, RunLog
 
 __all__ = ["Runs"]
 
@@ -152,6 +153,7 @@ class Runs:
                         control = RunControl(duty.budget_ms or None, duty.promised_ms)
                         if duty.offer.is_channel:
                             control = OpenPack(duty, member, self._bulk, self._crowding.look)
+                        control.measures_time, control.speed = member.market.rules.measured_time, duty.speed
                         work = self._works[offer_id] = _ActiveTask(control, member.ledger_ms())
                         self._workers.start(offer_id, self._serve_traced(duty, work))
                     if duty.cancelled and offer_id in self._works:
@@ -228,6 +230,8 @@ class Runs:
         elif came_late and outcome.code is ResultCode.WALL:
             outcome = await self._runner.give_up(record, too_late)
         if outcome.sealed_output is None:  # only a paid run has a result to keep
+            if NOT_COMPILED in outcome.detail:  # so that its user does not send it again
+                await self._bulk.store_log(duty.offer_id, await self._runner.seal_log(record, RunLog(outcome.detail)))
             await self._file(duty, outcome)
             return _unpaid_reason(outcome)
 
@@ -431,7 +435,7 @@ class Runs:
         member = self._member
         if outcome.proof_key is not None:  # a paid run yields this key; signing with it proves that we ran the task
             proof = proof_of_run(outcome.proof_key, duty.offer_id, member.index, member.genesis.ledger_domain())
-            proof = replace(proof, seen_ms=spent_fuel(outcome.cpu_ms, duty.speed))
+            proof = replace(proof, seen_ms=spent_of(duty.offer, outcome.cpu_ms, duty.speed))
             held = (*held, proof)  # the proof travels with the holders' signatures
         filing = ResultHash(duty.offer_id, int(outcome.code), outcome.digest, outcome.fuel_used, cipher_digest, held)
         receipt = await member.submit_tx(Kind.RESULT_HASH, filing, offer_id=duty.offer_id)

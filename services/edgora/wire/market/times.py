@@ -22,6 +22,7 @@ __all__ = [
     "is_slow",
     "latest_deadline_ms",
     "long_sharers",
+    "ordinary_ms",
     "payable_by_ms",
     "promised_ms",
     "resolved_ms",
@@ -98,6 +99,11 @@ def charged_fuel(fuel: int, spent: int, speed: int) -> int:
 def is_slow(fuel: int, spent: int, speed: int) -> bool:
     """Whether a run is paid by its time."""
     return charged_fuel(fuel, spent, speed) > fuel
+
+
+def ordinary_ms(fuel: int, speed: int) -> int:
+    """The processor time up to which a run with this much fuel is not slow."""
+    return BASE_MS - 1 + 2 * 1000 * _ORDINARY_SPREAD * fuel // speed
 
 
 def long_sharers(cores: int) -> int:

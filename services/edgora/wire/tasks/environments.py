@@ -27,7 +27,9 @@ __all__ = [
     "STACK_HEADING",
     "Environment",
     "approved_environments",
+    "backed_fuel",
     "is_environment",
+    "plausible_fuel",
     "signed_ms",
 ]
 
@@ -55,6 +57,16 @@ def is_environment(runtime: str) -> bool:
 def signed_ms(fuel_limit: int, cores: int = 1) -> int:
     """Return the time that an offer buys on each of its cores."""
     return max(1, fuel_limit // (FUEL_PER_MS * cores))
+
+
+def backed_fuel(measured: int, cores: int) -> int:
+    """Return the most that one server is paid for a run for which another has needed `measured`."""
+    return measured * 3 // 2 + 250 * FUEL_PER_MS * cores
+
+
+def plausible_fuel(measured: int, cores: int) -> int:
+    """Return the most that a slower server, with cold caches, can need for the same run."""
+    return 4 * measured + 1_000 * FUEL_PER_MS * cores
 
 
 class Environment(NamedTuple):

@@ -23,6 +23,7 @@ __all__ = [
     "MAX_NAME_BYTES",
     "MAX_PATHS",
     "MAX_PATH_BYTES",
+    "NOT_COMPILED",
     "TEMP_FOLDER",
     "Extent",
     "InputFile",
@@ -200,6 +201,10 @@ class ProgramOutput(WireStruct, frozen=True):
 
     def __repr__(self) -> str:
         return f"ProgramOutput({len(self.stdout)} bytes and {len(self.files)} files, hidden)"
+
+
+NOT_COMPILED = "the module does not compile"
+"""In the `reason` of a run whose module is too much for the server's compiler."""
 
 
 class RunLog(msgspec.Struct, frozen=True, array_like=True):

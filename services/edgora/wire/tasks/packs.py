@@ -4,7 +4,7 @@ A pack is a third form of plaintext, beside those of `inputs`. The classic runti
 from a fresh instance, and all share the task's files and limits.
 """
 
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal
 
 import msgspec
 
@@ -12,7 +12,17 @@ from edgora.wire.encoding.codec import B20, B32, U32, U64, WireStruct, decode, e
 from edgora.wire.tasks.inputs import ProgramInput
 from edgora.wire.tasks.shares import SharedInput
 
-__all__ = ["MAX_RUNS", "START_FUEL", "ChannelInput", "PackInput", "PackOutput", "PackedRun", "file_keys", "is_pack"]
+__all__ = [
+    "MAX_RUNS",
+    "START_FUEL",
+    "ChannelInput",
+    "MeasuredChannelInput",
+    "PackInput",
+    "PackOutput",
+    "PackedRun",
+    "file_keys",
+    "is_pack",
+]
 
 MAX_RUNS: Final = 10_000
 """With this many, even the smallest runs take far longer than the ledger does for their task."""
@@ -20,6 +30,7 @@ START_FUEL: Final = 1_000_000
 """The charge for each run's instance: enough that the millisecond of making one does not count as a slow run."""
 _ARRAY_OF_THREE: Final = b"\x93"
 """How MessagePack begins a PackInput."""
+_ARRAY_OF_FIVE: Final = b"\x95"
 
 
 class PackInput(WireStruct, frozen=True):
@@ -78,8 +89,19 @@ class ChannelInput(WireStruct, frozen=True):
     """Whether the first call starts a program that reads the others from its standard input."""
     file_keys: tuple[bytes, ...]
 
+    @staticmethod
+    def unpack(plaintext: bytes) -> "ChannelInput":
+        """Raises WireError."""
+        return decode(plaintext, MeasuredChannelInput if plaintext.startswith(_ARRAY_OF_FIVE) else ChannelInput)
+
     def __repr__(self) -> str:
         return "ChannelInput(hidden)"
+
+
+class MeasuredChannelInput(ChannelInput, frozen=True):
+    """Asks that a native pack files the time of its calls. Clients up to 0.4.0 accept only a filing of its limit."""
+
+    form: Literal[1] = 1
 
 
 def is_pack(plaintext: bytes) -> bool:
@@ -92,5 +114,5 @@ def file_keys(plaintext: bytes, *, is_channel: bool = False, is_shared: bool = F
         shared = SharedInput.unpack(plaintext)
         return ProgramInput.unpack(shared.plaintext_of(shared.inputs[0])).keys
     if is_channel:
-        return decode(plaintext, ChannelInput).file_keys
+        return ChannelInput.unpack(plaintext).file_keys
     return ProgramInput.unpack(PackInput.unpack(plaintext).inputs[0] if is_pack(plaintext) else plaintext).keys

@@ -77,7 +77,7 @@ class PaidBy(Enum):
     INSTRUCTIONS = "the instructions that it ran"
     TARIFF = "the model's tariff for its input"
     TOKENS = "the model's tariff for each token"
-    SIGNED_TIME = "the time that its user signed"
+    SIGNED_TIME = "its measured time"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

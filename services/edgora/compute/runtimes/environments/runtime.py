@@ -1,6 +1,6 @@
 """Runs a task in an environment, through its service. Input and output are those of the runtime `python`.
 
-A run's fuel stands for the time that it used. What is filed and paid is the signed time instead (`node.runs.signed_time`).
+A run's fuel stands for the time that it used. `node.runs.native_time` decides what is filed.
 
   OK, TRAP      it exited, ended by a signal, or was blocked when its time ran out
   OUT_OF_FUEL   it used its time

@@ -27,6 +27,7 @@ from edgora.compute.runtimes.wasi.engine import COUNTED_STACK_BYTES, new_engine,
 from edgora.compute.runtimes.wasi.instrument import instrument
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Unavailable
+from edgora.wire.tasks.inputs import NOT_COMPILED
 from edgora.wire.tasks.module import BadModule, inspect
 from edgora.wire.tasks.runtimes import WASI
 
@@ -106,9 +107,9 @@ def compile_in_child(wasm: bytes, target: Path, stop: Stop) -> None:
     if child.returncode == 1:
         raise Unavailable(message.rpartition("\n")[2])
     if child.returncode == -signal.SIGXCPU:
-        raise OverLimits(f"the module does not compile within {cpu_s} s on this machine")
+        raise OverLimits(f"{NOT_COMPILED} within {cpu_s} s on this machine")
     if child.returncode in {-signal.SIGABRT, -signal.SIGSEGV}:  # how Rust ends when an allocation fails
-        raise OverLimits(f"the module does not compile within {memory // 2**20:,} MiB on this machine")
+        raise OverLimits(f"{NOT_COMPILED} within {memory // 2**20:,} MiB on this machine")
     if child.returncode:
         raise Unavailable(f"the module could not be compiled: the compiler ended with status {child.returncode}")
 

@@ -31,7 +31,7 @@ class PackAudit(AuditControl):
         duty, task = self._duty, self._member.market.task(self._duty.offer_id)
         wrong = Unavailable(f"server {duty.executor} sent calls that it has not filed, or that the user has not signed")
         try:
-            given = decode(opened.plaintext, ChannelInput)
+            given = ChannelInput.unpack(opened.plaintext)
             record = decode(MessageSeal(given.key, duty.offer_id, "record").open(sealed), CallsRecord)
         except (SealError, WireError):
             raise wrong from None

@@ -31,8 +31,10 @@ class PackRun:
         *,
         is_resident: bool,
         user: bytes = b"",
+        is_measured: bool = False,
     ) -> None:
         self._kind = kind_of(job.runtime)
+        self._files_limit = self._kind.is_paid_by_time and not is_measured
         resident = Resident(on_piece, user=user) if is_resident or self._kind.stays_resident else None
         if self._kind.is_paid_by_time:
             job = replace(job, limits=replace(job.limits, cpu_ms=None), speed=None)
@@ -88,7 +90,7 @@ class PackRun:
             output=encode(
                 transcript.output(begun, min(received, len(transcript.answers)), last.output if self._resident else b"")
             ),
-            fuel_used=self._job.limits.fuel if self._kind.is_paid_by_time else Fuel(before + last.fuel_used),
+            fuel_used=self._job.limits.fuel if self._files_limit else Fuel(before + last.fuel_used),
             trace=self._trace.digest(),
             cpu_ms=Millis(self._cpu_ms),
             tariff_fuel=None if last.tariff_fuel is None else Fuel(before + last.tariff_fuel),

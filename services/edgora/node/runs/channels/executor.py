@@ -45,7 +45,7 @@ from edgora.wire.market.channels import (
 )
 from edgora.wire.market.transactions import STOPPED_CODES, ResultCode
 from edgora.wire.tasks.inputs import RunLog
-from edgora.wire.tasks.packs import ChannelInput
+from edgora.wire.tasks.packs import ChannelInput, MeasuredChannelInput
 
 __all__ = ["OpenPack"]
 
@@ -212,7 +212,7 @@ class OpenPack(RunControl):
 
     async def compute(self, runner: Runner, job: Job) -> RunResult:
         try:
-            self._given = decode(job.plaintext, ChannelInput)
+            self._given = ChannelInput.unpack(job.plaintext)
         except WireError:
             return RunResult(ResultCode.BAD_INPUT, reason="the plaintext does not open a channel")
         self._transcript = Transcript(self._duty.offer, self._duty.engine, self._given)
@@ -226,7 +226,11 @@ class OpenPack(RunControl):
         self._opened_ms = self._idle_since_ms = self._member.clock.now_ms()
         self.opened.set()
         is_resident, user = self._given.is_resident, self._duty.offer.ue
-        with closing(PackRun(runner, job, self._transcript, on_piece, is_resident=is_resident, user=user)) as run:
+        is_measured = self.measures_time and isinstance(self._given, MeasuredChannelInput)
+        run = PackRun(
+            runner, job, self._transcript, on_piece, is_resident=is_resident, user=user, is_measured=is_measured
+        )
+        with closing(run):
             try:
                 unanswered = await self.answer_calls(run)
             finally:

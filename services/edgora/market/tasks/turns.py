@@ -1,0 +1,137 @@
+"""Decides whose tasks and packs get room when there is too little for all (market.md 4).
+
+The account that holds least goes first; among equals, the higher price, then the older task. A pack without a call costs
+nothing, so its price counts as 0. The first in line that fits nowhere reserves its room on one server.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from heapq import heapify, heappop, heapreplace
+
+from msgspec.structs import replace
+
+from edgora.market.model import rules
+from edgora.market.model.execution import Execution
+from edgora.market.model.records import Task
+from edgora.market.tasks import packs, soonest
+from edgora.market.tasks.placements import PlacementCache
+from edgora.wire.market import times
+from edgora.wire.market.transactions import LiveServer, Offer, OpenTask, RoundInstance
+
+__all__ = ["apply_to", "next_tasks"]
+
+_USUAL_OUTPUT = 2 * 2**20
+
+
+def apply_to(execution: Execution, sellers: Sequence[LiveServer]) -> bool:
+    return execution.rules.accounts_take_turns and bool(soonest.measured_sellers(execution, sellers))
+
+
+def next_tasks(
+    execution: Execution, placements: PlacementCache, sellers: Sequence[LiveServer], opening_ms: int, most: int
+) -> list[OpenTask]:
+    """The tasks whose turn it is. Greedy's plan places them all, so no task's value can take another's room."""
+    line, closes_ms = _Line(execution, placements, sellers, opening_ms), opening_ms + execution.params.proposal_ms
+    for task in line:
+        line.place(task)
+        if len(line.narrow) == most:
+            return line.narrow
+    if line.is_scarce or line.wide == line.narrow:
+        return line.narrow
+    # All fit, though not all on their best server. Who goes where is then left to the plans.
+    table = rules.round_table(RoundInstance(0, closes_ms, execution.params.slack_ms, tuple(line.wide), tuple(sellers)))
+    return line.wide if len(rules.greedy(table).pairs) == len(line.wide) else line.narrow
+
+
+class _Line:
+    """The OPEN tasks in their turns. Each call of `place` changes what an account holds, and so who comes next."""
+
+    def __init__(
+        self, execution: Execution, placements: PlacementCache, sellers: Sequence[LiveServer], opening_ms: int
+    ) -> None:
+        self._execution, self._placements, self._sellers = execution, placements, sellers
+        self._start_ms = opening_ms + execution.params.proposal_ms + execution.params.slack_ms
+        self._loads = soonest.Loads(execution, sellers, soonest.measured_sellers(execution, sellers))
+        self._by_id = {seller.id: seller for seller in sellers}
+        self._slots = {seller.id: max(1, rules.slot_weight(seller)) for seller in sellers}
+        self._held, self._of_long_runs = Counter[bytes](), Counter[int]()
+        """The slots that each account holds, and the room that long runs hold on each server."""
+        self._reserved: int | None = None
+        self._admits_short_runs = False
+        self.is_scarce = False
+        """Whether a task is left waiting for room."""
+        self.narrow: list[OpenTask] = []
+        """The placed tasks, each open only to the soonest servers that had room in its turn."""
+        self.wide: list[OpenTask] = []
+        """The same, also open to servers that earlier tasks of this round have filled."""
+        for offer_id in execution.state.assigned:
+            task = execution.state.tasks[offer_id]
+            if task.executor in self._by_id:
+                self._hold(task.offer, self._by_id[task.executor], task.weight)
+
+    def __iter__(self) -> Iterator[Task]:
+        state, queues = self._execution.state, defaultdict[bytes, list[tuple[int, int, Task]]](list)
+        for order, offer_id in state.open:
+            task = state.tasks[offer_id]
+            if self._placements.servers_for(self._execution, task, self._sellers):
+                queues[task.offer.ue].append((0 if task.offer.is_channel else -task.offer.fine_price, order, task))
+        for queue in queues.values():
+            queue.sort(reverse=True)
+        heads = [(self._held[ue], *queue.pop()) for ue, queue in queues.items()]  # no two have the same order
+        heapify(heads)
+        while heads:
+            if all(self._loads.rooms[server] < slot for server, slot in self._slots.items()):
+                self.is_scarce = True
+                return
+            yield (task := heads[0][-1])
+            if queue := queues[task.offer.ue]:
+                heapreplace(heads, (self._held[task.offer.ue], *queue.pop()))
+            else:
+                heappop(heads)
+
+    def place(self, task: Task) -> None:
+        offer, options = task.offer, self._placements.servers_for(self._execution, task, self._sellers)
+        takers = [self._sellers[index] for index, ms in options if self._start_ms + ms <= offer.deadline_ms]
+        seen = self._placements.open_task(task)
+        free = [seller for seller in takers if self._has_room(offer, seen, seller)]
+        if not free:
+            if self._reserved is None:
+                self._reserve(seen, takers)
+            return
+        if offer.is_channel:
+            soon = packs.nearest_first(self._execution, seen, free, self._by_id.get(offer.source))[:1]
+        else:  # a generous limit on the output says nothing about the time
+            soon = self._loads.soonest(replace(seen, output_octets=min(seen.output_octets, _USUAL_OUTPUT)), free)
+        self._hold(offer, soon[0], rules.pair_weight(seen, soon[0]))
+        self._loads.add(seen, soon[0], is_pack=offer.is_channel)
+        had_room = [seller for seller in takers if rules.pair_weight(seen, seller) <= rules.room_of(seller)]
+        self.narrow.append(soonest.only_on(seen, soon, among=had_room))
+        self.wide.append(soonest.only_on(seen, soon, among=had_room if offer.is_channel else free))
+
+    def _has_room(self, offer: Offer, seen: OpenTask, seller: LiveServer) -> bool:
+        if seller.id == self._reserved and (not self._admits_short_runs or _is_long(offer, seller)):
+            return False
+        room = self._loads.rooms[seller.id]
+        return max(offer.fuel_limit, self._slots[seller.id]) <= room and rules.pair_weight(seen, seller) <= room
+
+    def _reserve(self, task: OpenTask, takers: Sequence[LiveServer]) -> None:
+        """Close the server that lacks least. While the task must wait for long runs anyway, short ones may still pass."""
+        lacks = [
+            (max(0, weight + self._of_long_runs[seller.id] - whole), weight - self._loads.rooms[seller.id], seller.id)
+            for seller in takers
+            if (weight := rules.pair_weight(task, seller)) <= (whole := min(seller.capacity, seller.credit))
+        ]
+        if lacks:
+            for_long_runs, _, self._reserved = min(lacks)
+            self._admits_short_runs, self.is_scarce = for_long_runs > 0, True
+
+    def _hold(self, offer: Offer, seller: LiveServer, weight: int) -> None:
+        """Slots are rounded, because a server's credit grows, and like tasks must still count alike."""
+        slot = self._slots[seller.id]
+        self._held[offer.ue] += max(1, (weight + slot // 2) // slot)
+        self._of_long_runs[seller.id] += weight * _is_long(offer, seller)
+
+
+def _is_long(offer: Offer, seller: LiveServer) -> bool:
+    promised_ms = times.promised_ms(offer.fuel_limit, offer.run_ms, seller.speed, seller.cores)
+    return promised_ms > (times.OPEN_MS if offer.is_channel else times.LONG_MS)
