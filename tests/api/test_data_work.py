@@ -9,7 +9,6 @@ import time
 from concurrent.futures import CancelledError, Future
 from contextlib import closing
 from operator import add, truediv
-from unittest import mock
 
 import joblib
 import numpy as np
@@ -21,7 +20,6 @@ from api.test_environments import edge, make_up_results, platform, science, star
 from edgora import ProgramFailed, Refused
 from edgora.client.functions.calls import Function
 from edgora.client.keys.trust import Untrusted
-from edgora.client.maps.schedule import Schedule
 from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.compute.runtimes.environments.lock import read_lock
 from edgora.compute.runtimes.environments.service import Service
@@ -111,7 +109,8 @@ def test_cores_are_reserved_and_paid(platform, edge):
     )
     assert edge.call(lambda: os.cpu_count(), cores=2) == 2  # noqa: PLW0108 - the task's own is another function
     (opened,) = told(platform, events.TaskOpened)
-    assert int(edge.finish(opened.offer_id).cost) == 2 * opened.offer.run_ms * FUEL_PER_MS * opened.offer.fine_price
+    assert opened.offer.fuel_limit == 2 * opened.offer.run_ms * FUEL_PER_MS
+    assert told(platform, events.ResultFiled)[0].fuel_used % (2 * FUEL_PER_MS) == 0
     assert max(used) == pytest.approx(2 / 3), "both seats, and the rest is for short tasks"
     assert list(edge.limited(cores=2, verify=True).map(lambda _: os.cpu_count(), "ab")) == [2, 2]
     assert edge.call(lambda cores: cores, cores=99) == 99
@@ -131,7 +130,7 @@ def test_cores_are_reserved_and_paid(platform, edge):
     assert not offers(platform)
 
 
-def test_a_known_time_is_signed_and_a_generous_limit_is_not(platform, edge):
+def test_the_first_limit_follows_the_expected_time_and_not_a_generous_bound(platform, edge):
     native = edge.limited(runtime="native")
     with pytest.raises(Refused, match="expected_seconds cannot be"):
         native.call(abs, 1, expected_seconds="3")
@@ -139,14 +138,12 @@ def test_a_known_time_is_signed_and_a_generous_limit_is_not(platform, edge):
     native.call(round, 1, seconds=300)
     native.call(abs, 1, expected_seconds=20)
     list(native.map(abs, [1], expected_seconds=20))
-    assert [offer.run_ms // 1000 for offer in offers(platform)] == [4, 2, 30, 30]
+    assert [offer.run_ms // 1000 for offer in offers(platform)] == [4, 2, 160, 160]
 
 
-def test_a_map_probes_with_one_task_and_the_next_begins_with_what_it_learnt(platform, edge):
-    assert list(edge.map(np.sqrt, range(100))) == list(np.sqrt(range(100)))
-    (first,) = offers(platform)
-    list(edge.map(np.sqrt, range(1, 50)))
-    assert 3 * offers(platform)[1].run_ms <= first.run_ms
+def test_a_large_result_is_computed_once(platform, edge):
+    assert len(edge.call(np.zeros, 2_200_000)) == 2_200_000
+    assert len(offers(platform)) == 1
 
 
 def test_a_long_call_does_not_lose_the_finished_ones_of_its_pack(platform, edge):
@@ -209,16 +206,6 @@ def test_joblib_runs_an_unchanged_search_and_sends_its_data_once(platform, edge)
     (file,) = {file for offer in offers(platform) for file in offer.files}
     assert len(offers(platform)) > 1
     assert file.size + sum(offer.input_octets for offer in offers(platform)) < 2 * rows.nbytes
-
-
-def test_a_repeated_search_is_recognised_unless_its_data_has_changed(edge):
-    search = model_selection.GridSearchCV(linear_model.RidgeClassifier(), {"alpha": [1]}, cv=2)
-    with mock.patch.object(Schedule, "add", autospec=True, side_effect=Schedule.add) as added:
-        for seed in (0, 0, 1):
-            with joblib.parallel_config(backend="edgora"):
-                search.fit(*datasets.make_classification(random_state=seed, shuffle=False, flip_y=0))
-    first, again, changed = (call.args[1].likeness for call in added.call_args_list[::2])
-    assert first == again != changed
 
 
 def test_joblib_gives_each_call_its_own_data_and_passes_failures_on(edge):

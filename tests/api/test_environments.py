@@ -1,5 +1,6 @@
 """Functions with C extensions on a platform: where they run, what they cost, and what a verified result is."""
 
+import asyncio
 import datetime as dt
 import time
 from contextlib import ExitStack
@@ -13,6 +14,7 @@ import pytest
 from sklearn import datasets, model_selection, pipeline, preprocessing, svm
 
 from edgora import Client, ProgramFailed, Refused
+from edgora.client.account.budget import Budget
 from edgora.client.functions.calls import single_call
 from edgora.client.proofs import check_document
 from edgora.client.tools import document_of, script_program
@@ -100,24 +102,26 @@ def test_what_is_missing_or_differs_is_named_before_anything_is_paid(platform, e
     assert not told(platform, events.TaskOpened)
 
 
-def test_a_script_pays_its_signed_time_and_then_twice_its_use(platform, edge, tmp_path):
+def test_a_script_pays_its_measured_time_and_starts_at_most_twice(platform, edge, tmp_path):
     (tmp_path / "mean.py").write_text(
         "import numpy, sys, time\ntime.sleep(float(sys.argv[1]))\nprint(numpy.mean([1, 2]))"
     )
     program = script_program(tmp_path / "mean.py", b"", (), {})
     first = edge.run(program.given(args=[0.1])).check()
     offer = first.ticket.offer
-    assert (first.stdout, int(edge.finish(first.task).cost)) == (b"1.5\n", offer.cost(offer.fuel_limit))
+    assert first.stdout == b"1.5\n"
+    assert 50 * FUEL_PER_MS < first.fuel_used < offer.fuel_limit // 2
+    assert 0 < int(edge.finish(first.task).cost) <= first.cost == offer.cost(first.fuel_used)
     checks = check_document(document_of(edge.trust, first.ticket, first.delivery, with_salt=True), None)
     assert "server's word" in first.caveat
     assert first.caveat in [check.sentence for check in checks]
 
     platform.told.clear()
     signed_ms = edge.plan(program.given(args=[0.1])).quote.run_ms
-    assert signed_ms <= max(100, 2 * first.delivery.log.cpu_ms)
-    longer = edge.run(program.given(args=[2 * signed_ms / 1000])).check()
+    assert signed_ms == 2_000
+    longer = edge.run(program.given(args=[2.5])).check()
     executors = [filed.executor for filed in told(platform, events.ResultFiled)]
-    assert longer.attempts > 1
+    assert (longer.attempts, longer.ticket.offer.run_ms) == (2, 600_000)
     assert executors[0] != executors[1]
     assert not told(platform, events.AuditDrawn)
     assert {each.stdout for each in edge.limited(verify=True).map(program, [0] * 12)} == {b"1.5\n"}
@@ -128,7 +132,7 @@ def test_a_function_that_does_not_repeat_or_end_is_paid_and_gets_nobody_fined(pl
     with pytest.raises(ProgramFailed, match="different results") as failure:
         native.call(lambda: dt.datetime.now(dt.UTC))
     result = failure.value.result
-    assert int(edge.finish(result.task).cost) == pytest.approx(result.ticket.offer.max_cost, rel=1e-3)
+    assert 0 < int(edge.finish(result.task).cost) <= result.cost == 2 * result.ticket.offer.cost(result.fuel_used)
     assert not result.stdout
     with pytest.raises(ProgramFailed, match=r"used all of its .*seconds="):
         edge.limited(runtime="native").call(time.sleep, 999, seconds=0.2)
@@ -164,6 +168,51 @@ def test_a_spot_check_corrects_a_made_up_result_and_its_server_is_avoided(platfo
     assert caplog.text.count("server 0 was outvoted") == 1
 
 
+@pytest.mark.parametrize("verify", [True, False], ids=["verified", "spot-checked"])
+def test_a_server_that_overstates_its_time_is_avoided(platform, caplog, verify):
+    honest = platform.simulated.runners[0].run
+
+    async def run(job):
+        return replace(await honest(job), cpu_ms=job.limits.fuel // FUEL_PER_MS)
+
+    platform.simulated.runners[0].run = run
+    with platform.client(spot_checks=0 if verify else 1) as edge:
+        native = edge.limited(runtime="native", verify=verify, expected_seconds=5)
+        assert native.call(abs, -1) == 1
+        assert "server 0 bills far more time" in caplog.text
+        platform.told.clear()
+        assert native.call(abs, -2) == 2
+    assert told(platform, events.TaskAssigned)[0].executor != 0
+
+
+def test_older_rules_charge_the_limit_so_it_stays_tight(science):
+    async def in_channel():
+        async with platform.async_client() as edge, edge.channel(np.sqrt) as near:
+            return await near(4)
+
+    with Virtual(version=5) as platform, platform.client() as edge:
+        start(platform, lambda listed: science.runtime in listed)
+        program = single_call(abs, (4,), {}, runtime="native").program
+        first, second = edge.run(program), edge.run(program)
+        assert int(edge.finish(first.task).cost) == first.cost == first.ticket.offer.max_cost
+        assert second.cost < first.cost
+        assert list(edge.map(np.sqrt, [4, 9], verify=True)) == [2, 3]
+        assert platform.run(in_channel()) == 2
+
+
+def test_money_for_less_than_a_generous_limit_is_enough(platform):
+    little = 1_900 * FUEL_PER_MS * 21
+
+    async def use():
+        async with platform.async_client(budget=Budget(little)) as edge:
+            native = edge.limited(runtime="native")
+            return await asyncio.gather(*(native.call(abs, -number) for number in range(3)))
+
+    assert platform.run(use()) == [0, 1, 2]
+    with platform.client() as edge:
+        assert list(edge.map(abs, range(20), runtime="native", max_cost=little)) == list(range(20))
+
+
 def test_a_liar_cannot_escape_its_spot_check_by_refusing_it(platform, monkeypatch):
     make_up_results(platform, 0)
     check_offer = uploads._check_offer
@@ -191,7 +240,7 @@ def test_a_share_is_checked_and_nothing_in_a_task_tells_which(platform, tmp_path
     assert 0 < sum(checked) < 10
     assert [not result.caveat for result in results] == checked
     assert {result.stdout.split()[1] for result in results} == {b"1"}
-    assert spent == sum(result.cost for result in results)
+    assert 0 < spent <= sum(result.cost for result in results), "the ledger's clock can only lower a bill"
     assert len({e.offer.flags for e in told(platform, events.TaskOpened)}) == 2, "plain tasks, and verified ones"
     assert "outvoted" not in caplog.text
 
@@ -266,7 +315,7 @@ def with_async_client(test):
 
 
 @with_async_client
-async def test_a_channel_keeps_one_process_and_pays_for_its_signed_time(platform, edge):
+async def test_a_channel_keeps_one_process_and_pays_for_the_time_of_its_calls(platform, edge):
     seen = []
 
     def total(column):
@@ -282,7 +331,7 @@ async def test_a_channel_keeps_one_process_and_pays_for_its_signed_time(platform
             await near.audit()
     assert [(sums[-1], count) for sums, count in answers] == [(0, 1), (1, 2), (3, 3), (6, 4), (10, 5)]
     (offer,) = (opened.offer for opened in told(platform, events.TaskOpened))
-    assert near.cost == offer.fuel_limit * offer.fine_price
+    assert near.cost == offer.cost(told(platform, events.ResultFiled)[0].fuel_used) < offer.max_cost // 4
     async with edge.channel(rows) as near:
         np.testing.assert_array_equal([row async for row in near(3)], np.eye(3))
     async with edge.channel(len) as near:

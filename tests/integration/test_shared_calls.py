@@ -1,24 +1,30 @@
 """Concurrent calls share tasks, and each keeps its meaning. Every task is audited, so a run that does not repeat shows."""
 
 import asyncio
+import random
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 
 import msgspec
 import pytest
+import wasmtime
 
 from edgora import Program, ResultCode
 from edgora.client.account.budget import OverBudget
 from edgora.client.proofs import check_document, document_of
+from edgora.client.tasks.journal import Journal
 from edgora.compute.limits import RunResult
+from edgora.deploy.benchmarks.transactions import new_wallets
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
 from edgora.wire.market.events import ResultFiled, TaskOpened
+from edgora.wire.market.transactions import OfferFlag
 from edgora.wire.tasks.shares import index_of, output_of, shares_in
 from embedded import spin
 from integration.test_channels import on_platform, paid
 from python_runtime import INSTALL_S, python_offered
+from sizes import sized
 from virtual import Virtual
 
 pytestmark = [pytest.mark.virtual, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
@@ -68,6 +74,86 @@ async def test_each_has_its_own_limits_and_the_costs_add_up_to_what_is_paid(plat
     assert sum(result.delivery.share is not None for result in results) >= 4
     assert large.cost > 3 * small.cost
     assert sum(result.cost for result in results) == await paid(platform, edge)
+
+
+@pytest.mark.parametrize("seed", sized([0], range(10)))
+@on_platform(audit_bps=0)
+async def test_a_shared_call_equals_the_same_call_alone(_platform, edge, tmp_path, seed):
+    def summary(result):
+        offer = result.ticket.offer
+        limits = offer.fuel_limit, offer.memory_pages, offer.output_octets
+        checks = offer.flags & OfferFlag.VERIFY, len(result.servers)
+        return result.code, result.stdout, result.files, result.fuel_used, offer.fine_price, limits, checks
+
+    chance, programs = random.Random(seed), []
+    for name in "ab":
+        (tmp_path / name).write_text(name)
+    endings = "", "open('out', 'w').write('x')", "1 / 0", "bytearray(90_000_000)", "print('x' * 3_000)"
+    for name, verify in chance.sample([("a", False), ("b", False), ("a", True)] * 4, 12):
+        limits = {"memory": chance.choice(["64MB", "200MB"]), "output_bytes": chance.choice([2_000, 9_000])}
+        limits |= {"fuel_limit": (await edge.plan(script("pass"))).first.fuel + chance.randrange(1_000)}
+        source = f"print(open('data').read(), {chance.random()}); {chance.choice(endings)}"
+        programs.append(script(source, files={"data": tmp_path / name}, verify=verify, price="0.03", **limits))
+    shared = await asyncio.gather(*(edge.run(program, share=True) for program in programs))
+    assert sum(result.delivery.share is not None for result in shared) >= 6
+    for program, ours in zip(programs, shared, strict=True):
+        alone = await edge.run(program)
+        assert summary(ours) == summary(alone)
+        assert ours.cost <= alone.cost + 2 * alone.ticket.offer.cost(1), "a task's fuel is rounded up to thousands"
+
+
+ROOTS = f"""(module
+  (import "wasi_snapshot_preview1" "args_sizes_get" (func $args (param i32 i32) (result i32)))
+  (memory (export "memory") 1)
+  (func (export "_start") (local $n i32) (local $x f64)
+    (drop (call $args (i32.const 0) (i32.const 4)))
+    (local.set $n (select (i32.const -1) (i32.const 1000) (i32.gt_u (i32.load (i32.const 0)) (i32.const 1))))
+    (loop local.get $x f64.const 1e300 f64.add {"f64.sqrt " * 16} local.set $x
+      (br_if 0 (local.tee $n (i32.sub (local.get $n) (i32.const 1)))))
+    (f64.store (i32.const 8) (local.get $x))))"""
+"""Square roots take much time for their fuel. With an argument they do not end."""
+
+
+@on_platform()
+async def test_nobody_pays_for_a_slow_neighbour(platform, edge):
+    speed = platform.ledger.market.server(0).advert.speed
+    quick = Program(bytes(wasmtime.wat2wasm(ROOTS)), seconds=1.2, fuel_limit=speed * 7 // 10)
+    alone = await edge.run(quick)
+    programs = [quick, quick, quick, quick.given(args=["many"]), quick, quick]
+    results = await asyncio.gather(*(edge.run(program, share=True) for program in programs))
+    slow = results.pop(3)
+    assert (slow.code, slow.attempts) == (ResultCode.SLOW, 1)
+    assert all(result.ok and result.cost <= alone.cost + alone.ticket.offer.cost(1) for result in results)
+    assert sum(result.delivery.share is not None for result in results) >= 2
+    await paid(platform, edge)
+    assert not any(server.disputed for server in platform.ledger.market.servers())
+
+
+@on_platform(audit_bps=0)
+async def test_a_module_that_does_not_compile_is_sent_once(platform, edge):
+    async def give_up(_job):
+        return RunResult(ResultCode.UNAVAILABLE, reason="the module does not compile within 5 s on this machine")
+
+    for runner in platform.runners:
+        runner.run = give_up
+    with pytest.raises(Refused, match="does not compile"):
+        await edge.run(Program(bytes(wasmtime.wat2wasm(ROOTS))))
+    assert tasks(platform) == 1
+
+
+def test_after_a_crash_any_client_takes_up_any_part_of_a_shared_task(tmp_path):
+    async def use(numbers, *, is_killed=False):
+        async with platform.async_client(wallet=wallet, journal=Journal(tmp_path / "journal")) as edge:
+            assert await together(*(edge.call(abs, -number) for number in numbers)) == list(numbers)
+            if is_killed:
+                edge.detach()
+        return tasks(platform.simulated)
+
+    with python_offered(), Virtual() as platform:
+        (wallet,) = new_wallets(1)
+        sent = platform.run(use(range(6), is_killed=True))
+        assert [platform.run(use(part)) for part in ([0, 4], [2], [5, 1, 3])] == [sent] * 3
+        assert platform.run(use([2])) == sent + 1, "a result that was handed over safely is not given again"
 
 
 @on_platform(audit_bps=0)

@@ -24,8 +24,6 @@ _JOBS = 32
 """What `n_jobs=-1` stands for. joblib begins with twice as many calls."""
 _BATCH_CALLS = 16
 _MANY_ELEMENTS = 256
-_FOR_CALLBACKS = ("caller", "callback_ctx")
-"""In these keywords, a search of scikit-learn passes itself, a random id and the time of day."""
 _WARNING_LIBRARIES = frozenset(("builtins", "numpy", "scipy", "sklearn"))
 
 
@@ -112,8 +110,7 @@ class Backend(ParallelBackendBase):  # type: ignore[misc]  # joblib has no types
             inner = function.function if _is_sklearns_wrapper(function) else function
             if self._latest is None or self._latest[0] is not inner:
                 self._latest = inner, self._executor._captured(_portable(function), self._data or ())  # noqa: SLF001 - not for users
-            unsteady = () if inner is function else _FOR_CALLBACKS
-            return self._executor._enqueue(self._latest[1], args, kwargs, unsteady)  # noqa: SLF001 - not for users
+            return self._executor._enqueue(self._latest[1], args, kwargs)  # noqa: SLF001 - not for users
         except Exception as error:  # this may be the executor's thread, where joblib would never hear of it
             failed = Future[Any]()
             failed.set_exception(error)

@@ -8,11 +8,12 @@ A `Flow` is a generator that yields steps for the client to perform (see `steps`
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import KW_ONLY, dataclass, field
+from dataclasses import KW_ONLY, dataclass, field, replace
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from edgora.client.account.budget import Budget
+from edgora.client.account.sellers import advertisers
 from edgora.client.keys.claims import Claims
 from edgora.client.keys.file_memory import FileMemory
 from edgora.client.keys.trust import Untrusted, hex0x
@@ -34,6 +35,7 @@ from edgora.wire import errors, rest
 from edgora.wire.ledger.state_proof import StateProof
 from edgora.wire.market.state_records import server_key
 from edgora.wire.market.transactions import Offer
+from edgora.wire.versions import RuleSet, rules_of
 
 __all__ = [
     "CACHE_TTL_MS",
@@ -58,6 +60,7 @@ __all__ = [
 T = TypeVar("T")
 
 _RETRY_PAUSE_MS = 300
+_LISTING_LOOKS, _LISTING_PAUSE_MS = 50, 20
 _CONTACT_CHECK_MS = 3_000
 CACHE_TTL_MS = 60_000
 """How long the client relies on cached data."""
@@ -75,6 +78,13 @@ class Listing(NamedTuple):
     def has_terms(self) -> bool:
         """Whether the platform takes the offers of version 3. A server's certified terms prove it; `info` does not."""
         return any(server.advert is not None and server.advert.terms is not None for server in self.servers)
+
+    @property
+    def rules(self) -> RuleSet:
+        return rules_of(_version_of(self.info))
+
+    def offers(self, runtime: str) -> bool:
+        return any(seller.terms.engine(runtime) for seller in advertisers(self.servers))
 
     def to_node_time(self, now_ms: int) -> int:
         """Convert a time on this machine's clock to the nodes' clock."""
@@ -95,6 +105,8 @@ class Session(Nodes):
     """Whether the client was given a way to call the contract."""
     budget: Budget | None = None
     listing: Listing | None = None
+    is_fetching: bool = False
+    """Whether a flow is fetching the listing."""
     stored_modules: set[tuple[str, str]] = field(default_factory=set)
     """The modules that servers are known to hold, as pairs of server URL and module digest."""
     files: FileMemory = field(default_factory=FileMemory)
@@ -124,6 +136,8 @@ class Session(Nodes):
     """The share of native tasks that are verified afterwards."""
     outvoted: set[int] = field(default_factory=set)
     """The servers whose native results have failed such a check."""
+    overstating: list[int] = field(default_factory=list)
+    """The last f servers that billed far more time than others needed. A false verifier cannot get all avoided."""
     next_contact_check_ms: int = 0
     """When `leave_if_cut_off` may ask again (`Now`)."""
     is_detached: bool = False
@@ -146,23 +160,45 @@ def get_listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
     """Return the platform's description and servers, from the cache if that is younger than `max_age_ms`."""
     now_ms = yield UnixTime()
     current = session.listing
-    if current is None or not 0 <= now_ms - current.fetched_ms < max_age_ms:
-        if session.trust is None:
-            yield from connect(session)
-        session.responsive.clear()
-        infos = yield from ask_several(
-            session, Http("GET", "/v1/info"), partial(decode_reply, kind=rest.Info), enough=weak_quorum_size(session)
-        )
-        at_ms = yield UnixTime()
-        # One node's clock may be off, so take the answer whose time is closest to ours.
-        info = min((info for _, info in infos), key=lambda info: abs(info.time_ms - at_ms))
-        certified = yield from _certified_servers(session, info.time_ms)
-        current = session.listing = Listing(at_ms, info, certified)
-        session.shared_keys.clear()
-        signers = set(map(hex0x, session.known()[0].validators))
-        by_signer = {server.signer: server_url(session, server) for server in certified if server.signer in signers}
-        session.learn_members(filter(None, by_signer.values()))
+    if current is not None and 0 <= now_ms - current.fetched_ms < max_age_ms:
+        return current
+    for _ in range(_LISTING_LOOKS):  # calls that begin together would each fetch and verify the same
+        if not session.is_fetching:
+            break
+        yield Pause(_LISTING_PAUSE_MS)
+        if session.listing is not None and session.listing is not current:
+            return session.listing
+    session.is_fetching = True
+    try:
+        return (yield from _fetch_listing(session))
+    finally:
+        session.is_fetching = False
+
+
+def _fetch_listing(session: Session) -> Flow[Listing]:
+    if session.trust is None:
+        yield from connect(session)
+    session.responsive.clear()
+    infos = yield from ask_several(
+        session, Http("GET", "/v1/info"), partial(decode_reply, kind=rest.Info), enough=weak_quorum_size(session)
+    )
+    at_ms = yield UnixTime()
+    # One node's clock may be off, so take the answer whose time is closest to ours.
+    info = min((info for _, info in infos), key=lambda info: abs(info.time_ms - at_ms))
+    oldest = min((info for _, info in infos), key=_version_of)
+    if not rules_of(_version_of(oldest)).measured_time and rules_of(_version_of(info)).measured_time:
+        info = replace(info, rules=oldest.rules)  # one node must not make us sign generously where all is paid
+    certified = yield from _certified_servers(session, info.time_ms)
+    current = session.listing = Listing(at_ms, info, certified)
+    session.shared_keys.clear()
+    signers = set(map(hex0x, session.known()[0].validators))
+    by_signer = {server.signer: server_url(session, server) for server in certified if server.signer in signers}
+    session.learn_members(filter(None, by_signer.values()))
     return current
+
+
+def _version_of(info: rest.Info) -> int:
+    return 1 if info.rules is None else max(1, info.rules.version)
 
 
 def server_url(session: Session, server: rest.Server) -> str | None:

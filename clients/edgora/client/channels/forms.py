@@ -90,7 +90,7 @@ class ResidentFunction(FreshRuns):
         return self.draft.order(self.uploaded).plaintext
 
     def encode(self, unit: Unit, rung: AttemptLimits, unix_ms: int) -> bytes | None:  # noqa: ARG002 - they are the pack's
-        function, arguments, _ = unit.payload
+        function, arguments = unit.payload
         head = bytes((function.is_generator,)) + unix_ms.to_bytes(6)
         return head + arguments if self._takes(unit) else None
 

@@ -15,21 +15,21 @@ from edgora.client.channels.pack import Pack, PackTerms
 from edgora.client.channels.packs import Packs
 from edgora.client.channels.schedule import PACK_S
 from edgora.client.files.transfer import in_thread
-from edgora.client.maps.sizing import Measured, Sizer, Timed, Unit
+from edgora.client.maps.sizing import Measured, Sizer, Unit
 from edgora.client.maps.work import Computation
 from edgora.client.network.steps import Entropy, Flow
-from edgora.client.programs.ladder import FIRST_SIGNED_MS, LEAST_SIGNED_MS, AttemptLimits, Ladder, Limit, Needs
+from edgora.client.programs.ladder import NATIVE_MS, AttemptLimits, Ladder, Limit, Needs
 from edgora.client.programs.plans import affordable_fuel
 from edgora.client.programs.results import needs_of_run
 from edgora.crypto.sign import SigningKey
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import DepositShort, OverBudget, Refused
 from edgora.wire.market.channels import CallResult
-from edgora.wire.market.times import OPEN_MS
+from edgora.wire.market.times import BASE_MS, OPEN_MS
 from edgora.wire.market.transactions import MAX_PACK_BYTES, Offer, ResultCode
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.inputs import RunLog
-from edgora.wire.tasks.packs import START_FUEL, ChannelInput
+from edgora.wire.tasks.packs import START_FUEL, ChannelInput, MeasuredChannelInput
 from edgora.wire.tasks.runtimes import PAGE, WASI
 
 __all__ = ["CORE_MS", "FIRST_BYTES", "PACK_S", "Sizing", "StatedLimits", "sizing_for"]
@@ -39,6 +39,8 @@ CORE_MS = 24_000
 _SEAT_MS = 2 * OPEN_MS
 """With this much fuel a pack is a long run, also on a server that is quicker than most."""
 _SHARE_OF_SERVER = 8
+_NATIVE_CALLS = 4
+"""A native pack has the time of so many calls."""
 FIRST_BYTES = 16 * 2**20
 _GROUP_CALLS, _GROUP_FUEL = 32, 40_000_000
 """A group's answers come together, so it has only about 10 ms of work."""
@@ -56,6 +58,7 @@ class Sizing:
         self._work, self._packs, self._audits_all, self._sizer = work, packs, audits_all, sizer
         self._top = top._replace(output_bytes=min(top.output_bytes, MAX_PACK_BYTES))
         self._least, self._bytes = AttemptLimits(0, 0, 0), FIRST_BYTES
+        self._native = sizer if isinstance(sizer, Measured) and sizer.is_native else None
         self.needs_seat = False
         """Whether a crowded server has handed a call back. The ledger lets a long run wait for a core instead."""
         self.dearest_fuel = START_FUEL
@@ -68,9 +71,16 @@ class Sizing:
         wanted = _larger(self._least, AttemptLimits(2 * (fuel + 2 * START_FUEL), pages, 3 * max(size, unit.size)))
         return AttemptLimits(*map(min, wanted, self._top))
 
-    def learn(self, pack: Pack, _open_s: float, /) -> bool:
+    def learn(self, pack: Pack, open_s: float, /) -> bool:
         """Note a pack's latest answer, so long after its first call. Return whether its fuel calls for the next pack."""
         self.dearest_fuel = max(self.dearest_fuel, pack.transcript.answers[-1].fuel)
+        if self._native is not None:  # the ledger's clock runs between calls too, so only ours bounds their time
+            passed = round(1000 * open_s + BASE_MS) * FUEL_PER_MS + START_FUEL * len(pack.transcript.answers)
+            if pack.transcript.fuel > passed or pack.transcript.answers[-1].code in _AT_LIMIT:
+                self._packs.avoid(pack.server)
+            elif len(pack.transcript.answers) > 1 and pack.ticket.offer.fuel_limit >= self._least.fuel:
+                needed = _NATIVE_CALLS * pack.transcript.answers[-1].fuel  # the call that raised it has had its turn
+                self._least = self._least._replace(fuel=min(self._least.fuel, needed))
         return 3 * pack.transcript.fuel > pack.ticket.offer.fuel_limit
 
     def learn_group(self, calls: int, answer: CallResult) -> None:
@@ -79,9 +89,6 @@ class Sizing:
         by_bytes = GROUP_BYTES * calls // max(1, len(answer.output))
         most = min(by_fuel, by_bytes, _GROUP_CALLS, self.group_size + calls)
         self.group_size = max(1, most) if answer.code == ResultCode.OK else 1
-
-    def _with_fuel(self, rung: AttemptLimits) -> AttemptLimits:
-        return rung
 
     def has_fuel(self, _pack: Pack, _units: Iterable[Unit], /) -> bool:
         """Whether a pack that has had calls can still answer these. Each gets half of its fuel at least."""
@@ -100,6 +107,8 @@ class Sizing:
         above = self._sizer.above(rung, met, needs)
         if above is None or (met == "output" and rung.output_bytes >= self._top.output_bytes):
             return False
+        if met != "output":  # a pack holds its room for long
+            above = above._replace(output_bytes=rung.output_bytes)
         self._least = _larger(self._least, above if met == "fuel" else above._replace(fuel=0))
         return True
 
@@ -113,10 +122,13 @@ class Sizing:
         if self.needs_seat:
             fuel = median_low(_SEAT_MS * s.advert.speed // 1000 for s in sellers)
         wanted, first = self.wanted(unit), self._sizer.rung([unit])
+        if self._native is not None:
+            fuel = NATIVE_MS * FUEL_PER_MS * (1 if self._native.pays_limit else _NATIVE_CALLS)
+            first = AttemptLimits(0, first.memory_pages, 0)
         roomy = AttemptLimits(
             fuel, 2 * first.memory_pages if unit.limits else 0, self._bytes
         )  # the next item may be a little larger
-        rung = AttemptLimits(*map(min, _larger(wanted, self._with_fuel(_larger(first, roomy))), self._top))
+        rung = AttemptLimits(*map(min, _larger(wanted, _larger(first, roomy)), self._top))
         left = packs.spending.left
         try:
             return *await self._order_within(unit, rung, left, is_alone=is_alone), rung
@@ -149,7 +161,8 @@ class Sizing:
             quote, _ = await packs.quote(cheaper, form.draft.files)
         secret = await run(_entropy())
         signer, keys = SigningKey(secret[:32]), tuple(file.key for file in form.uploaded)
-        given = ChannelInput(signer.address, secret[32:], isinstance(form, ResidentFunction), keys)
+        kind = ChannelInput if self._native is None or self._native.pays_limit else MeasuredChannelInput
+        given = kind(signer.address, secret[32:], isinstance(form, ResidentFunction), keys)
         order = replace(self._as_pack(form.draft.order(form.uploaded), rung), plaintext=encode(given))
         wanted = form.batch.program.wanted if isinstance(form, ResidentFunction) else None
         terms = PackTerms(order, form.draft.files, given, signer, fits_sandbox=bool(wanted and wanted.is_optional))
@@ -177,27 +190,6 @@ class Sizing:
         return replace(order, plaintext=b"?", **limits, **kind)
 
 
-class _TimedSizing(Sizing):
-    """In an environment all of a pack's fuel is paid, and calls begin in its first half. So it has twice the need."""
-
-    _fuel = FIRST_SIGNED_MS * FUEL_PER_MS
-
-    def learn(self, pack: Pack, open_s: float, /) -> bool:
-        transcript, limit = pack.transcript, pack.ticket.offer.fuel_limit
-        passed = round(1000 * open_s + LEAST_SIGNED_MS) * FUEL_PER_MS + START_FUEL * len(transcript.answers)
-        if transcript.fuel > passed or transcript.answers[-1].code in _AT_LIMIT:
-            self._packs.avoid(pack.server)  # its word has ended a paid pack early, so the next is another's
-        used, is_worn = min(transcript.fuel, passed), 20 * transcript.fuel > 9 * limit
-        growth = 2 if is_worn and 2 * open_s < PACK_S else 1
-        self._fuel = max(2 * LEAST_SIGNED_MS * FUEL_PER_MS, 2 * growth * used)
-        if len(transcript.answers) > pack.terms.given.is_resident and limit >= self._least.fuel:
-            self._least = self._least._replace(fuel=0)  # the call that needed it has had its turn
-        return is_worn
-
-    def _with_fuel(self, rung: AttemptLimits) -> AttemptLimits:
-        return rung._replace(fuel=self._fuel)
-
-
 class StatedLimits(Measured):
     """For units that begin only if all their `limits` are left, and mostly use a small part, as with `max_tokens`."""
 
@@ -212,7 +204,7 @@ class StatedLimits(Measured):
 
 
 class _StatedSizing(Sizing):
-    """Twice a call's fuel would make most packs long runs. One that is a long run even so is never left idle."""
+    """Sizes packs for calls that declare their maximum, such as chat. A pack that is a long run is never left idle."""
 
     _sizer: StatedLimits
     _latest_fuel = 0
@@ -242,12 +234,13 @@ def _stated_fuel(unit: Unit) -> int:
 def sizing_for(work: Computation, unit: Unit, packs: Packs, *, audits_all: bool) -> Sizing:
     """`work` must be open. Raises Refused."""
     sizer = (unit.new_sizer or work.new_sizer)()
-    if isinstance(sizer, Timed) and audits_all:
+    is_native = isinstance(sizer, Measured) and sizer.is_native
+    if is_native and audits_all:
         raise not_repeatable()
-    if isinstance(sizer, Timed) and packs.client.session.spot_checks:
+    if is_native and packs.client.session.spot_checks:
         detail = "a channel in an environment cannot have spot checks, because its calls are never repeated"
         raise Refused(detail, field="spot_checks", fix="use `call` or `map`, or a client without spot_checks")
-    kind = _TimedSizing if isinstance(sizer, Timed) else _StatedSizing if isinstance(sizer, StatedLimits) else Sizing
+    kind = _StatedSizing if isinstance(sizer, StatedLimits) else Sizing
     return kind(work, packs, sizer, work.top_for(unit), audits_all=audits_all)
 
 

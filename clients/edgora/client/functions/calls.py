@@ -77,10 +77,7 @@ class Outcome(NamedTuple):
     error: Exception | None = None
     stdout: str = ""
     stderr: str = ""
-    further_ns: int = 0
-    """For the first call of a native task: how long the task went on after it, by its server's word."""
-    cut_off_ns: int = 0
-    """The part of that which went into a call that the task had no time to finish."""
+
     save: Callable[[], None] | None = None
     """For the first call of a task that has written files: saves them."""
 
@@ -147,13 +144,10 @@ class Batch(NamedTuple):
         if start < 0:
             raise malformed("it ends too early; did the function call os._exit?")
         match decode(stdout[middle:end], memoryview(stdout)[start:middle], self.sent):
-            case [list(values), list(errors), list(printed), *timing] if (
-                min(1, self.calls) <= len(values) <= self.calls
-            ):
+            case [list(values), list(errors), list(printed), *_] if min(1, self.calls) <= len(values) <= self.calls:
                 outcomes = list(map(Outcome, values))
             case _:
                 raise malformed("it has too many values, or none")
-        further_ns, cut_off_ns = (max(0, ns) if type(ns) is int else 0 for ns in [*timing, 0, 0][:2])
         for index in errors:
             match outcomes[index].value if type(index) is int and 0 <= index < len(outcomes) else None:
                 case list([Exception() as error, str(text)]):
@@ -171,8 +165,6 @@ class Batch(NamedTuple):
                     outcomes[index] = known._replace(stdout=known.stdout + out, stderr=known.stderr + err)
                 case _:
                     raise malformed("what was printed is not text")
-        if outcomes and further_ns > 0:
-            outcomes[0] = outcomes[0]._replace(further_ns=further_ns, cut_off_ns=cut_off_ns)
         return outcomes
 
 

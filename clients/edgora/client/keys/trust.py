@@ -296,6 +296,10 @@ class Trust:
         """Return the other servers whose certified filings in `proofs` say that they computed the same result."""
         return tuple(sorted(self._confirmations(result, proofs)))
 
+    def filed_times(self, task: bytes, proofs: Sequence[StatedProof]) -> list[int]:
+        """Return what each auditor in `proofs` says that its run's time was worth, in fuel."""
+        return [filed.held[0].seen_ms for filed, *_ in self._accepted_filings(task, proofs) if len(filed.held) == 1]
+
     def doubt_of(self, result: CertifiedResult, proofs: Sequence[StatedProof], needed: int) -> str | None:
         """Say why the executor and the servers that confirm it in `proofs` do not verify a result. None if they do."""
         servers = {result.executor: result.executor_counts} | self._confirmations(result, proofs)

@@ -6,7 +6,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from edgora.client.account.budget import BudgetHeld, require_budget
+from edgora.client.account.budget import BudgetHeld, BudgetSpent, require_budget
+from edgora.client.account.holds import update_budget
 from edgora.client.account.orders import Order, Quote, compute_quote, draft_offer, exact_price
 from edgora.client.account.sellers import advertisers, auditors_among
 from edgora.client.account.session import (
@@ -20,24 +21,34 @@ from edgora.client.account.session import (
     why,
 )
 from edgora.client.account.session import task as task_state
-from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import hex0x, newest_epoch
 from edgora.client.maps import spot_checks
-from edgora.client.maps.calls import remember_time
 from edgora.client.maps.memory import ResultFolder, units_field
 from edgora.client.maps.schedule import Attempt, Ending, Seen
 from edgora.client.maps.spot_checks import SpotCheck
 from edgora.client.maps.work import Computation, Draft, TaskFailed
 from edgora.client.network.nodes import demote_node, get, learn_epochs
-from edgora.client.network.steps import Flow, Http, Now, ReadJournal, Reply, Tell, UnixTime, WriteJournal
-from edgora.client.programs.history import needs_fields
-from edgora.client.programs.ladder import AttemptLimits, Needs
+from edgora.client.network.steps import (
+    Flow,
+    Http,
+    InThread,
+    Now,
+    Pause,
+    ReadJournal,
+    Reply,
+    Tell,
+    UnixTime,
+    WriteJournal,
+)
+from edgora.client.programs.history import believed, needs_fields
+from edgora.client.programs.ladder import AttemptLimits, Needs, native_margin
 from edgora.client.programs.plans import affordable_fuel
 from edgora.client.programs.results import ProgramFailed, needs_of, result_of
 from edgora.client.tasks.delivery import (
     Delivery,
     NoResult,
     await_delivery,
+    compile_error,
     confirmed_most_cost,
     longest_wait_ms,
     most_cost,
@@ -71,7 +82,7 @@ _LARGE_ITEM_BYTES = 2**20
 """The next map should know of a larger output, or its first task may be paid and lack space."""
 _NOTABLE_SHARE = 1_000
 """To free less than this part of the budget is not worth delaying results."""
-_PROBE_MS = 5_000
+_PROBE_MS, _MONEY_PAUSE_MS = 5_000, 250
 _SUBMIT_PATIENCE_MS = 120_000
 _MAP_STAGES = frozenset(("trust", "runtime", "installing", "deposit", "waiting", "disputed", "uploading", "uploaded"))
 """The progress that concerns a whole map. The steps of each of its tasks would bury that."""
@@ -138,6 +149,10 @@ class Attempts:
     """Whether the owner has chosen it."""
     uploaded: int = 0
     """The bytes of files that had to be sent."""
+    is_native: bool = False
+    """Whether the task that is being submitted is."""
+    refusal: Refused | None = None
+    """Why no task of this work can run."""
     is_stopped: bool = False
 
     def perform(self, attempt: Attempt) -> Flow[Ended | ShortOfMoney | None]:
@@ -199,7 +214,7 @@ class Attempts:
     def _attempt(self, attempt: Attempt) -> Flow[Ended | ShortOfMoney]:
         if attempt.recalled is not None:
             return (yield from self._take_up(attempt, attempt.recalled))
-        if isinstance(error := attempt.units[0].payload, Exception):
+        if isinstance(error := self.refusal or attempt.units[0].payload, Exception):
             return Ended(attempt, (yield Now()), Ending(failure=error))
         try:
             ticket, quote = yield from self._submit(attempt)
@@ -213,26 +228,46 @@ class Attempts:
                 return Ended(attempt, (yield Now()), Ending(failure=error))
             raise
         self.signed[attempt], checks = ticket.task, self.checks.pop(attempt, [])
-        reserve = ticket.offer.max_cost + quote.settling + spot_checks.reserve_of(checks)
+        reserve = ticket.offer.max_cost + quote.settling + (spot_checks.reserve_of(checks) if checks else 0)
         self.report(Accepted(attempt, (yield Now()), reserve, AttemptLimits.of(ticket.offer)))
         yield Tell("task", hex0x(ticket.task))
         ended = yield from self._await(attempt, ticket, quote.settling)
         return (yield from self._spot_check(ended, checks)) if checks else ended
 
     def _submit(self, attempt: Attempt) -> Flow[tuple[Ticket, Quote]]:
-        try:
-            return (yield from self._submit_elsewhere(attempt, attempt.allowance))
-        except DepositShort as error:
-            if attempt.least_fuel is None:
-                raise
-            free = int((yield from account(self.session)).free)
+        """Where money is short, the task makes do with what is free."""
+        allowance, shortage = attempt.allowance, None
+        while True:
             try:
-                allowance = free if attempt.allowance is None else min(free, attempt.allowance)
                 return (yield from self._submit_elsewhere(attempt, allowance))
-            except OverBudget:
-                if attempt.allowance is not None and attempt.allowance <= free:
+            except (DepositShort, BudgetSpent, BudgetHeld) as error:
+                of_deposit = isinstance(error, DepositShort)
+                if attempt.least_fuel is None or not (self.is_native or of_deposit):
                     raise
-                raise error from None
+                free, has_waited = yield from self._free_wei(of_deposit=of_deposit)
+                if shortage is not None and not (self.is_native and (has_waited or free < (allowance or 0))):
+                    raise  # otherwise another call has taken the money first
+                allowance, shortage = free if attempt.allowance is None else min(free, attempt.allowance), error
+            except OverBudget as error:
+                raise (error if shortage is None or allowance == attempt.allowance else shortage) from None
+
+    def _free_wei(self, *, of_deposit: bool) -> Flow[tuple[int, bool]]:
+        """Return what is free, and whether waiting has freed it. Native tasks hold far more than they will cost."""
+        session, has_waited = self.session, False
+        until_ms = (yield Now()) + (
+            self.patience_ms or _SUBMIT_PATIENCE_MS + session.known()[0].genesis.market.batch_ms
+        )
+        while True:
+            if of_deposit or (budget := session.budget) is None:
+                funds = yield from account(session)
+                free, held = int(funds.free), int(funds.reserved)
+            else:
+                yield from update_budget(session)
+                free, held = budget.limit - budget.spent - budget.held, budget.held
+            if not self.is_native or free >= held or (yield Now()) > until_ms:
+                return free, has_waited and free >= held
+            has_waited = True
+            yield Pause(_MONEY_PAUSE_MS)
 
     def _submit_elsewhere(self, attempt: Attempt, allowance: int | None) -> Flow[tuple[Ticket, Quote]]:
         with suppress(_NowhereElse):
@@ -240,9 +275,11 @@ class Attempts:
         return (yield from self._submit_within(attempt, allowance, is_choosy=False))
 
     def _avoided(self, attempt: Attempt, order: Order) -> set[int]:
-        """The server that has failed this attempt's units, and for native work those that were outvoted."""
-        outvoted = set() if order.verify or kind_of(order.runtime).is_repeatable else self.session.outvoted
-        return outvoted | ({attempt.avoid} if attempt.avoid is not None else set())
+        """The server that has failed this attempt's units, and for native work those that have failed a check."""
+        avoided = set() if attempt.avoid is None else {attempt.avoid}
+        if not kind_of(order.runtime).is_repeatable:
+            avoided.update(self.session.overstating, () if order.verify else self.session.outvoted)
+        return avoided
 
     def _submit_within(self, attempt: Attempt, allowance: int | None, *, is_choosy: bool) -> Flow[tuple[Ticket, Quote]]:
         session, rung = self.session, attempt.rung
@@ -253,8 +290,8 @@ class Attempts:
             draft = self.work.draft(attempt.units, rung, self.map_id)
             return draft, replace(draft.order(None), **changes)
 
-        draft, order = yield from in_thread(drafted)
-        self.is_source_fixed = order.source is not None
+        draft, order = yield InThread(drafted)
+        self.is_source_fixed, self.is_native = order.source is not None, kind_of(order.runtime).is_paid_by_time
         if avoid := self._avoided(attempt, order) if is_choosy else set():
             order, changes["spread"] = replace(order, spread=True), True
         if self.is_single and allowance is not None and order.runtime and not order.lock:
@@ -273,12 +310,12 @@ class Attempts:
                     self._require(allowance, quote)
                 changes["price"] = quote.price
             if avoid or rung != attempt.rung:
-                draft, order = yield from in_thread(drafted)
+                draft, order = yield InThread(drafted)
         try:
             quote, uploaded = yield from bring_files(session, self.source, draft.files, order, patience_ms)
             self.uploaded += sum(file.sent for file in uploaded)
             self._require(allowance, quote)  # another source has other fees
-            order = replace((yield from in_thread(partial(draft.order, uploaded))), **changes)
+            order = replace((yield InThread(partial(draft.order, uploaded))), **changes)
             remark = {
                 **self.remark,
                 **draft.remark,
@@ -286,7 +323,7 @@ class Attempts:
                 "reserve": str(quote.maximum),
             }
             checks = []
-            if (yield from spot_checks.draw_check(session, order, quote)):
+            if session.spot_checks and (yield from spot_checks.draw_check(session, order, quote)):
                 sources = yield from self._check_sources(order, quote)
                 checks = yield from spot_checks.prepare_checks(session, order, draft.files, sources, remark)
             ticket = yield from submit_with_files(session, order, draft.files, quote, remark, patience_ms)
@@ -362,7 +399,7 @@ class Attempts:
             if is_kept and not has_ended:
                 yield from self.abandon([task])
             return Ended(attempt, (yield Now()), unknown, ticket)
-        kept = None if self.results is None else (yield from in_thread(partial(self.results.read, ticket)))
+        kept = None if self.results is None else (yield InThread(partial(self.results.read, ticket)))
         if kept is not None:
             yield from learn_epochs(self.session, newest_epoch((*kept.proofs.items, *kept.proofs.confirmations)))
         elif not is_kept:
@@ -399,7 +436,7 @@ class Attempts:
             envelope = replace(delivery.sealed.envelope, ciphertext="")  # larger than the output, and of no further use
             delivery = replace(delivery, sealed=replace(delivery.sealed, envelope=envelope))
         if self.results is not None and not self.is_stopped:
-            yield from in_thread(partial(self.results.keep, delivery))
+            yield InThread(partial(self.results.keep, delivery))
         return (yield from self._ended(attempt, ticket, delivery, settling))
 
     def _spot_check(self, first: Ended, checks: Sequence[SpotCheck]) -> Flow[Ended]:
@@ -420,6 +457,7 @@ class Attempts:
         used, spare = first, second
         if second.delivery is not None and second.delivery.confirmed_by and spot_checks.is_checkable(second.delivery):
             yield from spot_checks.judge(session, first.delivery, second.delivery)
+            yield from spot_checks.compare_times(session, first.delivery, second.delivery, ticket.offer.cores)
             used, spare = second, first
         else:
             yield from spot_checks.warn(
@@ -444,6 +482,9 @@ class Attempts:
             error.given_up(attempt.cause)
         if not (attempt.is_given_up or is_lost(error.reason)):
             return ending
+        if (refusal := (yield from compile_error(session, ticket, error))) is not None:
+            self.refusal = refusal
+            return ending._replace(failure=refusal, most=0 if error.is_certain else attempt.reserve)
         if error.doubts_source and self.is_source_fixed:  # it would win the repeat, and so gain by withholding
             error.fix = "nothing was charged; choose another source, or leave that to the client"
             return ending._replace(most=0 if error.is_certain else attempt.reserve)
@@ -477,10 +518,18 @@ class Attempts:
         elif delivery.code is ResultCode.CANCELLED and attempt.is_given_up:  # its server came back just too late
             ending = ending._replace(is_lost=True, failure=ProgramFailed(result_of(ticket, delivery)))
         elif attempt.is_wanted:
-            ending = yield from in_thread(partial(self._read, attempt, ticket, delivery, ending))
-        if self.work.form == "function" and ticket.offer.runtime_kind.is_paid_by_time:
-            ending = yield from remember_time(attempt, ticket, ending)
+            ending = yield InThread(partial(self._read, attempt, ticket, delivery, ending))
+        if ticket.offer.runtime_kind.is_paid_by_time:
+            yield from self._note_time(ticket, delivery, ending)
         return Ended(attempt, (yield Now()), ending, ticket, delivery)
+
+    def _note_time(self, ticket: Ticket, delivery: Delivery, ending: Ending) -> Flow[None]:
+        if delivery.confirmed_by:
+            yield from spot_checks.compare_times(self.session, delivery, delivery, ticket.offer.cores)
+        if self.work.form == "function" and (needs := ending.needs) and (count := len(ending.outcomes)):
+            one = Needs(needs.fuel // count, needs.memory_bytes, needs.output_bytes // count, needs.run_ms // count)
+            one = believed(one, ticket.offer, native_margin(pays_limit=delivery.fuel_used == ticket.offer.fuel_limit))
+            yield WriteJournal(ticket.task, "delivered", needs_fields(one, ended=True))
 
     def _read(self, attempt: Attempt, ticket: Ticket, delivery: Delivery, ending: Ending) -> Ending:
         try:

@@ -18,10 +18,16 @@ from edgora.client.amounts import format_money
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import hex0x
 from edgora.client.maps.attempts import Accepted, Attempts, Checked, Ended, ShortOfMoney, Withdrawn
-from edgora.client.maps.memory import Interrupted, ResultFolder, interrupted_map, units_field
+from edgora.client.maps.memory import (
+    Interrupted,
+    ResultFolder,
+    interrupted_map,
+    units_field,
+    with_outgrown,
+    without_old_costs,
+)
 from edgora.client.maps.progress import Bar, MapProgress
 from edgora.client.maps.proof import ProofWriter
-from edgora.client.maps.resuming import with_outgrown, without_old_costs
 from edgora.client.maps.schedule import Attempt, Schedule
 from edgora.client.maps.sizing import Place, Unit
 from edgora.client.maps.work import Computation

@@ -3,7 +3,7 @@
 import concurrent.futures
 import threading
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import BrokenExecutor, Future, ThreadPoolExecutor
 from copy import deepcopy
 from functools import partial
@@ -163,22 +163,14 @@ class Executor(concurrent.futures.Executor):
         return function
 
     def _enqueue(
-        self,
-        fn: Callable[..., Any] | Function,
-        args: Sequence[Any],
-        kwargs: Mapping[str, Any],
-        unsteady: Collection[str] = (),
+        self, fn: Callable[..., Any] | Function, args: Sequence[Any], kwargs: Mapping[str, Any]
     ) -> Future[Any]:
-        """`unsteady` names the keywords that `Call.steady_arguments` leaves out."""
         future = Future[Any]()
         try:
             function = self._captured(fn)
             if awaited := list(_futures_in((tuple(args), dict(kwargs)), set())):
                 return self._after(awaited, function, (tuple(args), dict(kwargs)))
             call = Call(*function.route(tuple(args), kwargs))
-            if not kwargs.keys().isdisjoint(unsteady):
-                steady = {name: value for name, value in kwargs.items() if name not in unsteady}
-                call = call._replace(steady_arguments=function.route(tuple(args), steady)[1])
         except Refused as error:  # where a process pool reports what it cannot pickle
             future.set_exception(error)
             return future

@@ -16,10 +16,9 @@ from statistics import median_low
 from typing import Any, Literal, NamedTuple
 
 from edgora.client.account.budget import Spending
-from edgora.client.maps.sizing import PACK_BYTES, Place, Sizer, Timed, Unit
+from edgora.client.maps.sizing import PACK_BYTES, Place, Sizer, Unit
 from edgora.client.programs.ladder import AttemptLimits, Limit, Needs
 from edgora.client.tasks.losses import Losses
-from edgora.wire.tasks.environments import STACK_HEADING
 
 __all__ = ["Action", "Attempt", "Ending", "Recalled", "Schedule", "Seen"]
 
@@ -29,6 +28,8 @@ _HELD_WINDOWS = 4
 """How far a map runs ahead of its oldest missing result, in full windows."""
 _COPIES = 3
 """How often a pack is started beside a straggler."""
+_SPARE_SHARE = 5
+"""Copies of slow tasks add at most one part in so many to a map's fuel."""
 _STRANDED_MS = 15_000
 """How long a task without a copy waits for a server that is gone. A node's restart takes less."""
 _SPLIT = 8
@@ -62,8 +63,6 @@ class _Span:
     least_fuel: int = 0
     is_raised: bool = False
     """Whether its one unit has met lower limits."""
-    is_earlier: bool = False
-    """Whether it is cut and timed as a pack of an earlier map was."""
     losses: Losses = field(default_factory=Losses)
     copies: int = 0
     avoid: int | None = None
@@ -192,7 +191,7 @@ class Schedule:
         """The milliseconds and the fuel of the latest tasks."""
         self.spending = Spending(budget, cost, committed + sum(task.reserve for task in recalled))
         self.wasted = cost
-        self.tasks = self.repeated = 0
+        self.tasks = self.repeated = self._used_fuel = self._spare_fuel = 0
         self.error: Exception | None = None
         """Why the map cannot go on. What is ready can still be taken."""
 
@@ -212,8 +211,6 @@ class Schedule:
         ):
             return 0
         count = 1 if self._latest.group is None else self._sizer(self._latest).count(self._latest, is_plenty=True)
-        if self._waiting and isinstance(sizer := self._sizers.get(self._latest.kind), Timed):
-            count = max([count, *sizer.earlier.counts_at(self._waiting[-1].start)])
         count = min(count, PACK_BYTES // max(1, self._latest.size) + 1)
         room = _HELD_WINDOWS * self._window * count - (self._added - self._taken)
         by_size = (_HELD_BYTES - self._input_bytes) // max(1, self._latest.size) + 1
@@ -263,8 +260,8 @@ class Schedule:
         self.spending.reserve(reserve - attempt.reserve)
         attempt.reserve, attempt.rung = reserve, rung
         attempt.accepted_ms = attempt.check_ms = now_ms
-        if attempt.recalled is None and (sizer := self._sizer(attempt.units[0])).is_probing:
-            self._probe_until_ms = now_ms + (sizer.probe_ms if isinstance(sizer, Timed) else _PROBE_MS)
+        if attempt.recalled is None and self._sizer(attempt.units[0]).is_probing:
+            self._probe_until_ms = now_ms + _PROBE_MS
         self.tasks += 1
         self.repeated += attempt.is_repeat
         if not attempt.is_wanted:
@@ -293,7 +290,7 @@ class Schedule:
         if attempt not in self._live or not attempt.is_wanted:
             return False
         span = attempt.span
-        if seen is None or span.copies >= self._copies or not self._is_straggler(seen):
+        if seen is None or span.copies >= self._copies or not self._needs_copy(attempt, seen):
             attempt.check_ms = now_ms
             self._give_up_if_stranded(attempt, now_ms, seen)
             return False
@@ -307,6 +304,9 @@ class Schedule:
         self._forget(attempt)
         self._awaits_money, self._probe_until_ms = False, None
         self.spending.settle(attempt.reserve, ending.cost, ending.most)
+        if ending.needs is not None:
+            self._used_fuel += ending.needs.fuel * attempt.is_wanted
+            self._spare_fuel += ending.needs.fuel * (not attempt.is_wanted)
         count = self._decide(attempt, now_ms, ending) if attempt.is_wanted else 0
         if not count:
             self.wasted += ending.cost
@@ -361,7 +361,7 @@ class Schedule:
         first = self._units[span.start]
         sizer = self._sizer(first)
         if span.rung is None:
-            end = self._cut_as_earlier(span, sizer) if isinstance(sizer, Timed) else self._cut(span, sizer)
+            end = self._cut(span, sizer)
             if end < span.end:
                 self._waiting.insert(0, _Span(end, span.end))
             span.end = end
@@ -385,21 +385,6 @@ class Schedule:
         span.attempts += attempts
         self._live += attempts
         return attempts
-
-    def _cut_as_earlier(self, span: _Span, sizer: Timed) -> int:
-        """Return the end of the span's first pack. A pack that has run before stays whole, and gets its own limits."""
-        end = self._cut(span, sizer)
-        for start in range(span.start, end):
-            for count in sizer.earlier.counts_at(start):
-                units = [self._units[index] for index in range(start, min(start + count, span.end))]
-                fuel = sizer.earlier.fuel_for(start, [unit.likeness for unit in units])
-                if not fuel or any(unit.group != units[0].group for unit in units):
-                    continue
-                if start > span.start:
-                    return start
-                span.rung, span.is_earlier = sizer.rung(units)._replace(fuel=fuel), True
-                return start + len(units)
-        return end
 
     def _cut(self, span: _Span, sizer: Sizer) -> int:
         """Return the end of the span's first pack."""
@@ -431,11 +416,14 @@ class Schedule:
             return None
         return max(attempt.accepted_ms + self._late_ms(), attempt.check_ms + _CHECK_MS)
 
-    def _is_straggler(self, seen: Seen) -> bool:
+    def _needs_copy(self, attempt: Attempt, seen: Seen) -> bool:
         """A task that is late because its units are dear would be no quicker elsewhere."""
         usual_ms, usual_fuel = sum(ms for ms, _ in self._times), sum(fuel for _, fuel in self._times)
         is_slow = _LATE_FACTOR * seen.fuel * usual_ms < usual_fuel * seen.running_ms
-        return seen.is_silent or (is_slow and seen.running_ms >= self._late_ms())
+        copied = {other.span: other.rung.fuel for other in self._live}
+        spare = self._spare_fuel + attempt.rung.fuel + sum(span.copies * fuel for span, fuel in copied.items())
+        is_affordable = _SPARE_SHARE * spare <= self._used_fuel + attempt.rung.fuel
+        return seen.is_silent or (is_slow and is_affordable and seen.running_ms >= self._late_ms())
 
     def _give_up_if_stranded(self, attempt: Attempt, now_ms: int, seen: Seen | None) -> None:
         """The ledger moves a task only if another server can fetch its input, and a dead source may come back."""
@@ -470,8 +458,6 @@ class Schedule:
             # Output beyond the limit is the executor's word. It would make tasks small, and each pays for its start.
             proven = ending.needs._replace(output_bytes=min(ending.needs.output_bytes, attempt.rung.output_bytes))
             sizer.learn(len(ending.outcomes) or len(units), proven, is_cut_short=not ending.outcomes)
-            if span.is_earlier and isinstance(sizer, Timed):
-                sizer.earlier.note(attempt.rung.fuel if ending.met == "fuel" else proven.fuel, attempt.rung.fuel)
         if ending.outcomes:
             if attempt.accepted_ms is not None and attempt.recalled is None and ending.needs is not None:
                 self._times.append((now_ms - attempt.accepted_ms, ending.needs.fuel))
@@ -479,15 +465,6 @@ class Schedule:
                 self._requeue(_Span(span.start + len(ending.outcomes), span.end))
             return self._finish(span.start, ending.outcomes, ending.needs.output_bytes if ending.needs else 0)
         above = ending.met and ending.needs and sizer.above(attempt.rung, ending.met, ending.needs)
-        # Such a task returns the units that it has finished, so its time ran out in the first.
-        stops_in_time = len(units) > 1 and isinstance(sizer, Timed) and sizer.stops_in_time
-        if stops_in_time and STACK_HEADING in str(ending.failure):  # it was blocked, so more time would not help
-            self._requeue(_Span(span.start + 1, span.end))
-            return self._finish(span.start, [ending.failure], 0)
-        if stops_in_time and ending.met == "fuel":
-            self._requeue(_Span(span.start, span.start + 1, above or attempt.rung, avoid=ending.server))
-            self._requeue(_Span(span.start + 1, span.end))
-            return 0
         if len(units) > 1:
             parts = min(_SPLIT, len(units))
             for start, end in pairwise(span.start + len(units) * part // parts for part in range(parts + 1)):

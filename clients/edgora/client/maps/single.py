@@ -4,10 +4,13 @@ The map raises limits, keeps the budget, repeats and resumes. This file makes on
 for the next plan what the program has needed.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+# ruff: noqa: ARG002 - with one unit, little of what the protocols pass is needed
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from hashlib import sha256
 from typing import Any
 
 from edgora.client.account.budget import BudgetHeld, BudgetSpent
@@ -17,28 +20,103 @@ from edgora.client.amounts import format_money
 from edgora.client.files.transfer import in_thread
 from edgora.client.maps.attempts import Accepted, Attempts, Ended
 from edgora.client.maps.driver import Driver, Emit, MapFlow, Perform, Settings
-from edgora.client.maps.memory import Interrupted
-from edgora.client.maps.planned import PlannedWork
-from edgora.client.maps.resuming import adopt_released_run
+from edgora.client.maps.memory import Interrupted, adopt_released_run
 from edgora.client.maps.schedule import Schedule
-from edgora.client.maps.sizing import Unit
+from edgora.client.maps.sizing import Place, Sizer, Unit
+from edgora.client.maps.work import Draft, Form, ProgramWork
 from edgora.client.network.steps import Flow, ReadJournal, Tell, WriteJournal
 from edgora.client.programs.fixes import out_of_money, raised_limit
-from edgora.client.programs.history import needs_fields
-from edgora.client.programs.plans import Plan
+from edgora.client.programs.history import believed, needs_fields
+from edgora.client.programs.ladder import AttemptLimits, Limit, Needs
+from edgora.client.programs.plans import Plan, plan
 from edgora.client.programs.program import Program
-from edgora.client.programs.results import ProgramFailed, Result
+from edgora.client.programs.results import ProgramFailed, Result, result_of
+from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.losses import may_repeat
+from edgora.client.tasks.ticket import Ticket
 from edgora.client.tasks.watch import PAST_ASSIGNED, watch
 from edgora.wire.errors import EdgoraError, Refused, Unknown
 from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.units import Wei
 
-__all__ = ["RunDriver"]
+__all__ = ["PlannedWork", "RunDriver"]
 
 _MEASURED_CODES = PAID_CODES | {ResultCode.SLOW}
 """The endings that say something about what a module needs."""
 _STOP_WAIT_MS = 15_000
 """How long an interrupted run waits to learn its cost. An executor that is there needs well under a second."""
+
+
+class PlannedWork(ProgramWork):
+    """One program, at the price and with the limits of its plan."""
+
+    form: Form = "module"
+    reads_files = False
+
+    def __init__(self, program: Program, agreed: Plan | None) -> None:
+        self.program, self._agreed, self.name = program, agreed, program.name
+        self._job = program.fingerprint()
+        limits = program.run_ms, program.memory_pages, program.output_bytes, program.fuel_limit, program.max_cost
+        self.fingerprint = sha256(repr((self._job, limits, program.verify)).encode()).hexdigest()
+        """Release 8239cc09 stored this as `request`."""
+        self.may_repeat = may_repeat(program.patience_ms)  # also by lock: one run has few to wait for
+
+    def open(self, session: Session, _first: Any, /) -> Flow[None]:
+        self.plan = self._agreed or (yield from plan(session, self.program))
+        if (placed := self.plan.placed(self.program)) is not self.program:
+            self.program, self._job = placed, placed.fingerprint()
+
+    def new_sizer(self) -> Sizer:
+        return _Planned(self.plan)
+
+    def units(self, index: int, item: Any) -> Iterator[Unit]:
+        yield Unit(Place(index), self.program, 0, b"", group=None)
+
+    def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
+        program = self.program
+        remark = {"run": run, "name": program.name, "module": program.lineage, "job": self._job}
+        if self.plan.seconds is None:  # before version 3 of the rules, all input is in the order
+            return Draft(lambda _: self.plan.order(program, rung), (), remark)
+        return Draft(partial(self.plan.order, program, rung), program.files, remark)
+
+    def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Result]:
+        if delivery.code is not ResultCode.OK:
+            self.checked(self.program, ticket, delivery)
+        return [result_of(ticket, delivery)]
+
+    def value(self, outcomes: Sequence[Result | Exception]) -> Result:
+        """A program that fails is a result too."""
+        (outcome,) = outcomes
+        if isinstance(outcome, ProgramFailed):
+            return outcome.result
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome
+
+
+class _Planned:
+    is_probing = False
+
+    def __init__(self, agreed: Plan) -> None:
+        self._plan = agreed
+        self._least_fuel = agreed.first.fuel if agreed.seconds is None else agreed.ladder.first().fuel
+        if agreed.environment:  # its first limit is generous
+            self._least_fuel = agreed.known.needs.fuel if agreed.known else agreed.first.fuel // agreed.ladder.margin
+
+    def count(self, unit: Unit, *, is_plenty: bool) -> int:
+        return 1
+
+    def rung(self, units: Sequence[Unit]) -> AttemptLimits:
+        return self._plan.first
+
+    def least_fuel(self, unit: Unit) -> int:
+        return self._least_fuel
+
+    def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
+        self._least_fuel = needs.fuel + 1  # with less, it would get no further
+
+    def above(self, rung: AttemptLimits, met: Limit, needs: Needs) -> AttemptLimits | None:
+        return self._plan.ladder.above(rung, met, needs)
 
 
 class _NothingLeft(Exception):
@@ -125,8 +203,8 @@ class RunDriver(Driver):
             self._too_little_bytes = max(self._too_little_bytes, ending.needs.too_little_bytes)
             needs = ending.needs._replace(too_little_bytes=self._too_little_bytes)
             has_ended = delivery.code in {ResultCode.OK, ResultCode.TRAP}
-            if has_ended and self._work.plan.environment:  # twice this is signed next, which no server's word may raise
-                needs = needs._replace(fuel=min(needs.fuel, ticket.offer.fuel_limit // 2))
+            if has_ended and self._work.plan.environment:
+                needs = believed(needs, ticket.offer, self._work.plan.ladder.margin)
             yield WriteJournal(ticket.task, "delivered", needs_fields(needs, ended=has_ended))
 
     def _hand_over(self, schedule: Schedule) -> MapFlow[None]:

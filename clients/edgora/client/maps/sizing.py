@@ -3,30 +3,16 @@
 # ruff: noqa: ARG002 - each sizer needs other arguments of their protocol
 
 from collections import deque
-from collections.abc import Callable, Hashable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple, Protocol
 
 from edgora.client.network.steps import Flow
-from edgora.client.programs.earlier_packs import EarlierPack, EarlierPacks
-from edgora.client.programs.history import Known
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Limit, Needs
-from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.packs import MAX_RUNS, START_FUEL
-from edgora.wire.units import ceil_div
+from edgora.wire.tasks.runtimes import PAGE
 
-__all__ = [
-    "PACK_BYTES",
-    "PACK_MS",
-    "Declared",
-    "Measured",
-    "Place",
-    "Sizer",
-    "Timed",
-    "Unit",
-    "needs_of_one",
-    "with_timing",
-]
+__all__ = ["PACK_BYTES", "PACK_MS", "Declared", "Measured", "Place", "Sizer", "Unit"]
 
 PACK_BYTES = 2**20
 """The most input of a pack. Tasks are uploaded one at a time, so a larger one would only delay the next."""
@@ -46,10 +32,8 @@ _MARGIN = 3
 _START_SHARE = 4
 """Where starting is dear, as with large imports, a pack works this many times as long as it starts."""
 _SAMPLES = 8
-_NATIVE_PROBE_MS = 5_000
-_TRIAL_UNITS, _PAIR_EVERY = 128, 4
-_JITTER_MS = 25
-"""By so much the start of a native task varies."""
+_NATIVE_PACK_MS, _SPREAD = 30_000, 128
+"""A native task has time for an item that takes so many times as long as the others, up to this long."""
 _FRAME_BYTES = 64
 """What a pack's output adds to that of each run."""
 
@@ -81,8 +65,6 @@ class Unit(NamedTuple):
     """For its kind, if that is not its work's own."""
     planning: "Flow[Unit] | None" = None
     """Gives the unit to take in its place, if the servers must first be asked about its kind."""
-    likeness: bytes = b""
-    """For a native call: equal for the same function, data, arguments and cores, which should take the same time."""
 
 
 class Sizer(Protocol):
@@ -116,9 +98,12 @@ class _Sample(NamedTuple):
 class Measured:
     """For work of unknown cost. A task is taken to cost a fixed start, and the same for each of its units."""
 
-    def __init__(self, ladder: Ladder, surcharge: int = 0) -> None:
-        """`surcharge` is the fuel that a unit costs in a pack beyond what it costs alone."""
-        self._ladder, self._surcharge = ladder, surcharge
+    def __init__(self, ladder: Ladder, surcharge: int = 0, first: AttemptLimits | None = None) -> None:
+        """`surcharge` is the fuel that a unit costs in a pack beyond what it costs alone. `first` is a lone unit's."""
+        self._ladder, self._surcharge, self.is_native = ladder, surcharge, ladder.is_native
+        self._first, self.pays_limit = first or ladder.first(), ladder.pays_limit
+        self._max_fuel = max(self._first.fuel, self._fuel_of(_NATIVE_PACK_MS))
+        """For a native task. Only one that runs out of time raises it, and not the time that a server claims."""
         self._recent = deque[_Sample](maxlen=_SAMPLES)
         self._packs = deque[_Sample](maxlen=_SAMPLES)
         """The latest samples with several units. Only they tell the start from the units."""
@@ -134,6 +119,7 @@ class Measured:
         sample = _Sample(count, fuel + self._surcharge * (count == 1), needs.memory_bytes, needs.output_bytes)
         self._recent.append(sample)
         if is_cut_short:
+            self._max_fuel = max(self._max_fuel, self._ladder.margin * fuel)
             return
         if count > 1:
             self._packs.append(sample)
@@ -154,6 +140,11 @@ class Measured:
 
     def rung(self, units: Sequence[Unit]) -> AttemptLimits:
         self._tasks += 1
+        ladder = self._ladder
+        if ladder.held_bytes and (size := sum(unit.size for unit in units)) > PACK_BYTES:
+            ladder = replace(ladder, held_bytes=ladder.held_bytes + size)
+        if self.is_native:
+            return self._native_rung(ladder, len(units))
         guessed_ms = _FIRST_MS if self.is_probing else _UNMEASURED_MS
         if self._ladder.time_left is not None:  # a task that fills its deadline expires unless a server is free at once
             guessed_ms = min(guessed_ms, max(_FIRST_MS, self._ladder.time_left.ms // _MARGIN))
@@ -163,7 +154,19 @@ class Measured:
             fuel = _MARGIN * (self._start() + len(units) * self._per_unit()) + dearest
             memory = max(self._least_memory, *(2 * sample.memory_bytes for sample in self._recent))
             needs = Needs(fuel, memory, _MARGIN * len(units) * self._output_per_unit(), 0)
-        return self._ladder.first(needs, same_input=True)
+        return ladder.first(needs, same_input=True)
+
+    def _native_rung(self, ladder: Ladder, count: int) -> AttemptLimits:
+        fuel, for_outlier = self._first.fuel, self._fuel_of(_NATIVE_PACK_MS)
+        if self._recent:
+            dearest = max(sample.fuel // sample.units for sample in self._recent)
+            fuel = ladder.margin * max(dearest, self._start() + count * self._per_unit())
+            for_outlier = min(for_outlier, _SPREAD * dearest)
+        if not (ladder.pays_limit or ladder.time_left or self.is_probing):
+            fuel = max(fuel, for_outlier)
+        memory = max(self._least_memory, self._first.memory_pages * PAGE, *(s.memory_bytes for s in self._recent))
+        output = count * self._output_per_unit() if self._recent else 0
+        return replace(ladder, told_ms=0).first(Needs(min(fuel, self._max_fuel) // ladder.margin, memory, output, 0))
 
     def least_fuel(self, unit: Unit) -> int:
         return self._cheapest or 1
@@ -191,115 +194,6 @@ class Measured:
         latest = self._recent[-1]
         mean = sum(s.output_bytes for s in self._recent) // sum(s.units for s in self._recent)
         return max(1, mean, latest.output_bytes // latest.units)
-
-
-class Timed(Measured):
-    """Sizes the tasks of an environment, each of which pays for all the time that it signs.
-
-    It begins with what the user has said, or else with what the journal knows, and drops that at its first own sample.
-    stops_in_time: Whether a task returns its finished units before its time runs out. Then too many cost nothing.
-    earlier: The packs that have run before, by their names.
-    """
-
-    def __init__(
-        self,
-        ladder: Ladder,
-        surcharge: int = 0,
-        known: Known | None = None,
-        *,
-        stops_in_time: bool = False,
-        earlier: Mapping[str, EarlierPack] | None = None,
-    ) -> None:
-        super().__init__(replace(ladder, told_ms=0), surcharge)
-        self.stops_in_time = stops_in_time
-        self._alone, self._further = deque[int](maxlen=_SAMPLES), deque[int](maxlen=_SAMPLES)
-        """The fuel of a task with one unit, and of each further unit, where tasks have told them apart."""
-        self._told = ladder.first() if ladder.told_ms else None
-        self._known = known.needs if known is not None and self._told is None else None
-        packs = {} if self._told or "fuel" in ladder.fixed else earlier or {}
-        self.earlier = EarlierPacks({name: pack for name, pack in packs.items() if pack.fuel <= ladder.top.fuel})
-        self.probe_ms = 0 if self._told else _NATIVE_PROBE_MS // (1 if known is None else 4)
-        """How long other tasks wait for the first."""
-
-    def learn(self, count: int, needs: Needs, *, is_cut_short: bool) -> None:
-        super().learn(1 if is_cut_short and self.stops_in_time else count, needs, is_cut_short=is_cut_short)
-        if self.stops_in_time:
-            self._alone.append(needs.fuel if is_cut_short else needs_of_one(count, needs).fuel)
-            if needs.further_fuel:
-                self._further.append(needs.further_fuel)
-            elif self._further and count == 1:  # or one dear pack would keep all later tasks single, and oversized
-                self._further.append(min(needs.fuel, self._further[-1]))
-
-    def count(self, unit: Unit, *, is_plenty: bool) -> int:
-        if self._told and not self._recent:
-            return 1
-        if self._is_trial:
-            return _TRIAL_UNITS
-        if self._recent or self._known is None:
-            # Two units in one task tell the start from the units, but its time is signed twice over. So few tasks try.
-            tries_two = is_plenty and self._tasks % _PAIR_EVERY == 1
-            return super().count(unit, is_plenty=tries_two)
-        work = min(self._fuel_of(PACK_MS), self._ladder.top.fuel // _MARGIN)
-        by_output = _PACK_OUTPUT // max(1, self._known.output_bytes)
-        return max(1, min(work // self._per_unit(), by_output, MAX_RUNS if self.stops_in_time else _GROWTH))
-
-    def rung(self, units: Sequence[Unit]) -> AttemptLimits:
-        self._tasks += 1
-        if self._recent:
-            memory = max(self._least_memory, *(sample.memory_bytes for sample in self._recent))
-            output = self._output_per_unit()
-        elif self._known is not None:
-            memory, output = max(self._known.memory_bytes, self._known.least_memory_bytes), self._known.output_bytes
-        else:
-            return self._told or self._ladder.first()
-        count = 1 if self._is_trial else len(units)
-        fuel = max(self._start() + count * self._per_unit(), self._pace()[0]) + self._fuel_of(_JITTER_MS)
-        if self.stops_in_time:  # the ladder doubles it, and only the first unit is lost for want of time
-            fuel -= (count - 1) * self._per_unit() * 3 // 8
-            fuel = max(fuel, max(self._alone, default=0) * 5 // 8)
-        return self._ladder.first(Needs(fuel, memory, _MARGIN * count * output, 0), same_input=True)
-
-    @property
-    def _is_trial(self) -> bool:
-        """Whether a task gets the time of one unit and many units, because that time may be all start."""
-        alone, further = self._pace()
-        return self.stops_in_time and not further and alone < self._fuel_of(PACK_MS)
-
-    def _pace(self) -> tuple[int, int]:
-        """Return the fuel of a task with one unit, and that of each further unit. Either is 0 if it is not known."""
-        if not self._recent and self._known is not None:
-            return self._known.fuel, self._known.further_fuel
-        return _mean(self._alone), _mean(self._further)
-
-    def _start(self) -> int:
-        alone, further = self._pace()
-        return max(0, alone - further) if further else super()._start()
-
-    def _per_unit(self) -> int:
-        alone, further = self._pace()
-        return further or (super()._per_unit() if self._recent else max(1, alone))
-
-
-def _mean(samples: Sequence[int]) -> int:
-    return sum(samples) // len(samples) if samples else 0
-
-
-def with_timing(needs: Needs, count: int, further_ns: int) -> Needs:
-    """Add what a native task has said of the time after its first call, as far as its whole time allows that."""
-    further = min(needs.fuel, needs.fuel * further_ns // (10**6 * max(1, needs.run_ms)))
-    return needs._replace(further_fuel=ceil_div(further, max(1, count - 1)))
-
-
-def needs_of_one(count: int, needs: Needs) -> Needs:
-    """Return what a native task of `count` units would have needed for the first alone."""
-    further = needs.further_fuel or (count > 1) * max(1, (needs.fuel - 2 * _JITTER_MS * FUEL_PER_MS) // count)
-    fuel = max(1, needs.fuel - max(1, count - 1) * further)  # a lone result may be followed by a call that was cut off
-    return needs._replace(
-        fuel=fuel,
-        run_ms=needs.run_ms * fuel // max(1, needs.fuel),
-        output_bytes=needs.output_bytes // count,
-        further_fuel=further,
-    )
 
 
 class Declared:

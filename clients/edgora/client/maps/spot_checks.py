@@ -16,10 +16,22 @@ from edgora.client.keys.trust import hex0x
 from edgora.client.network.steps import Entropy, Flow, Tell
 from edgora.client.tasks.delivery import Delivery
 from edgora.wire.errors import EdgoraError
+from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.environments import plausible_fuel
 from edgora.wire.tasks.runtimes import kind_of
 
-__all__ = ["SpotCheck", "choose_check", "draw_check", "is_checkable", "judge", "prepare_checks", "reserve_of", "warn"]
+__all__ = [
+    "SpotCheck",
+    "choose_check",
+    "compare_times",
+    "draw_check",
+    "is_checkable",
+    "judge",
+    "prepare_checks",
+    "reserve_of",
+    "warn",
+]
 
 _log = logging.getLogger("edgora.runtime")
 _ENDED = frozenset((ResultCode.OK, ResultCode.TRAP))
@@ -38,7 +50,7 @@ class SpotCheck(NamedTuple):
 
 def draw_check(session: Session, order: Order, quote: Quote) -> Flow[bool]:
     """Decide whether a task that is about to be submitted will be repeated."""
-    if not session.spot_checks or order.verify or kind_of(order.runtime).is_repeatable:
+    if order.verify or kind_of(order.runtime).is_repeatable:
         return False
     may_go_to_liar = bool(session.outvoted) and (not order.at_source or quote.source in session.outvoted)
     return may_go_to_liar or int.from_bytes((yield Entropy(_DRAW_BYTES))) < session.spot_checks * 256**_DRAW_BYTES
@@ -83,6 +95,20 @@ def judge(session: Session, first: Delivery, verified: Delivery) -> Flow[None]:
             session,
             f"server {first.executor} was outvoted in the spot check of task {hex0x(first.task)}. This client avoids it "
             "from now on; do not rely on its earlier native results",
+        )
+
+
+def compare_times(session: Session, billed: Delivery, verified: Delivery, cores: int) -> Flow[None]:
+    """Avoid a server that has billed far more time than any other needed for the same input."""
+    if session.listing is None or not session.listing.rules.measured_time or billed.executor in session.overstating:
+        return
+    trust, _ = session.known()
+    others = trust.filed_times(verified.task, verified.proofs.confirmations)
+    others += [verified.fuel_used] * (verified.executor != billed.executor)
+    if others and billed.fuel_used > plausible_fuel(max(others), cores):
+        session.overstating = [billed.executor, *session.overstating][: max_faulty(len(trust.validators))]
+        yield from warn(
+            session, f"server {billed.executor} bills far more time than others need. This client avoids it"
         )
 
 

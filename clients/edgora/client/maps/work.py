@@ -7,9 +7,8 @@ from typing import Any, Literal, NamedTuple, Protocol
 from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
 from edgora.client.files import LocalFile, Uploaded
-from edgora.client.maps.sizing import Measured, Sizer, Timed, Unit
+from edgora.client.maps.sizing import Measured, Sizer, Unit
 from edgora.client.network.steps import Flow
-from edgora.client.programs.earlier_packs import EarlierPack
 from edgora.client.programs.fixes import at_limit
 from edgora.client.programs.ladder import AttemptLimits, Limit
 from edgora.client.programs.plans import Plan, plan
@@ -82,9 +81,6 @@ class ProgramWork:
 
     plan: Plan
     surcharge = 0
-    stops_in_time = False
-    earlier: Mapping[str, EarlierPack] | None = None
-    """See `Timed` for these two."""
 
     def top_for(self, _unit: Unit, /) -> AttemptLimits:
         return self.plan.ladder.top
@@ -95,15 +91,7 @@ class ProgramWork:
     def new_sizer(self) -> Sizer:
         if self.plan.seconds is None:  # before version 3 of the rules, a task has the user's own limits
             return Measured(replace(self.plan.ladder, fixed=frozenset(("fuel", "memory", "output"))))
-        if self.plan.environment:
-            return Timed(
-                self.plan.ladder,
-                self.surcharge,
-                self.plan.known,
-                stops_in_time=self.stops_in_time,
-                earlier=self.earlier,
-            )
-        return Measured(self.plan.ladder, self.surcharge)
+        return Measured(self.plan.ladder, self.surcharge, self.plan.first)
 
     def order(self, program: Program, rung: AttemptLimits, uploaded: Sequence[Uploaded] | None) -> Order:
         """The price is left open, because it follows each task's input and the servers that are free."""

@@ -6,10 +6,8 @@ A run is one call of `run`, and each of its attempts is a task. An attempt's ent
     run, total     the run's id, and the wei that it may cost
     needs, ended   once it is delivered: the first four of its `Needs`, and whether the program came to its own end
     certified      the next two. Released clients that share the journal take no more than four in `needs`
-    further        the last one
 
-A task of a native function's map has them too, with the `needs` of one call. In `repeat` it has a name for its
-finished calls, and the fuel to sign for them in a later map.
+A task of a native function's map has `module`, and the `needs` of one call.
 A task of a model's map has a `module` of its own, and `needs` only if its output was large: that of one item.
 """
 
@@ -17,15 +15,14 @@ from collections.abc import Mapping
 from itertools import islice
 from typing import Any, NamedTuple
 
-from edgora.client.programs.earlier_packs import EarlierPack
 from edgora.client.programs.ladder import Needs
 from edgora.client.tasks.records import Entries, Record, newest_with
+from edgora.wire.market.transactions import Offer
 
-__all__ = ["Entries", "Known", "earlier_packs", "known_needs", "largest_output", "needs_fields"]
+__all__ = ["Entries", "Known", "believed", "known_needs", "largest_output", "needs_fields"]
 
 _RECALLED_TASKS = 64
 """How many attempts of a job or module are looked at, so that a run does not get slower as the journal grows."""
-_RECALLED_PACKS = 256
 
 
 class Known(NamedTuple):
@@ -36,7 +33,12 @@ class Known(NamedTuple):
 
 
 def needs_fields(needs: Needs, *, ended: bool) -> Mapping[str, Any]:
-    return {"needs": list(needs[:4]), "certified": list(needs[4:6]), "further": needs.further_fuel, "ended": ended}
+    return {"needs": list(needs[:4]), "certified": list(needs[4:6]), "ended": ended}
+
+
+def believed(needs: Needs, offer: Offer, margin: int) -> Needs:
+    """The next native limit is `margin` times the use, and a server's word must not raise it."""
+    return needs._replace(fuel=min(needs.fuel, offer.fuel_limit // margin))
 
 
 def known_needs(entries: Entries, module: str, job: str) -> Known | None:
@@ -48,16 +50,6 @@ def known_needs(entries: Entries, module: str, job: str) -> Known | None:
     return next((_known(fields, job) for _, fields in attempts if "needs" in fields), None)
 
 
-def earlier_packs(entries: Entries, module: str) -> Mapping[str, EarlierPack]:
-    """Return the recent packs of a native function by their names, newest first."""
-    packs: dict[str, EarlierPack] = {}
-    for _, fields in islice(newest_with(entries, "module", module), _RECALLED_PACKS):
-        match fields.get("repeat"):
-            case [str(name), int(fuel)]:
-                packs.setdefault(name, EarlierPack(fuel, fields["needs"][0]))
-    return packs
-
-
 def largest_output(entries: Entries, module: str) -> int:
     """Return the most bytes that a recent run of the module has given."""
     attempts = islice(newest_with(entries, "module", module), _RECALLED_TASKS)
@@ -65,6 +57,5 @@ def largest_output(entries: Entries, module: str) -> int:
 
 
 def _known(fields: Record, job: str) -> Known:
-    further: Any = fields.get("further", 0)
-    needs = Needs(*fields["needs"], *fields.get("certified", ()))._replace(further_fuel=further)
+    needs = Needs(*fields["needs"], *fields.get("certified", ()))
     return Known(needs, fields["ended"], fields.get("job") == job)

@@ -1,6 +1,5 @@
 """Have a local platform install a runtime that none of its servers has yet, and wait for it."""
 
-from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import Listing, Session, get_listing
 from edgora.client.network.nodes import ask, decode_reply
 from edgora.client.network.steps import Flow, Now, Pause, Tell
@@ -17,12 +16,10 @@ _PATIENCE_MS = 20 * 60_000
 
 def with_runtime(session: Session, platform: Listing, runtime: str, deadline_ms: int | None) -> Flow[Listing]:
     """Return a listing in which servers have the runtime. Raises NoRuntime. Nothing is paid meanwhile."""
-    if not kind_of(runtime).is_installed or _is_offered(platform, runtime):
+    if not kind_of(runtime).is_installed or platform.offers(runtime):
         return platform
     end_ms, told = (yield Now()) + min(deadline_ms or _PATIENCE_MS, _PATIENCE_MS), ""
-    while not (
-        _is_offered(platform, runtime) and any(one.name == runtime and one.engine for one in platform.info.runtimes)
-    ):
+    while not (platform.offers(runtime) and any(one.name == runtime and one.engine for one in platform.info.runtimes)):
         try:
             state = decode_reply((yield from ask(session, "POST", f"/v1/dev/runtimes/{runtime}")), rest.Installation)
         except Refused:
@@ -40,7 +37,3 @@ def with_runtime(session: Session, platform: Listing, runtime: str, deadline_ms:
         yield Pause(_POLL_MS)
         platform = yield from get_listing(session)
     return platform
-
-
-def _is_offered(platform: Listing, runtime: str) -> bool:
-    return any(seller.terms.engine(runtime) for seller in advertisers(platform.servers))

@@ -5,7 +5,7 @@ small. An attempt that meets a limit is paid, and the next one gets more. The st
 starts from the beginning.
 """
 
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
 
 from edgora.wire.market.times import budget_ms, promised_ms, spent_fuel, transfer_ms
@@ -14,15 +14,14 @@ from edgora.wire.tasks.runtimes import PAGE
 
 __all__ = [
     "FASTEST_CODE",
-    "FIRST_SIGNED_MS",
-    "LEAST_SIGNED_MS",
     "LONG_OUTPUT",
+    "NATIVE_MS",
     "AttemptLimits",
     "Ladder",
     "Limit",
     "Needs",
     "TimeLeft",
-    "TimedLadder",
+    "native_margin",
 ]
 
 _MIB = 2**20
@@ -37,8 +36,6 @@ _FUEL_PER_INPUT_BYTE = 100
 """Parsing or hashing takes tens of instructions a byte, so a large input starts higher."""
 _LEAST_STEP = 4
 """A limit that was met grows at least this many times."""
-_OUTPUT_STEP = 16
-"""A program is stopped at its first byte too many, so what it wanted says little about what it needs."""
 _SHORT_MEMORY, _LONG_MEMORY = 64 * _MIB, 512 * _MIB
 _SHORT_OUTPUT, LONG_OUTPUT = 2 * _MIB, 16 * _MIB
 """A long attempt is dear to repeat, so it gets more memory and output from the start."""
@@ -48,11 +45,17 @@ _WAITING_SHARE, _MOST_WAITING_MS = 10, 5_000
 """One part in so many of a deadline is left for waiting for a server."""
 _SENDING_SHARE = 8
 """Up to one part in so many of the rest is for sending the output."""
-LEAST_SIGNED_MS, FIRST_SIGNED_MS = 100, 2_000
+NATIVE_MS = 2_000
+"""The least first attempt of native work. With more, it would wait for a core of its own."""
 _INPUT_BYTES_PER_MS, _INPUT_COPIES = 100_000, 8
-"""What it takes to give a native function its arguments, and to take back as much."""
+"""What it takes to give a native function its arguments, and to take back as much. The sandbox has half the copies."""
 
 Limit = Literal["fuel", "memory", "output"]
+
+
+def native_margin(*, pays_limit: bool) -> int:
+    """Native work first gets so many times its last use. With no bound, a server could sit on it and bill that."""
+    return 2 if pays_limit else 8
 
 
 class AttemptLimits(NamedTuple):
@@ -83,8 +86,6 @@ class Needs(NamedTuple):
     """What the ledger says that its processor time was worth, in fuel. None for a run that no ledger has."""
     too_little_bytes: int = 0
     """A limit on memory under which a quorum certified that it fails."""
-    further_fuel: int = 0
-    """For a native pack of calls, what each call after the first has added. 0 if that is not known."""
 
     @property
     def least_memory_bytes(self) -> int:
@@ -117,10 +118,19 @@ class Ladder:
     time_left: TimeLeft | None = None
     ends_at_deadline: bool = False
     """Whether a later deadline would allow more fuel or processor time."""
+    held_bytes: int = 0
+    """The input that a run has in its memory. A module may read its files piece by piece."""
+    is_native: bool = False
+    pays_limit: bool = False
+    """Whether an attempt costs all its fuel, as a native one does before version 6. The steps are then short."""
     told_ms: int = 0
-    """For an environment: the time of the first attempt, if the user has said how long the run takes."""
-    has_own_top: bool = False
-    """Whether the user has limited the time."""
+    """How long the user has said that a native run takes."""
+    ample_output: int = LONG_OUTPUT
+    """What every server allows. An attempt that would be dear to repeat gets all of it."""
+
+    @property
+    def margin(self) -> int:
+        return native_margin(pays_limit=self.pays_limit)
 
     def within(self, deadline_ms: int, run_ms: int, uplink: int, *, is_paced: bool) -> tuple["Ladder", int]:
         """Return the ladder whose every attempt a server can finish in this time, and its most processor time.
@@ -135,7 +145,7 @@ class Ladder:
         fuel = self.top.fuel
         is_cut = "fuel" not in self.fixed and promised_ms(fuel, run_ms, self.speed, not is_paced) > most_ms
         if is_cut and not is_paced and most_ms >= budget_ms(self._least_fuel, run_ms, self.speed):
-            fuel, run_ms = min(fuel, FASTEST_CODE * self._fuel_of(most_ms)), most_ms
+            fuel, run_ms = min(fuel, (1 if self.is_native else FASTEST_CODE) * self._fuel_of(most_ms)), most_ms
         elif is_cut:
             fuel = min(fuel, max(self._least_fuel, self._fuel_of(most_ms)))
         time_left = TimeLeft(ms, uplink, 0 if is_paced else run_ms)
@@ -148,6 +158,12 @@ class Ladder:
 
     def _first(self, known: Needs | None, *, same_input: bool) -> AttemptLimits:
         short_fuel, fuel = self._fuel_of(_SHORT_MS), self._least_fuel
+        if self.is_native:
+            needs = known or Needs(0, 0, 0, 0)
+            used = self._fuel_of(self.told_ms) or needs.fuel
+            least = fuel if self.pays_limit and used else self._fuel_of(NATIVE_MS)
+            fuel = max(least, self.margin * used, self._fuel_of(self.margin * self.input_bytes // _INPUT_BYTES_PER_MS))
+            return self._rung(fuel, max(needs.memory_bytes, needs.least_memory_bytes), 2 * needs.output_bytes)
         if known is None:
             return self._rung(fuel)
         # Processor time is limited to a multiple of what the fuel is worth, so a slow program needs spare fuel.
@@ -174,7 +190,7 @@ class Ladder:
         else:
             if output >= self.top.output_bytes or needs.output_bytes > self.top.output_bytes:
                 return None
-            output = max(_OUTPUT_STEP * output, 2 * needs.output_bytes)
+            output = self.top.output_bytes  # it was stopped at its first byte too many, so its need is unknown
         above = self._in_time(self._rung(fuel, memory, output), rung.fuel, rung.output_bytes)
         if met == "output" and above.output_bytes < max(rung.output_bytes + 1, needs.output_bytes):
             return None
@@ -193,6 +209,8 @@ class Ladder:
 
     @property
     def _least_fuel(self) -> int:
+        if self.is_native:
+            return self._fuel_of(_SHORT_MS // 3)
         return self._fuel_of(_SHORT_MS) + self.start_fuel + _FUEL_PER_INPUT_BYTE * self.input_bytes
 
     def _in_time(self, rung: AttemptLimits, least_fuel: int, least_output: int) -> AttemptLimits:
@@ -211,58 +229,22 @@ class Ladder:
         return ms * self.speed // 1000
 
     def _more_fuel(self, fuel: int) -> int:
+        if self.is_native:
+            return _LEAST_STEP * fuel if self.pays_limit else self.top.fuel
         long_fuel = self._fuel_of(_LONG_MS)
         return long_fuel if _LEAST_STEP * fuel <= long_fuel <= self.top.fuel // _LEAST_STEP else self.top.fuel
 
     def _rung(self, fuel: int, memory: int = 0, output: int = 0, *, exact: bool = False) -> AttemptLimits:
         """Return an attempt with at least these limits, as far as the top allows."""
-        is_near_top = fuel > self.top.fuel // (1 if exact else _LEAST_STEP)  # a step that small would only waste time
+        exact |= self.is_native and (self.pays_limit or fuel > self._fuel_of(NATIVE_MS))
+        is_near_top = fuel > self.top.fuel // (1 if exact else _LEAST_STEP)  # not worth a step
         fuel = self.top.fuel if "fuel" in self.fixed or is_near_top else fuel
-        is_long = fuel > _LEAST_STEP * self._fuel_of(_SHORT_MS) and not exact
-        memory = max(memory, self.start_pages * PAGE + _SHORT_MEMORY, _LONG_MEMORY if is_long else 0)
-        output = max(output, LONG_OUTPUT if is_long else _SHORT_OUTPUT)
+        is_long = self.is_native or (fuel > _LEAST_STEP * self._fuel_of(_SHORT_MS) and not exact)
+        least = max(self.start_pages * PAGE + _SHORT_MEMORY, _LONG_MEMORY if is_long else 0)
+        memory = max(memory, least + self.held_bytes * _INPUT_COPIES // (1 if self.is_native else 2))
+        output = max(output, self.ample_output if is_long else _SHORT_OUTPUT)
         return AttemptLimits(
             fuel,
             self.top.memory_pages if "memory" in self.fixed else min(-(-memory // PAGE), self.top.memory_pages),
             self.top.output_bytes if "output" in self.fixed else min(output, self.top.output_bytes),
         )
-
-
-class TimedLadder(Ladder):
-    """For an environment, where all of an attempt's fuel is paid. So it stays close to the need, and its steps are short."""
-
-    __slots__ = ()
-
-    @classmethod
-    def of(cls, ladder: Ladder, run_ms: int) -> "TimedLadder":
-        top = ladder.top._replace(fuel=min(ladder.top.fuel, run_ms * ladder.speed // 1000))
-        same = {field.name: getattr(ladder, field.name) for field in fields(ladder)}
-        return cls(**same | {"top": top})
-
-    def within(self, deadline_ms: int, run_ms: int, uplink: int, *, is_paced: bool) -> tuple[Ladder, int]:
-        ladder, run_ms = super().within(deadline_ms, run_ms, uplink, is_paced=is_paced)
-        return self.of(ladder, run_ms), run_ms
-
-    def _first(self, known: Needs | None, *, same_input: bool) -> AttemptLimits:
-        told = self._fuel_of(self.told_ms and self.told_ms + self.input_bytes // _INPUT_BYTES_PER_MS)
-        if known is None:
-            fuel = self._fuel_of(FIRST_SIGNED_MS + self.input_bytes // _INPUT_BYTES_PER_MS)
-            # A limit that the second attempt would reach is taken for the time itself. A higher one is only a bound.
-            is_near = self.has_own_top and self.top.fuel <= _LEAST_STEP * fuel
-            return self._rung(told or (self.top.fuel if is_near else fuel))
-        memory = max(known.memory_bytes, known.least_memory_bytes)
-        return self._rung(
-            told or max(self._least_fuel, 2 * known.fuel), memory, known.output_bytes * (9 if same_input else 16) // 8
-        )
-
-    @property
-    def _least_fuel(self) -> int:
-        return self._fuel_of(LEAST_SIGNED_MS)
-
-    def _more_fuel(self, fuel: int) -> int:
-        return max(_LEAST_STEP * fuel, self._fuel_of(FIRST_SIGNED_MS) // _LEAST_STEP)
-
-    def _rung(self, fuel: int, memory: int = 0, output: int = 0, *, exact: bool = True) -> AttemptLimits:
-        """Memory and output cost nothing, and an attempt that lacks them is paid."""
-        memory = max(memory, _LONG_MEMORY + _INPUT_COPIES * self.input_bytes)
-        return super()._rung(fuel, memory, max(output, LONG_OUTPUT + self.input_bytes), exact=exact)

@@ -1,12 +1,19 @@
-"""Takes the first attempts of a client's concurrent calls, sends them off together, and gives each its part back."""
+"""Takes the first attempts of a client's concurrent calls, sends them off together, and gives each its part back.
+
+Calls that could share a task stand in one line. The first departs at once and alone. Whoever comes before the ledger has
+accepted that task would have to wait anyway, because a client signs one task at a time. Those depart together next.
+"""
 
 import threading
 from collections import defaultdict, deque
 from collections.abc import Callable, Hashable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import partial
+from itertools import islice
 from statistics import median_low
+from typing import Generic, Protocol, TypeVar
 
 from edgora.client.account.orders import compute_quote, exact_price, module_digest
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
@@ -16,21 +23,65 @@ from edgora.client.maps.driver import Alone, Driver, Shared
 from edgora.client.maps.memory import interrupted_maps
 from edgora.client.maps.schedule import Attempt
 from edgora.client.maps.sizing import PACK_BYTES
-from edgora.client.network.steps import Entropy, Flow, ReadJournal, Tell
-from edgora.client.sharing.lines import Lines
+from edgora.client.network.steps import Entropy, Flow, ReadJournal, Tell, WriteJournal
 from edgora.client.sharing.task import MAP_KEY, Part, Request, SharedTask, listed_shares
+from edgora.client.tasks.records import Record, newest_with
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.tasks.runtimes import kind_of
-from edgora.wire.tasks.shares import SHARE_FUEL
+from edgora.wire.tasks.shares import MAX_SHARES, SHARE_FUEL
 from edgora.wire.units import whole_price
-from edgora.wire.versions import rules_of
 
-__all__ = ["SharedCalls", "Sharer"]
+__all__ = ["Lines", "SharedCalls", "Sharer"]
 
+_RECALLED_TASKS = 256
 _MOST_MS = 750
 """A first attempt with fuel for longer than this would hold the others up."""
 _LEAST_RUN_MS = 1_200
 """A shared task has the least processor time of its calls, so a call with a tighter limit would stop the others."""
+
+
+class _Waiting(Protocol):
+    size: int
+    """The bytes of its input."""
+
+
+W = TypeVar("W", bound=_Waiting)
+
+
+class Lines(Generic[W]):
+    """A line exists while one of its tasks is being submitted. Its methods return the calls that are to depart now."""
+
+    def __init__(self) -> None:
+        self._lines: dict[Hashable, deque[W]] = {}
+        self._most: dict[Hashable, int] = {}
+
+    def join(self, line: Hashable, calls: Sequence[W], most: int | None = None) -> Sequence[W]:
+        """`most` is for calls that a task had no time for: it has begun so many, and later ones get no more."""
+        is_free = line not in self._lines
+        waiting = self._lines.setdefault(line, deque())
+        if most is None:
+            waiting += calls
+        else:
+            waiting.extendleft(reversed(calls))
+            self._most[line] = most
+        return self.advance(line) if is_free else ()
+
+    def advance(self, line: Hashable) -> Sequence[W]:
+        """Note that the line's task is on the ledger, or will never be."""
+        waiting, most, size = self._lines[line], self._most.pop(line, MAX_SHARES), 0
+        departing: list[W] = []
+        while waiting and len(departing) < most and (not departing or size + waiting[0].size <= PACK_BYTES):
+            size += waiting[0].size
+            departing.append(waiting.popleft())
+        if departing:  # one slow call must not keep the tasks of many quick ones small
+            self._most[line] = min(2 * most, MAX_SHARES)
+        else:
+            del self._lines[line]
+        return departing
+
+    def leave(self, line: Hashable, call: W) -> None:
+        with suppress(KeyError, ValueError):
+            self._lines[line].remove(call)
 
 
 class _State(Enum):
@@ -53,6 +104,8 @@ class _Ride:
     task: SharedTask | None = None
     task_id: bytes | None = None
     has_ended: bool = False
+    left: set[int] = field(default_factory=set)
+    """For an earlier one, the places whose calls have not been made again."""
 
 
 @dataclass(eq=False)
@@ -66,6 +119,7 @@ class Sharer:
     request: Request | None = None
     """None if it cannot share a new task."""
     ride: _Ride | None = None
+    taken_up: list[_Ride] = field(default_factory=list)
     attempts: Attempts = field(init=False)
     attempt: Attempt = field(init=False)
 
@@ -88,6 +142,10 @@ class Sharer:
     def leave(self) -> Flow[None]:
         if (task := self.calls.leave(self)) is not None:
             yield from task.cancel()
+        for ride in self.taken_up:  # this client closes that task's map, though its other calls may come in another
+            if ride.task_id is not None:
+                stage = (yield ReadJournal())[ride.task_id]["stage"]
+                yield WriteJournal(ride.task_id, stage, {"job": MAP_KEY, "left": sorted(ride.left)})
 
     @property
     def key(self) -> str:
@@ -102,7 +160,7 @@ class Sharer:
             speed = median_low([server.advert.speed for server in platform.servers if server.advert] or [0])
             is_small = 1000 * order.fuel_limit <= _MOST_MS * speed and len(order.plaintext) <= PACK_BYTES // 2
             has_time = order.patience_ms is None and (order.run_ms or _LEAST_RUN_MS) >= _LEAST_RUN_MS
-            is_allowed = platform.info.rules is not None and rules_of(platform.info.rules.version).shared_tasks
+            is_allowed = platform.rules.shared_tasks
             if not (is_small and has_time and is_allowed and kind_of(order.runtime).is_sandboxed) or order.lock:
                 return
             source = self.attempts.source if order.source is None else order.source
@@ -138,13 +196,22 @@ class SharedCalls:
             return
         entries, session = (yield ReadJournal()), self._session
         with self._lock:
-            for map_id, own in interrupted_maps(entries, MAP_KEY, hex0x(session.known()[0].id), session.open_runs):
-                if map_id not in self._known_maps:
-                    self._known_maps.add(map_id)
-                    ride = _Ride({}, earlier=map_id)
-                    for place, (key, _) in enumerate(listed_shares(str(next(iter(own.values())).get("shares")))):
-                        self._interrupted[key].append((ride, place))
+            genesis_id = hex0x(session.known()[0].id)
+            for _, own in interrupted_maps(entries, MAP_KEY, genesis_id, session.open_runs):
+                self._list_places(next(iter(own.values())), None)
+            for _, fields in islice(newest_with(entries, "job", MAP_KEY), _RECALLED_TASKS):
+                if fields["genesis_id"] == genesis_id:
+                    self._list_places(fields, fields["left"])
             self._must_read = False
+
+    def _list_places(self, fields: Record, left: Sequence[int] | None) -> None:
+        if fields["map"] not in self._known_maps:
+            self._known_maps.add(fields["map"])
+            ride = _Ride({}, earlier=fields["map"])
+            for place, (key, _) in enumerate(listed_shares(fields["shares"])):
+                if left is None or place in left:
+                    ride.left.add(place)
+                    self._interrupted[key].append((ride, place))
 
     def place(self, calls: Sequence[Sharer], most: int | None = None) -> None:
         """Give each call the place that an equal one had before an interruption, or else one in its line."""
@@ -197,6 +264,7 @@ class SharedCalls:
             if ride.task is not None and ride.has_ended and ride.task.failure:  # the journal lists it anew
                 continue
             ride.calls[place], call.ride, call.state = call, ride, _State.RIDING
+            call.taken_up.append(ride)
             if ride.task is None:
                 self._session.open_runs.add(ride.earlier)
                 self._start(ride, ())
@@ -246,6 +314,7 @@ class SharedCalls:
         calls, ride.calls, parts, left_out = ride.calls, {}, ride.task.parts, []
         begun = sum(part.delivery is not None for part in parts)
         for place, call in calls.items():
+            ride.left.discard(place)
             cost, most, ticket, delivery = parts[place] if parts else Part()
             if ticket is not None and delivery is not None:
                 self._report(call, Shared(call.attempt, ticket, delivery, most))

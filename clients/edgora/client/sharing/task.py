@@ -1,6 +1,7 @@
 """A shared task as a map of one item, so that it is watched, repeated, cancelled and taken up like any other.
 
 Its entry in the journal has the field `shares`: for each call "KEY:FUEL:PAGES:BYTES", with the `map_key` of its own map.
+Once a client has taken up a part of an interrupted task, `left` has the other places, and `job` is `MAP_KEY`.
 """
 
 # ruff: noqa: ARG002 - with one unit, little of what the protocols pass is needed
@@ -80,6 +81,8 @@ class _SharedWork:
     """A `Computation` whose one unit is all the calls. Without requests, it only takes up an earlier task."""
 
     requests: Sequence[Request]
+    first_is_slow: bool
+    """Whether servers let no call but the first make the task slow."""
     form: Form = "module"
     name = fingerprint = _FINGERPRINT
     reads_files = False
@@ -118,7 +121,7 @@ class _SharedWork:
             memory_pages=limits.memory_pages,
             output_octets=limits.output_bytes,
             # So no call gets more time than its own, and the task waits for no seat of a long run.
-            run_ms=min(LONG_MS, *(order.run_ms or LONG_MS for order in orders)),
+            run_ms=min(LONG_MS, *(order.run_ms or LONG_MS for order in orders[: 1 if self.first_is_slow else None])),
             price=self._price,
             label="",
             shared=True,
@@ -164,7 +167,8 @@ class SharedTask(Driver):
         budget = sum(request.quote.maximum for request in requests) or None
         source = requests[0].quote.source if requests else None
         settings = Settings(total=1, is_single=True, budget=budget, source=source)
-        super().__init__(session, _SharedWork(requests), settings, None)
+        self._first_is_slow = session.listing is not None and session.listing.rules.measured_time
+        super().__init__(session, _SharedWork(requests, self._first_is_slow), settings, None)
         self._on_accepted, self._on_end, self._earlier = on_accepted, on_end, earlier
         self._claims += [earlier] if earlier else []
         self._post: Callable[[Any], None] | None = None
@@ -234,7 +238,9 @@ class SharedTask(Driver):
                 self._on_accepted(attempts.signed[attempt])
             case Ended(attempt, _, ending, Ticket() as ticket, delivery):
                 self._last_task = ticket.task
-                self.parts = _parts(ticket, delivery, schedule.spending.cost, schedule.spending.committed)
+                self.parts = _parts(
+                    ticket, delivery, schedule.spending.cost, schedule.spending.committed, self._first_is_slow
+                )
                 if isinstance(ending.failure, NoResult) and ending.most and not ending.is_lost:
                     self.failure = ending.failure
                 elif self._earlier is None and attempt.is_wanted and _was_cancelled(delivery, ending.failure):
@@ -247,26 +253,35 @@ def _was_cancelled(delivery: Delivery | None, failure: Exception | None) -> bool
     return isinstance(failure, NoResult) and failure.reason == "CANCELLED"
 
 
-def _parts(ticket: Ticket, delivery: Delivery | None, cost: int, most: int) -> list[Part]:
-    """Each call pays for its own fuel. What else the task has cost is divided by what each has reserved beyond that."""
+def _parts(ticket: Ticket, delivery: Delivery | None, cost: int, most: int, first_is_slow: bool) -> list[Part]:
+    """Each call pays for its own fuel. What else the task has cost is divided by what each has reserved beyond that.
+
+    With `first_is_slow`, servers let no later call make a task slow. So the first pays for that, as it would alone.
+    """
     offer, limits = ticket.offer, [own for _, own in listed_shares(ticket.fields["shares"])]
     shares = shares_in(delivery.output)[: len(limits)] if delivery is not None else ()
+    is_slow = first_is_slow and delivery is not None and delivery.was_slow
     copies = min(offer.runs, 1 + len(delivery.confirmed_by)) if delivery is not None else 1
     fuel = [min(share.fuel, own.fuel) + SHARE_FUEL for share, own in zip(shares, limits, strict=False)]
     fuel += [0] * (len(limits) - len(shares))
     spare = [offer.runs * (own.fuel + SHARE_FUEL) - copies * used + 1 for own, used in zip(limits, fuel, strict=True)]
     for_fuel = min(cost, copies * offer.cost(sum(fuel)))
+    if is_slow and cost <= offer.runs * offer.cost(limits[0].fuel + SHARE_FUEL):
+        spare[1:] = [0] * (len(spare) - 1)
     amounts = _divided(for_fuel, fuel), _divided(cost - for_fuel, spare), _divided(max(0, most - cost), spare)
     parts = [Part(own + rest, own + rest + unsure) for own, rest, unsure in zip(*amounts, strict=True)]
     if delivery is None:
         return parts
+    offers = [
+        structs.replace(offer, fuel_limit=fuel, memory_pages=pages, output_octets=size) for fuel, pages, size in limits
+    ]
+    if is_slow and delivery.code is ResultCode.SLOW and offer.run_ms < LONG_MS:  # it has had its own limit
+        stopped = replace(delivery, cost=Wei(parts[0].cost))
+        parts[0] = parts[0]._replace(ticket=replace(ticket, offer=offers[0]), delivery=stopped)
     logs: Sequence[RunLog] = ()
     with suppress(WireError):
         logs = decode((delivery.log or RunLog()).stderr, tuple[RunLog, ...])
-    for place, (share, own) in enumerate(zip(shares, limits, strict=False)):
-        own_offer = structs.replace(
-            offer, fuel_limit=own.fuel, memory_pages=own.memory_pages, output_octets=own.output_bytes
-        )
+    for place, (share, own_offer) in enumerate(zip(shares, offers, strict=False)):
         own_delivery = replace(
             delivery,
             code=ResultCode(share.code),

@@ -49,7 +49,7 @@ from edgora.wire.errors import EdgoraError, NoRoute, NotFound, Refused, RuleRefu
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.times import audit_max_ms, charged_fuel, is_slow
 from edgora.wire.market.transactions import PAID_CODES, Dispute, Offer, ResultCode, needs_confirming
-from edgora.wire.tasks.inputs import RunLog
+from edgora.wire.tasks.inputs import NOT_COMPILED, RunLog
 from edgora.wire.tasks.shares import index_of, shares_in
 from edgora.wire.units import OfferId, Wei
 
@@ -58,6 +58,7 @@ __all__ = [
     "NoResult",
     "Share",
     "await_delivery",
+    "compile_error",
     "confirmed_most_cost",
     "deliver",
     "longest_wait_ms",
@@ -261,7 +262,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
         polls += 1
         session.prefer_next()
     if ticket.offer.runtime_kind.is_paid_by_time and delivery.log is not None and state.done_ms and state.assigned_ms:
-        # The next price follows this time, so a server may not claim more than the ledger has seen pass.
+        # The next limit follows this time, so a server may not claim more than the ledger has seen pass.
         cpu_ms = min(delivery.log.cpu_ms, max(1, state.done_ms - state.assigned_ms))
         delivery = replace(delivery, log=structs.replace(delivery.log, cpu_ms=cpu_ms))
     session.sealed_inputs.pop(ticket.task, None)
@@ -283,7 +284,7 @@ def _disagreed(
         "its servers got different results, and their runs are paid; to be verified, a result must not depend on "
         "datetime.now(), on the addresses of objects or on memory that was never set"
     )
-    cost = ticket.offer.max_cost
+    cost = Wei(ticket.offer.runs * ticket.offer.cost(certified.fuel_used))
     return Delivery(
         ticket.task, ResultCode.TRAP, b"", certified.fuel_used, cost, certified.executor, certified, sealed, proofs, log
     )
@@ -462,6 +463,20 @@ def _dispute(session: Session, task: OfferId, lie: _ExecutorLied, patience_ms: i
 
 def _undisputable_error(lie: _ExecutorLied, why: str) -> Untrusted:
     return Untrusted(f"{lie.detail}; it cannot be disputed: {why}", field="result")
+
+
+def compile_error(session: Session, ticket: Ticket, lost: NoResult) -> Flow[Refused | None]:
+    """Return the error for a task whose last server could not compile its module."""
+    offer, (trust, _) = ticket.offer, session.known()
+    if lost.reason != "UNAVAILABLE" or lost.executor is None or not offer.runtime_kind.has_module:
+        return None
+    context = Context(trust.genesis.chain_id, trust.id, offer.ue, offer.nonce, offer.module_digest)
+    log = yield from _fetch_log(session, ticket, lost.executor, context, _PROGRAM_LOG_MS)
+    if log is None or NOT_COMPILED not in log.reason:
+        return None
+    lost.detail = f"{NOT_COMPILED} within the time and memory that server {lost.executor} allows"
+    lost.args, lost.fix = (lost.detail,), "nothing was charged; build it with smaller functions"
+    return lost
 
 
 def _fetch_log(

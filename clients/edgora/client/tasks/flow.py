@@ -176,7 +176,8 @@ def _submit(
             return (yield from again)
         unsigned, funds = _unsigned(prepared), prepared.funds or (yield from account(session))
         funds = yield from ensure_funds(session, order, prepared.quote, funds, patience_ms)
-    yield from hold_money(session, unsigned.offer)
+    if session.budget is not None:
+        yield from hold_money(session, unsigned.offer)
     retry_until_ms = (yield Now()) + patience_ms
     if order.lock:  # paid from money locked on the chain for this task, not by a voucher on the deposit
         lock_lag_ms = yield from lock_funds(session, order, unsigned)

@@ -65,6 +65,7 @@ class Journal(MemoryJournal):
         super().__init__()
         self.path = Path(path)
         self._database = Database(Path(os.path.realpath(path)), table.prepare)
+        self._forgets_ms = 0
         self._lines = Lines(self._database)
         self._up_to_date()
 
@@ -73,8 +74,8 @@ class Journal(MemoryJournal):
         is_new = stage in {"locking", "signed"}
         with database.transaction(flush=is_new):  # the nodes can report later stages again
             table.write(database, task, {**fields, "stage": stage}, now_ms)
-            if is_new:
-                forget_some(database, now_ms)
+            if is_new and now_ms >= self._forgets_ms:
+                self._forgets_ms = forget_some(database, now_ms)
 
     def task(self, task: bytes) -> dict[str, Any] | None:
         return cast("dict[str, Any] | None", table.read(self._up_to_date(), task))

@@ -100,7 +100,8 @@ def prepare_offer(
         funds = yield from ensure_funds(session, order, bid, (yield from account(session)), patience_ms)
     offer, envelope, key = yield from _seal_offer(session, order, bid)
     try:
-        yield from upload_files(session, files, bid.source_url)
+        if files:
+            yield from upload_files(session, files, bid.source_url)
         stored = yield from _store_input(session, offer, envelope, bid, is_retry=is_retry)
     except EdgoraError as error:
         yield from demote_node(session, bid.source_url)

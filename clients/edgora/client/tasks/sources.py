@@ -37,7 +37,7 @@ def bring_files(
         try:
             if order.runtime and len(order.module) > _LARGE_MODULE_BYTES:
                 yield from upload_module(session, order, quote, is_retry=False)
-            uploaded = yield from upload_files(session, files if order.files else (), quote.source_url)
+            uploaded = (yield from upload_files(session, files, quote.source_url)) if order.files else []
         except Unavailable as error:
             if not tries_left or order.source is not None:
                 raise

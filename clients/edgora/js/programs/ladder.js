@@ -24,6 +24,7 @@ import { budgetMs, promisedMs, transferMs } from "../wire/times.js";
  * @property {number} startPages the memory that the module has before it runs
  * @property {number} inputBytes
  * @property {{ms: number, uplink: number, runMs: number}} [timeLeft] what a deadline leaves for a run and for sending its output
+ * @property {number} [ampleOutput] what every server allows; an attempt that would be dear to repeat gets all of it
  * @property {boolean} [endsAtDeadline] whether a later deadline would allow more fuel or processor time
  */
 
@@ -37,7 +38,6 @@ const WAITING_SHARE = 10;
 const MOST_WAITING_MS = 5_000;
 const SENDING_SHARE = 8;
 const LEAST_STEP = 4;
-const OUTPUT_STEP = 16; // a program is stopped at its first byte too many, so what it wanted says little
 
 /** @param {Ladder} ladder @param {number} ms */
 const fuelOf = ({ speed }, ms) => Math.floor((ms * speed) / 1000);
@@ -86,7 +86,7 @@ function rung(ladder, wanted, memory = 0, output = 0, isExact = false) {
   return {
     fuel,
     memoryPages: fixed.memoryPages ?? Math.min(pages, top.memoryPages),
-    outputBytes: fixed.outputBytes ?? Math.min(Math.max(output, least.output), top.outputBytes),
+    outputBytes: fixed.outputBytes ?? Math.min(Math.max(output, least.output, least === LONG ? ladder.ampleOutput ?? 0 : 0), top.outputBytes),
   };
 }
 
@@ -122,7 +122,7 @@ export function rungAbove(ladder, tried, met, needs) {
   const memory = met === "memoryPages" || needs.memoryBytes > had ? Math.max(LEAST_STEP * had, 1.25 * needs.memoryBytes) : had;
   if (tried[met] >= top[met]) return null;
   if (met === "memoryPages" && needs.memoryBytes > top.memoryPages * PAGE_BYTES) return null;
-  const moreOutput = met === "outputBytes" ? Math.max(OUTPUT_STEP * output, 2 * needs.outputBytes) : output;
+  const moreOutput = met === "outputBytes" ? top.outputBytes : output; // it was stopped at its first byte too many
   const above = inTime(ladder, rung(ladder, met === "fuel" ? moreFuel(ladder, fuel) : fuel, memory, moreOutput), fuel, output);
   return above[met] <= tried[met] || (met === "outputBytes" && above.outputBytes < needs.outputBytes) ? null : above;
 }

@@ -191,5 +191,8 @@ function ladderOf({ runtime, limits, initialPages, inputBytes }, sellers, audito
   const fixed = { fuel: limits.fuel, memoryPages: limits.memoryPages, outputBytes };
   // A module that starts above the servers' limit is refused by the quote.
   const top = { fuel: fixed.fuel ?? fuel, memoryPages: fixed.memoryPages ?? Math.max(pages, initialPages), outputBytes: outputBytes ?? maxOutput };
-  return { ladder: { top, fixed, speed, startPages: initialPages, inputBytes }, runMs };
+  // Output is held twice, and must fit beside the most memory.
+  const ampleOutput = Math.min(...sellers.map(({ terms: { limits: most, memoryMib } }) =>
+    Math.min(most.outputBytes, Math.floor((memoryMib * 2 ** 20 - overheadBytes(0, runtime) - most.memoryPages * PAGE_BYTES) / 2))));
+  return { ladder: { top, fixed, speed, startPages: initialPages, inputBytes, ampleOutput }, runMs };
 }

@@ -7,7 +7,8 @@ from math import prod
 from edgora.deploy.cheats.draws import ROTATIONS, Branch
 from edgora.deploy.cheats.neighbours import NEIGHBOUR
 from edgora.deploy.cheats.outcomes import Case, Outcome, Weighed
-from edgora.deploy.cheats.steps import DRAW, HOLD
+from edgora.deploy.cheats.scenes import FAULTY
+from edgora.deploy.cheats.steps import AUDIT, DRAW, HOLD
 from edgora.deploy.cheats.trial import Trials
 from edgora.market.model.rules import BASIS_POINTS
 from edgora.wire.errors import Broken
@@ -36,12 +37,16 @@ class Cases:
                 raise Broken(f"without any deviation, no right result is paid for: {outcome.story[-1].strip()}")
 
     def _choose_task(self) -> None:
-        """Choose a task whose witness and holders are faulty, if they can be. A native one has no witness."""
+        """Choose a task whose witness and holders are faulty, if they can be. A native one has only a verifier."""
         trials, reach = self._trials, list[tuple[bool, bool]]()
         while not trials.scene.is_native and len(reach) < _MOST_SALTS and (True, True) not in reach:
             trials.salt = len(reach)
             reached = trials.run((), Branch((True,) * trials.scene.tasks, rotation=0), until_drawn=True).reached
             reach.append((DRAW.name in reached, HOLD.name in reached))
+        has_verifier = trials.scene.is_native and trials.scene.verify and trials.scene.executor != min(FAULTY)
+        while has_verifier and len(reach) < _MOST_SALTS and (True, True) not in reach:  # it follows from the task's id
+            trials.salt = len(reach)
+            reach.append((True, AUDIT.name in trials.run((), Branch((True,), rotation=0)).reached))
         trials.salt = reach.index(max(reach)) if reach else 0
         self.trial_count += len(reach)
 

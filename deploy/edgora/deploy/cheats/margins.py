@@ -33,7 +33,7 @@ def _of_faulty(pay: Counter[int]) -> int:
 
 
 def rests_on_its_word(scene: Scene, outcome: Outcome) -> bool:
-    return scene.is_native and not scene.verify and outcome.executor in outcome.deviants
+    return scene.is_native and not scene.verify and not outcome.deviants.isdisjoint(outcome.executors)
 
 
 def _after_cancel(_: Scene, outcome: Outcome) -> Fraction:
@@ -79,7 +79,10 @@ MARGINS = (
     Margin(
         "a native result that is not verified rests on its server's word",
         Fraction(1),
-        lambda scene, outcome: outcome.bill * rests_on_its_word(scene, outcome),
+        lambda scene, outcome: (
+            (outcome.bill if outcome.executor in FAULTY else _of_faulty(outcome.run_pay))
+            * rests_on_its_word(scene, outcome)
+        ),
     ),
     Margin(
         "a verified native run may take half as long again as its verifier's",

@@ -20,7 +20,7 @@ from edgora.deploy.cheats.outcomes import Case, Outcome, Weighed
 from edgora.deploy.cheats.program import CALLS, FUEL_LIMIT, KINDS
 from edgora.deploy.cheats.scenes import FAULTY, Scene
 from edgora.deploy.cheats.script import Actor
-from edgora.deploy.cheats.steps import ADVERT, CANCEL, DEADLINE, DOUBT, FUNCTION, PROGRAM, RUN, SIGNED, STEPS
+from edgora.deploy.cheats.steps import ADVERT, CANCEL, DEADLINE, DOUBT, FUNCTION, LIMIT, PROGRAM, RUN, SIGNED, STEPS
 from edgora.deploy.simulated.echo_runner import SPIN_SPEED
 from edgora.wire.tasks.packs import START_FUEL
 
@@ -120,7 +120,11 @@ def _wrong_to_user(scene: Scene, case: Case, outcome: Outcome) -> str | None:
         return f"the user pays {bill}, and has agreed to {format_money(outcome.signed)}"
     if scene.channel:
         return _wrong_in_channel(case, outcome)
-    if outcome.paid_tasks > scene.tasks:
+    # A native server can say that a limit was met. What is left of the signed total then buys another's attempt.
+    false_limits = sum(server in outcome.deviants for server in outcome.executors) * (
+        LIMIT.name in dict(case) and not scene.verify
+    )
+    if outcome.paid_tasks > scene.tasks + false_limits:
         return f"the user pays {bill} for {outcome.paid_tasks} tasks, and has asked for {scene.tasks}"
     if outcome.paid & outcome.false & outcome.audited:
         return f"the user pays {bill} for a false result that was audited"

@@ -6,7 +6,7 @@ from typing import NamedTuple
 import pytest
 
 from edgora.client.maps.sizing import PACK_BYTES
-from edgora.client.sharing.lines import Lines
+from edgora.client.sharing.calls import Lines
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import WireError
 from edgora.wire.tasks.shares import SharedInput, ShareInput, pieces_of

@@ -274,24 +274,24 @@ def answer(call: Any, item: bytes) -> Answer:
     return text, data, status, printed, size
 
 
-def output_of(answers: list[Answer], timing: str = "") -> tuple[bytes, int]:
-    """Return the output and the exit status. `timing` is further numbers of the document, each after a comma."""
-    pieces, status = pieces_of(answers, timing)
+def output_of(answers: list[Answer]) -> tuple[bytes, int]:
+    """Return the output and the exit status."""
+    pieces, status = pieces_of(answers)
     return b"".join(pieces), status
 
 
-def pieces_of(answers: list[Answer], timing: str) -> tuple[list[bytes], int]:
+def pieces_of(answers: list[Answer]) -> tuple[list[bytes], int]:
     errors = {index: each[2] for index, each in enumerate(answers) if each[2] is not None}
     printed = to_json([(index, *each[3]) for index, each in enumerate(answers) if each[3]])
     values = ",".join([each[0] for each in answers])
-    document = f"[[{values}],{list(errors)},{printed}{timing}]".encode()
+    document = f"[[{values}],{list(errors)},{printed}]".encode()
     data = [blob for each in answers for blob in each[1]]
     sizes = sum(map(len, data)).to_bytes(4), len(document).to_bytes(4)
     return [*data, document, *sizes], max(errors.values(), default=0)
 
 
-def finish(answers: list[Answer], timing: str = "") -> None:
-    pieces, status = pieces_of(answers, timing)
+def finish(answers: list[Answer]) -> None:
+    pieces, status = pieces_of(answers)
     if "folders" in choices:
         part("files").collect()
     real_stdout.flush()

@@ -11,17 +11,21 @@ from edgora.client.tasks.stored.handover import results_folder
 __all__ = ["forget_some"]
 
 _KEPT_MS = 30 * 86_400_000
+_PAUSE_MS = 60_000
 _LOOKS = 3
 """For each new task. So old records go faster than new ones come, and no call pays for a backlog."""
 
 
-def forget_some(database: Database, now_ms: int) -> None:
-    """Remove a few of the records that are due, inside a transaction. Those that must stay are due again later."""
+def forget_some(database: Database, now_ms: int) -> int:
+    """Remove a few of the records that are due, inside a transaction. Those that must stay are due again later.
+
+    Return when to look again.
+    """
     due_ms = now_ms - _KEPT_MS
     oldest = "SELECT task, map, run FROM tasks WHERE touched_ms < ? ORDER BY touched_ms LIMIT 1"
     for _ in range(_LOOKS):
         if not (rows := database.run(oldest, (due_ms,))):
-            return
+            return now_ms + _PAUSE_MS
         ((task, map_id, run),) = rows
         together, name = ("map = ?", map_id) if map_id else ("run = ?", run) if run else ("task = ?", task)
         ((touched_ms,),) = database.run(f"SELECT max(touched_ms) FROM tasks WHERE {together}", (name,))
@@ -32,6 +36,7 @@ def forget_some(database: Database, now_ms: int) -> None:
             database.run("DELETE FROM open_maps WHERE map = ?", (map_id,))
         else:
             database.run(f"UPDATE tasks SET touched_ms = ? WHERE {together}", (touched_ms, name))
+    return now_ms
 
 
 def _is_needed(database: Database, together: str, name: object, map_id: str | None) -> bool:

@@ -6,6 +6,7 @@ by its cores, that of this thread, and the time in which it sleeps. Waiting for 
 
 import errno
 import os
+import secrets
 import select
 import signal
 import socket
@@ -134,8 +135,10 @@ class Child:
         self._sleep = SleepMeter(self._pid, self._start.cores)
         self._watching.begin(*self._times_us())
         while True:
-            ready = self._wait(events, min(_LOOK_US, call.time_us - self._used_us()))
-            self._slept_us += self._sleep.look()
+            look_us = _LOOK_US // 2 + secrets.randbelow(_LOOK_US)
+            ready = self._wait(events, min(look_us, call.time_us - self._used_us()))
+            has_threads = self._gate is not None and self._gate.has_started_threads
+            self._slept_us += self._sleep.look(samples_threads=has_threads and not ready)
             woke_ns = time.monotonic_ns()
             self._watching.look(*self._times_us())
             self._tell_time()
@@ -201,7 +204,7 @@ class Child:
         return End(ResultCode.TRAP, "it was blocked, and used no processor, when its time ran out")
 
     def _tell_time(self) -> None:
-        """Let the task read what it has used beside its processor time, as the time of access of its standard error."""
+        """Clients of 0.4.0 read what a task has used beside its processor time from the access time of its stderr."""
         os.utime(
             self._stderr.fileno(), ns=(1000 * (self._slept_us - self._watching.excused_us) + time.thread_time_ns(), 0)
         )

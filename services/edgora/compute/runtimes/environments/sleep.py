@@ -22,30 +22,34 @@ class SleepMeter:
     """Sleep is the time in which a process neither runs nor waits for a processor. Its methods raise OSError.
 
     With several cores, it is the mean over them: one thread that runs on two cores leaves half of the time asleep.
+
+    The sums miss the waits of threads that have ended, and those of threads that take turns. So for a process with
+    threads, the time before a look is no sleep if one of them is then ready to run.
     """
 
     def __init__(self, pid: int, cores: int = 1) -> None:
         self._pid, self._cores = pid, cores
         self._waits_ns: dict[int, int] = {}
         self._waited_ns = 0
+        self._cpu_ns = 0
         self._awake_ns = self._read_awake_ns()
         self._looked_ns = time.monotonic_ns()
         self._origin_ns = self._looked_ns - self._awake_ns
         self._slept_us = 0
 
-    def look(self, until_ns: int | None = None) -> int:
-        """Return the microseconds of sleep that are new. `until_ns` is for a process that was stopped then."""
-        before_us = self._slept_us
-        now_ns, is_asleep, awake_ns = (
-            until_ns or time.monotonic_ns(),
-            all(state in "STZ" for state in states_of(self._pid).values()),
-            self._read_awake_ns(),
-        )
+    def look(self, until_ns: int | None = None, *, samples_threads: bool = False) -> int:
+        """Return the microseconds of sleep that are new. `until_ns` is for a process that was stopped then.
+
+        `samples_threads` needs a moment that the process could neither choose nor foresee.
+        """
+        before_us, now_ns, states = self._slept_us, until_ns or time.monotonic_ns(), states_of(self._pid).values()
+        is_asleep, ready = all(state in "STZ" for state in states), sum(state == "R" for state in states)
+        awake_ns = self._read_awake_ns(now_ns - self._looked_ns if ready and samples_threads else 0, max(1, ready))
         # The scheduler adds a wait only when it is over. If the process has run since the last look, those until then are.
         if is_asleep or awake_ns > self._awake_ns:
             known_ns = now_ns if is_asleep else self._looked_ns
             self._slept_us = max(before_us, (known_ns - self._origin_ns - awake_ns) // 1000)
-        if len(self._waits_ns) > 1:  # their waits overlap, and must not add up to a credit for later sleep
+        if samples_threads or len(self._waits_ns) > 1:  # waits overlap, and must not add up to a credit for later sleep
             self._origin_ns = min(self._origin_ns, now_ns - awake_ns - 1000 * self._slept_us + _CREDIT_NS)
         self._looked_ns, self._awake_ns = now_ns, awake_ns
         return self._slept_us - before_us
@@ -59,12 +63,14 @@ class SleepMeter:
         finally:
             self._origin_ns += time.monotonic_ns() - began_ns
 
-    def _read_awake_ns(self) -> int:
-        """Of the threads' waits since the last look, the longest counts."""
+    def _read_awake_ns(self, ready_ns: int = 0, ready: int = 1) -> int:
+        """Of the threads' waits since the last look, the longest counts, or what `ready` threads left of `ready_ns`."""
         waits_ns = {thread: int(sums.split()[1]) for thread, sums in of_each_thread(self._pid, "schedstat").items()}
-        self._waited_ns += max([0, *(ns - self._waits_ns.get(thread, 0) for thread, ns in waits_ns.items())])
-        self._waits_ns = waits_ns
-        return processor_ns(self._pid) // self._cores + self._waited_ns
+        cpu_ns = processor_ns(self._pid)
+        unused_ns = ready_ns - (cpu_ns - self._cpu_ns) // min(ready, self._cores)
+        self._waited_ns += max([0, unused_ns, *(ns - self._waits_ns.get(thread, 0) for thread, ns in waits_ns.items())])
+        self._waits_ns, self._cpu_ns = waits_ns, cpu_ns
+        return cpu_ns // self._cores + self._waited_ns
 
 
 class WatchMeter:

@@ -67,6 +67,10 @@ class Gate:
         self.listener, self._pid, self.most_threads = listener, pid, most_threads(cores)
         self._stacks = self._watches = 0
 
+    @property
+    def has_started_threads(self) -> bool:
+        return self._stacks > 0
+
     def answer(self) -> None:
         with suppress(FileNotFoundError, ProcessLookupError):  # a signal has interrupted the call, or it has ended
             question = fcntl.ioctl(self.listener, _RECEIVE, bytes(_QUESTION.size))

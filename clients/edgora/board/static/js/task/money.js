@@ -23,8 +23,9 @@ export function drawMoney({ task, events, round, info }) {
   const fuelUsed = task.result?.fuel_used ?? null;
   const executor = round?.instance?.servers.find((server) => server.id === task.executor);
   const amount = (value) => money(value, "b");
-  // The ledger may charge a stopped run for less than its filing says.
-  const charged = judged?.charged ?? (["SLOW", "CANCELLED"].includes(task.result?.code) ? null : fuelUsed);
+  // The ledger may charge a stopped or native run for less than its filing says.
+  const mayBeCut = ["SLOW", "CANCELLED"].includes(task.result?.code) || offer.long?.runtime?.startsWith("env/");
+  const charged = judged?.charged ?? (mayBeCut ? null : fuelUsed);
   return factList([
     ["Fuel limit", formatFuel(offer.fuel_limit)],
     ["Fuel used", fuelUsed === null ? "not run yet" : [formatFuel(fuelUsed),

@@ -1,0 +1,35 @@
+"""Planted bugs by which a user would pay for, or get, something else than it asked for. Each must fail its test."""
+
+from pathlib import Path
+
+import pytest
+
+from planted import Edit, hunt_all, plant
+from python_runtime import INSTALL_S
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+SHARING = "test_shared_calls.py", "test_a_shared_call_equals_the_same_call_alone"
+MUTANTS = {
+    "a verified call shares an unverified task": (Edit("edgora.client.sharing.calls", "order.verify, ", ""), *SHARING),
+    "calls with different files share a task": (
+        Edit("edgora.client.sharing.calls", ", *(file.fingerprint for file in draft.files)", ""),
+        *SHARING,
+    ),
+    "a cancelled task pays for one core": (
+        Edit("edgora.market.audits.slow_runs", "task.offer.cores * FUEL_PER_MS * max(0,", "FUEL_PER_MS * max(0,"),
+        "test_measured_time.py",
+        "test_a_cancelled_task_pays_for_all_its_cores_until_half_a_second_later",
+    ),
+}
+
+
+def ending_with(name):
+    edit, module, test = MUTANTS[name]
+    plant([edit])
+    (path,) = Path(__file__).parents[1].rglob(module)
+    return pytest.main(["-qqx", "--tb=line", "-p", "no:cacheprovider", f"{path}::{test}"]).name
+
+
+@pytest.mark.parametrize("name", MUTANTS)
+def test_the_mutant_is_killed(name):
+    assert hunt_all([name], ending_with, str, jobs=1)[name] == "TESTS_FAILED"

@@ -1,0 +1,53 @@
+"""Native work pays for its measured time, as far as the ledger's clock and its verifiers allow."""
+
+import pytest
+
+from edgora.wire.market.transactions import OfferFlag, ResultCode, TaskState, code_name
+from edgora.wire.tasks.environments import FUEL_PER_MS
+from unit.market.tasks.test_several_cores import CLASS, market
+
+MS = 100 * FUEL_PER_MS
+"""The wei of one core's millisecond."""
+
+
+def running(ms, cores=1, flags=0, version=6):
+    w = market(version)
+    w.start(runtime=CLASS, run_ms=10_000, fuel_limit=10_000 * cores * FUEL_PER_MS, flags=flags)
+    w.block(after_ms=ms)
+    return w
+
+
+@pytest.mark.parametrize(("cores", "filed_ms", "paid_ms"), [(1, 700, 700), (1, 10_000, 3_000), (2, 20_000, 6_000)])
+def test_a_run_pays_what_was_filed_and_at_most_what_the_clock_allows(cores, filed_ms, paid_ms):
+    w = running(3_000, cores)
+    w.ends(fuel_used=filed_ms * FUEL_PER_MS)
+    assert w.bill() == pytest.approx(paid_ms * MS, rel=0.01)
+
+
+@pytest.mark.parametrize(("version", "ms", "code"), [(6, 10_001, "FUEL_OVER"), (5, 700, "NATIVE_FUEL")])
+def test_no_filing_exceeds_the_limit_and_older_rules_take_nothing_else(version, ms, code):
+    w = running(11_000, version=version)
+    assert code_name(w.file(w.id, fuel_used=ms * FUEL_PER_MS).code) == code
+
+
+def test_a_cancelled_task_pays_for_all_its_cores_until_half_a_second_later():
+    w = running(1_000, cores=3)
+    w.cancel(after_ms=1_000)
+    w.block(after_ms=5_000)
+    w.ends(code=ResultCode.CANCELLED, fuel_used=3 * 7_000 * FUEL_PER_MS)
+    assert w.bill() == pytest.approx(3 * 2_500 * MS, rel=0.01)
+
+
+@pytest.mark.parametrize(
+    ("timings_ms", "paid_ms"),
+    [([6_000], 8_000), ([100, 100], 400), ([0, 8_000], 8_000), ([10**6], 8_000)],
+    ids=["backed", "dawdled", "one verifier understates", "one overstates"],
+)
+def test_verifiers_bound_the_time(timings_ms, paid_ms):
+    w = running(9_000, flags=OfferFlag.AUDITABLE | OfferFlag.VERIFY)
+    w.ends(fuel_used=8_000 * FUEL_PER_MS)
+    for ms in timings_ms:
+        assert w.state() == TaskState.DONE
+        w.confirm(fuel_used=8_000 * FUEL_PER_MS, spent=ms * FUEL_PER_MS)
+    assert w.bill() == pytest.approx(2 * paid_ms * MS, rel=0.001)
+    assert not w.penalties()
