@@ -55,11 +55,15 @@ def bars(name: str, unit: str, values: dict[str, int]) -> str:
     return f"![{unit}](images/{name}.png)"
 
 
+def limits(found: Any) -> Iterator[str]:
+    yield table(
+        "at a function's first use | Edgora | 0.4.0 | bound", columns(found["limits"], "what edgora release bound")
+    )
+
+
 def crowds(found: Any) -> Iterator[str]:
     rows = found["crowds"]
-    yield table(
-        "median of three runs | Edgora | release 8e880e7b | Dask | Ray", columns(rows, "what edgora release dask ray")
-    )
+    yield table("median of three runs | Edgora | 0.4.0 | Dask | Ray", columns(rows, "what edgora release dask ray"))
     names = {"lone": "alone", "concurrent": "200 at once", "clients": "from 32 clients"}
     names |= {"waiting channel": "in a channel", "busy channel": "in a busy channel"}
     kinds = "client", "api", "consensus", "sandbox"
@@ -170,6 +174,7 @@ TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
     each.__name__: each
     for each in (
         crowds,
+        limits,
         solvers,
         calls,
         packages,

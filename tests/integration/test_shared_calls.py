@@ -15,7 +15,6 @@ from edgora.client.account.budget import OverBudget
 from edgora.client.proofs import check_document, document_of
 from edgora.client.tasks.journal import Journal
 from edgora.compute.limits import RunResult
-from edgora.deploy.benchmarks.transactions import new_wallets
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
 from edgora.wire.market.events import ResultFiled, TaskOpened
@@ -117,7 +116,7 @@ ROOTS = f"""(module
 @on_platform()
 async def test_nobody_pays_for_a_slow_neighbour(platform, edge):
     speed = platform.ledger.market.server(0).advert.speed
-    quick = Program(bytes(wasmtime.wat2wasm(ROOTS)), seconds=1.2, fuel_limit=speed * 7 // 10)
+    quick = Program(bytes(wasmtime.wat2wasm(ROOTS)), seconds=1.2, fuel_limit=speed // 2_000 * 1_000 - 1)
     alone = await edge.run(quick)
     programs = [quick, quick, quick, quick.given(args=["many"]), quick, quick]
     results = await asyncio.gather(*(edge.run(program, share=True) for program in programs))
@@ -143,14 +142,14 @@ async def test_a_module_that_does_not_compile_is_sent_once(platform, edge):
 
 def test_after_a_crash_any_client_takes_up_any_part_of_a_shared_task(tmp_path):
     async def use(numbers, *, is_killed=False):
-        async with platform.async_client(wallet=wallet, journal=Journal(tmp_path / "journal")) as edge:
+        async with platform.async_client(wallet, journal=Journal(tmp_path / "journal")) as edge:
             assert await together(*(edge.call(abs, -number) for number in numbers)) == list(numbers)
             if is_killed:
                 edge.detach()
         return tasks(platform.simulated)
 
     with python_offered(), Virtual() as platform:
-        (wallet,) = new_wallets(1)
+        wallet = platform.wallet()
         sent = platform.run(use(range(6), is_killed=True))
         assert [platform.run(use(part)) for part in ([0, 4], [2], [5, 1, 3])] == [sent] * 3
         assert platform.run(use([2])) == sent + 1, "a result that was handed over safely is not given again"

@@ -174,7 +174,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         runtime: Where Python runs: "sandbox", "native", or an environment by its name. By default it is the sandbox
         unless the code needs a C extension or threads, or is given a value of numpy. "sandbox" also holds for ONNX models.
         cores: How many cores of one server each Python task reserves and pays for. With more than one, it runs natively.
-        expected_seconds: How long a native call takes, if you know. Its first attempt then signs half as much more.
+        expected_seconds: How long a native call takes, if you know. Its first attempt then gets eight times as long.
         """
         other = copy(self)
         other._limits = self._limits.tightened(limits)  # noqa: SLF001 - of the same class

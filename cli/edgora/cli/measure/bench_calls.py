@@ -19,8 +19,11 @@ def bench_calls(
     item_seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Time of each of those, in the sandbox.")] = 1.0,
     quick: Annotated[bool, typer.Option("--quick", help="5 calls, 500 items, 0.1 s, and 4 items of 0.1 s.")] = False,
     part: Annotated[
-        Literal["all", "plain", "packages", "crowds"],
-        typer.Option(help="Plain Python, numpy and sympy, or both. `crowds` is many calls at once, in three runs."),
+        Literal["all", "plain", "packages", "crowds", "limits"],
+        typer.Option(
+            help="Plain Python, numpy and sympy, or both. `crowds` is many calls at once, in three runs. "
+            "`limits` is what native work is billed, and how users take turns."
+        ),
     ] = "all",
     release: Annotated[
         Path | None,
@@ -28,7 +31,7 @@ def bench_calls(
             exists=True,
             dir_okay=False,
             metavar="PYTHON",
-            help="For `crowds`: also measure the Edgora that this Python has.",
+            help="For `crowds` and `limits`: also measure the Edgora that this Python has.",
         ),
     ] = None,
 ) -> CommandResult:
@@ -40,8 +43,10 @@ def bench_calls(
 
     if part == "crowds":
         return _crowds(calls, release, quick=quick)
+    if part == "limits":
+        return _limits(release)
     if release is not None:
-        raise Refused("only the part `crowds` measures another release", field="release", fix="add --part crowds")
+        raise Refused("this part measures no other release", field="release", fix="add --part crowds")
     sizes = Sizes(5, 500, 0.1, 4, 0.1) if quick else Sizes(calls, items, seconds, long_items, item_seconds)
     packages = []
     try:
@@ -101,3 +106,19 @@ def _crowds(calls: int, release: Path | None, *, quick: bool) -> CommandResult:
         build_table("many calls", "median | Edgora | release | Dask | Ray", figures),
         build_table("Edgora's processor time for each call, in ms", ["row", *kinds], causes),
     )
+
+
+def _limits(release: Path | None) -> CommandResult:
+    from edgora.deploy.benchmarks.work.limits import bench_limits
+
+    progress.print("this takes about two minutes for each release")
+    rows = bench_limits(release)
+    cells = [
+        (
+            r.what,
+            *("" if x is None else f"{x:.3g}" for x in (r.edgora, r.release, r.bound)),
+            "yes" if r.edgora <= r.bound else "NO",
+        )
+        for r in rows
+    ]
+    return CommandResult({"limits": rows}, build_table("limits", "what | Edgora | release | bound | holds", cells))

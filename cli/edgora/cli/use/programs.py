@@ -132,7 +132,7 @@ def plan_table(program: Program, plan: Plan) -> Table:
     ]
     if program.verify:
         rows.append(("verified", f"by {quote.runs} servers, each of which is paid that price"))
-    paid = "the signed time of each attempt" if plan.environment else "what is used"
+    paid = "the signed time of each attempt" if plan.ladder.pays_limit else "what is used"
     rows.append(("maximum cost", f"{format_money(plan.maximum)}; you pay for {paid}"))
     if program.patience_ms is not None:
         rows.append(deadline_row(plan.late_cost))

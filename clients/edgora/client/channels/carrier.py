@@ -79,7 +79,7 @@ class PackCarrier:
         has_limits = all(map(operator.le, first.sizing.wanted(first.unit), self.limits))
         try:
             count, encoded = 1, self.form.encode(first.unit, self.limits, self.unix_ms())
-            # Such a pack costs all of its time once it has begun, so one that was ordered ahead waits for a call.
+            # A native start is paid, so one that was ordered ahead waits for a call.
             start = self.form.start() if self.pack.kind.is_paid_by_time and not self.has_calls else b""
             if encoded and has_limits and not self.has_calls and not transcript.fits(len(encoded) + 2 * len(start)):
                 most = format_bytes(min(MAX_CALL_BYTES, self.limits.output_bytes))

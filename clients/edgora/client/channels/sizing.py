@@ -122,6 +122,7 @@ class Sizing:
         if self.needs_seat:
             fuel = median_low(_SEAT_MS * s.advert.speed // 1000 for s in sellers)
         wanted, first = self.wanted(unit), self._sizer.rung([unit])
+        first = first if unit.limits else first._replace(output_bytes=0)
         if self._native is not None:
             fuel = NATIVE_MS * FUEL_PER_MS * (1 if self._native.pays_limit else _NATIVE_CALLS)
             first = AttemptLimits(0, first.memory_pages, 0)

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, Protocol
 
 from edgora.client.network.steps import Flow
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Limit, Needs
+from edgora.wire.market.times import LONG_MS
 from edgora.wire.tasks.packs import MAX_RUNS, START_FUEL
 from edgora.wire.tasks.runtimes import PAGE
 
@@ -154,6 +155,8 @@ class Measured:
             fuel = _MARGIN * (self._start() + len(units) * self._per_unit()) + dearest
             memory = max(self._least_memory, *(2 * sample.memory_bytes for sample in self._recent))
             needs = Needs(fuel, memory, _MARGIN * len(units) * self._output_per_unit(), 0)
+        if needs.fuel > self._fuel_of(LONG_MS):  # it would be dear to repeat
+            return ladder.with_ample_output(ladder.first(needs, same_input=True))
         return ladder.first(needs, same_input=True)
 
     def _native_rung(self, ladder: Ladder, count: int) -> AttemptLimits:

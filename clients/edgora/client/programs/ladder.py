@@ -196,6 +196,10 @@ class Ladder:
             return None
         return None if met == "fuel" and above.fuel <= rung.fuel else above
 
+    def with_ample_output(self, rung: AttemptLimits) -> AttemptLimits:
+        output = max(rung.output_bytes, min(self.ample_output, self.top.output_bytes))
+        return rung if self.time_left else rung._replace(output_bytes=output)
+
     def fuel_steps(self, first: AttemptLimits) -> list[int]:
         """Return the fuel of each attempt of a program that never ends."""
         steps = [first.fuel]
@@ -242,7 +246,8 @@ class Ladder:
         is_long = self.is_native or (fuel > _LEAST_STEP * self._fuel_of(_SHORT_MS) and not exact)
         least = max(self.start_pages * PAGE + _SHORT_MEMORY, _LONG_MEMORY if is_long else 0)
         memory = max(memory, least + self.held_bytes * _INPUT_COPIES // (1 if self.is_native else 2))
-        output = max(output, self.ample_output if is_long else _SHORT_OUTPUT)
+        ample = LONG_OUTPUT if self.time_left else self.ample_output  # the ledger counts its sending against a deadline
+        output = max(output, 2 * self.held_bytes, ample if is_long else _SHORT_OUTPUT)
         return AttemptLimits(
             fuel,
             self.top.memory_pages if "memory" in self.fixed else min(-(-memory // PAGE), self.top.memory_pages),

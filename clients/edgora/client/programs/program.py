@@ -69,7 +69,7 @@ class Program:
     name: What the program sees as its own name. None takes it from the module's path.
     runtime: "wasi" or "python". None means "python" for a path that ends in `.py` or `.pyz`, and else "wasi".
     cores: For Python, how many cores of one server to reserve and pay for. With more than one, it runs natively.
-    expected_seconds: How long a native run takes, if you know. The first attempt then signs half as much more.
+    expected_seconds: How long a native run takes, if you know. The first attempt then gets eight times as long.
     """
 
     def __init__(

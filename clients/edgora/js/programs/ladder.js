@@ -86,7 +86,7 @@ function rung(ladder, wanted, memory = 0, output = 0, isExact = false) {
   return {
     fuel,
     memoryPages: fixed.memoryPages ?? Math.min(pages, top.memoryPages),
-    outputBytes: fixed.outputBytes ?? Math.min(Math.max(output, least.output, least === LONG ? ladder.ampleOutput ?? 0 : 0), top.outputBytes),
+    outputBytes: fixed.outputBytes ?? Math.min(Math.max(output, least.output, least === LONG && !ladder.timeLeft ? ladder.ampleOutput ?? 0 : 0), top.outputBytes),
   };
 }
 

@@ -190,6 +190,10 @@ def _check_agreement(task: Task, f: int) -> Iterator[str]:
     if (was_audited or is_verified) and len(agreeing) < f:
         yield f"J1: paid although {len(agreeing) + 1} of {f + 1} needed filings agree"
     charge = task.charged_fuel
+    if task.offer.runtime_kind.is_paid_by_time:  # the ledger's clock and its verifiers can only lower it
+        if charge > filing.fuel_used:
+            yield f"J10: charged {charge} fuel for a time that is worth {filing.fuel_used}"
+        return
     if charge > filing.fuel_used and task.offer.flags & OfferFlag.AUDITABLE:
         figures = [run.spent, *(spent for server, spent in run.timings if server in agreeing)]
         if run.spent < charge or sum(spent >= charge for spent in figures) <= f:

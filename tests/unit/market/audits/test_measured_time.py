@@ -17,11 +17,11 @@ def running(ms, cores=1, flags=0, version=6):
     return w
 
 
-@pytest.mark.parametrize(("cores", "filed_ms", "paid_ms"), [(1, 700, 700), (1, 10_000, 3_000), (2, 20_000, 6_000)])
+@pytest.mark.parametrize(("cores", "filed_ms", "paid_ms"), [(1, 700, 700), (1, 10_000, 3_050), (2, 20_000, 6_100)])
 def test_a_run_pays_what_was_filed_and_at_most_what_the_clock_allows(cores, filed_ms, paid_ms):
     w = running(3_000, cores)
-    w.ends(fuel_used=filed_ms * FUEL_PER_MS)
-    assert w.bill() == pytest.approx(paid_ms * MS, rel=0.01)
+    w.ends(fuel_used=filed_ms * FUEL_PER_MS)  # 50 ms later
+    assert w.bill() == pytest.approx(paid_ms * MS)
 
 
 @pytest.mark.parametrize(("version", "ms", "code"), [(6, 10_001, "FUEL_OVER"), (5, 700, "NATIVE_FUEL")])

@@ -35,7 +35,7 @@ class Crowded(Cores):
         return [self.task(offer_id).state == TaskState.ASSIGNED for offer_id in ids]
 
 
-@pytest.mark.parametrize(("version", "is_served"), [(4, False), (5, True)])
+@pytest.mark.parametrize(("version", "is_served"), [(4, False), (5, True), (6, True)])
 def test_room_that_a_pack_frees_goes_to_a_task_before_the_packs_of_any_number_of_accounts(version, is_served):
     w = Crowded(version)
     packs = [w.pack(w.funded_ue()) for _ in range(8)]
@@ -164,7 +164,7 @@ def test_a_pack_that_waits_through_the_upgrade_is_placed_alike_on_all_replicas()
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_restarts_change_nothing_while_packs_and_tasks_come_and_go(seed):
-    draw, w, made = random.Random(seed), Crowded(), []
+    draw, w, made = random.Random(seed), Crowded(5 + seed % 2), []
     users = [w.funded_ue() for _ in range(3)]
     beside_a_restarted_replica(w)
     for _ in range(60):
