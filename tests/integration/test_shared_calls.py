@@ -116,7 +116,7 @@ ROOTS = f"""(module
 @on_platform()
 async def test_nobody_pays_for_a_slow_neighbour(platform, edge):
     speed = platform.ledger.market.server(0).advert.speed
-    quick = Program(bytes(wasmtime.wat2wasm(ROOTS)), seconds=1.2, fuel_limit=speed // 2_000 * 1_000 - 1)
+    quick = Program(bytes(wasmtime.wat2wasm(ROOTS)), fuel_limit=speed // 4_000 * 1_000 - 1)
     alone = await edge.run(quick)
     programs = [quick, quick, quick, quick.given(args=["many"]), quick, quick]
     results = await asyncio.gather(*(edge.run(program, share=True) for program in programs))
