@@ -56,7 +56,7 @@ def ladders() -> Iterator[dict[str, Any]]:
             "ladder": {"top": _rung(top), "fixed": given, "speed": SPEED, "startPages": 17, "inputBytes": 10_000},
             "deadline": deadline,
             "runMs": run_ms,
-            "needs": dict(zip(names, needs[:-1], strict=True)),  # JavaScript has no native packs
+            "needs": dict(zip(names, needs, strict=True)),
             "first": [_rung(rung) for rung in (first, ladder.first(needs), ladder.first(needs, same_input=True))],
             "above": {name: _rung(ladder.above(first, met, needs)) for met, name in LIMITS.items()},
             "steps": ladder.fuel_steps(first),

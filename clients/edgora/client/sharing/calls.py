@@ -6,14 +6,14 @@ accepted that task would have to wait anyway, because a client signs one task at
 
 import threading
 from collections import defaultdict, deque
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import partial
 from itertools import islice
 from statistics import median_low
-from typing import Generic, Protocol, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 
 from edgora.client.account.orders import compute_quote, exact_price, module_digest
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
@@ -25,7 +25,7 @@ from edgora.client.maps.schedule import Attempt
 from edgora.client.maps.sizing import PACK_BYTES
 from edgora.client.network.steps import Entropy, Flow, ReadJournal, Tell, WriteJournal
 from edgora.client.sharing.task import MAP_KEY, Part, Request, SharedTask, listed_shares
-from edgora.client.tasks.records import Record, newest_with
+from edgora.client.tasks.records import newest_with
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.tasks.shares import MAX_SHARES, SHARE_FUEL
@@ -198,18 +198,18 @@ class SharedCalls:
         with self._lock:
             genesis_id = hex0x(session.known()[0].id)
             for _, own in interrupted_maps(entries, MAP_KEY, genesis_id, session.open_runs):
-                self._list_places(next(iter(own.values())), None)
+                self._list_places(next(iter(own.values())), is_closed=False)
             for _, fields in islice(newest_with(entries, "job", MAP_KEY), _RECALLED_TASKS):
                 if fields["genesis_id"] == genesis_id:
-                    self._list_places(fields, fields["left"])
+                    self._list_places(fields, is_closed=True)
             self._must_read = False
 
-    def _list_places(self, fields: Record, left: Sequence[int] | None) -> None:
+    def _list_places(self, fields: Mapping[str, Any], *, is_closed: bool) -> None:
         if fields["map"] not in self._known_maps:
             self._known_maps.add(fields["map"])
             ride = _Ride({}, earlier=fields["map"])
             for place, (key, _) in enumerate(listed_shares(fields["shares"])):
-                if left is None or place in left:
+                if not is_closed or place in fields["left"]:
                     ride.left.add(place)
                     self._interrupted[key].append((ride, place))
 

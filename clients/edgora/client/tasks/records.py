@@ -59,8 +59,6 @@ class Record(TypedDict, total=False):
     why: str
     code: str
     fuel_used: int
-    shares: str
-    left: list[int]
     cost_wei: str
     most_wei: str
     amount: str
