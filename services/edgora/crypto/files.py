@@ -83,10 +83,15 @@ class FileCipher:
 class SealedBytes:
     """Bytes in memory as a sealed file. Chunks are sealed on demand, so no second copy is held."""
 
-    def __init__(self, plaintext: bytes, key: bytes) -> None:
+    def __init__(self, plaintext: bytes, key: bytes, *, is_compared: bool = True) -> None:
+        """Unless it `is_compared` with another server's, `key` must seal no other plaintext: the nonces then only count."""
         self._plaintext, self._cipher = plaintext, FileCipher(key)
-        hashes = b"".join(sha256(self.chunk(index)).digest() for index in range(chunk_count(len(plaintext))))
+        digest, chunks = b"" if is_compared else bytes(32), range(chunk_count(len(plaintext)))
+        hashes = b"".join(self._cipher.hashes(index, self._plain(index), digest)[1] for index in chunks)
         self.manifest = Manifest.of(len(plaintext), hashes, sealed=True)
 
+    def _plain(self, index: int) -> bytes:
+        return self._plaintext[index * CHUNK_BYTES : (index + 1) * CHUNK_BYTES]
+
     def chunk(self, index: int) -> bytes:
-        return self._cipher.seal(index, self._plaintext[index * CHUNK_BYTES : (index + 1) * CHUNK_BYTES])
+        return self._cipher.seal(index, self._plain(index))

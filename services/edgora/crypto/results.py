@@ -121,12 +121,13 @@ def seal_output(
     context: Context,
     *,
     as_file: bool,
+    is_compared: bool = True,
 ) -> SealedOutput:
     """As `seal_result`, or as a file and a reference to it. All servers must agree on `as_file`: see `travels_as_file`."""
     if not as_file:
         return SealedOutput(seal_result(output, result_digest, secret, offer_id, owner, context), None)
     key = result_key(secret, offer_id, result_digest)
-    file = SealedBytes(output, key)
+    file = SealedBytes(output, key, is_compared=is_compared)
     reference = file.manifest.id + len(output).to_bytes(8, "big")
     recipient = Recipient(owner.digest, owner.wrap(key))
     return SealedOutput(Envelope(context.aad(), _REFERENCE_IV, reference, _REFERENCE_TAG, (recipient,)), file)

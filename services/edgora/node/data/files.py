@@ -1,7 +1,7 @@
 """The files that a node keeps: which chunks it has, who pays for the room, and when a file goes (docs/programs.md).
 
-Rule 1: a chunk is checked against the manifest when it comes and when it goes. One that the disk has damaged counts as
-        missing, so that it is uploaded or fetched again.
+Rule 1: a chunk is checked against the manifest when it comes, and by a checksum when it goes. One that the disk has
+        damaged counts as missing, so that it is uploaded or fetched again.
 Rule 2: a file's whole room is reserved with its manifest, so an upload that cannot fit is refused before it begins.
 Rule 3: a file stays while an unfinished task names it, while it is in use here, and for a short lease after an upload.
 Rule 4: the ledger's tasks come before uploads, which are free. Else a user could take an auditor's room with uploads,
@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Protocol, TypeVar
 
+from edgora.crypto.files import checksum
 from edgora.node.data.quota import Owner, Quota
 from edgora.node.data.storage import STRANGER_DIVISOR
 from edgora.ports.clock import Clock
@@ -74,6 +75,8 @@ class KeptFile:
     """When a client last began the upload or brought a missing chunk."""
     leased_until_ms: int = 0
     users: int = 0
+    checksums: dict[int, bytes] = field(default_factory=dict)
+    """Of the chunks that this process has found right, by index."""
     settling: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     @property
@@ -241,6 +244,7 @@ class Files:
             if not (is_own or manifest.matches(index, chunk)):
                 detail = f"these {len(chunk)} bytes are not chunk {index} of file 0x{manifest.id.hex()}"
                 raise Refused(detail, field="body", fix="send the chunk whose SHA-256 the manifest lists there")
+            file.checksums[index] = checksum(chunk)
             if index in file.missing:
                 if self.disk.free_bytes() < DISK_RESERVE:
                     raise NoSpace("this server's disk is full", fix=_DISK_FIX)
@@ -262,7 +266,8 @@ class Files:
         def read() -> bytes | None:
             with suppress(OSError):
                 chunk = self.disk.read(file.manifest, index)
-                if file.manifest.matches(index, chunk):
+                if (found := checksum(chunk)) == file.checksums.get(index) or file.manifest.matches(index, chunk):
+                    file.checksums[index] = found
                     return chunk
             return None
 

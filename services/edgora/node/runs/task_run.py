@@ -77,6 +77,11 @@ def _readers(files: HeldFiles, plaintext: bytes, offer: Offer) -> Sequence[Reada
     return files.readers(file_keys(plaintext, is_channel=offer.is_channel, is_shared=offer.is_shared), offer.ue)
 
 
+def _is_compared(offer: Offer) -> bool:
+    """Whether another server may compute the task too, and must then get the same ciphertext and trace."""
+    return offer.runtime_kind.is_repeatable or offer.runs > 1 or offer.is_channel
+
+
 def _unpaid(key: ContentKey, code: ResultCode, detail: str, log: RunLog | None = None) -> RunOutcome:
     """The digest shows that the input did open, so that its source is not blamed."""
     return RunOutcome(code, result_digest(key, int(code), b""), detail=detail, log=log or RunLog())
@@ -195,7 +200,8 @@ class TaskRunner:
         owner_key = parse_public_key(record.result_key)
         offer_id = record.offer.digest(self._genesis.market_domain())
         context = context_of(self._genesis, record.offer)
-        return seal_output(output, digest, result_secret(key), offer_id, owner_key, context, as_file=True)
+        secret, is_compared = result_secret(key), _is_compared(record.offer)
+        return seal_output(output, digest, secret, offer_id, owner_key, context, as_file=True, is_compared=is_compared)
 
     def seal_output(self, record: InputRecord, key: ContentKey, digest: bytes, output: bytes) -> Envelope:
         """Seal the output to the task's owner. Every server that runs the task produces identical bytes."""

@@ -1,6 +1,6 @@
 """The files of a function's task: those that hold its large values, and those that it writes."""
 
-# ruff: noqa: PTH - pathlib takes long to import
+# ruff: noqa: PTH103, PTH104, PTH113, PTH116, PTH120 - pathlib takes long to import
 
 import io
 import os

@@ -112,7 +112,7 @@ class Child:
         word, listeners, _, _ = socket.recv_fds(self._control, 1, 1)
         for listener in listeners:
             stack.callback(os.close, listener)
-            self._gate = Gate(listener, self._pid, start.cores)
+            self._gate = Gate(listener, self._pid, start.cores, self._scratch.path)
         if (self._word() if word == QUESTIONS else word) != CONFINED:
             raise Unavailable(f"a task cannot be confined: {tail_of(self._stderr).decode(errors='replace').strip()}")
         self._control.setblocking(False)

@@ -11,6 +11,7 @@ from typing import Final, Literal
 
 from edgora.compute.runtimes.children.seccomp import number_of
 from edgora.compute.runtimes.environments.guest.places import THREAD_BYTES, most_threads
+from edgora.compute.runtimes.environments.paths import make_in_folder
 
 __all__ = ["Activity", "Gate", "activities_of", "of_each_thread", "states_of", "threads_of"]
 
@@ -20,6 +21,7 @@ Activity = Literal["runs", "waits", "waits with timeout", "other"]
 # From linux/seccomp.h and sys/epoll.h.
 _RECEIVE, _SEND, _CONTINUE, _EPOLL_ADD = 0xC0502100, 0xC0182101, 1, 1
 _QUESTION, _ANSWER = struct.Struct("QIIiIQ6Q"), struct.Struct("QqiI")
+_ADD_FILE, _AND_SEND, _FILE = 0x40182103, 2, struct.Struct("QIIII")
 _MOST_WATCHES: Final = 16_384
 """Each descriptor that is added to an epoll takes about 200 bytes of the kernel."""
 
@@ -61,9 +63,13 @@ def _activity(call: list[str]) -> Activity:
 
 
 class Gate:
-    """Answers a task that wants another thread or another watch of epoll. The kernel has no such limits for one process."""
+    """Answers a task that wants another thread or another watch of epoll. The kernel has no such limits for one process.
 
-    def __init__(self, listener: int, pid: int, cores: int) -> None:
+    It also answers the system calls of `paths`.
+    """
+
+    def __init__(self, listener: int, pid: int, cores: int, folder: Path) -> None:
+        self._folder = folder
         self.listener, self._pid, self.most_threads = listener, pid, most_threads(cores)
         self._stacks = self._watches = 0
 
@@ -74,13 +80,31 @@ class Gate:
     def answer(self) -> None:
         with suppress(FileNotFoundError, ProcessLookupError):  # a signal has interrupted the call, or it has ended
             question = fcntl.ioctl(self.listener, _RECEIVE, bytes(_QUESTION.size))
-            key, _, _, number, _, _, _, operation, *_ = _QUESTION.unpack(question)
+            key, _, _, number, _, _, *arguments = _QUESTION.unpack(question)
             if number == number_of("clone"):
                 is_allowed = self._make_room()
+            elif number != number_of("epoll_ctl"):
+                self._answer_path(key, number, arguments)
+                return
             else:
-                self._watches += operation % 2**32 == _EPOLL_ADD
+                self._watches += arguments[1] % 2**32 == _EPOLL_ADD
                 is_allowed = self._watches <= _MOST_WATCHES
             verdict = (0, _CONTINUE) if is_allowed else (-errno.EAGAIN, 0)
+            fcntl.ioctl(self.listener, _SEND, _ANSWER.pack(key, 0, *verdict))
+
+    def _answer_path(self, key: int, number: int, arguments: list[int]) -> None:
+        made = make_in_folder(self._pid, self._folder, number, arguments)
+        verdict = (0, _CONTINUE) if made is None else (min(0, made.result), 0)
+        if made is not None and made.is_descriptor:
+            try:
+                fcntl.ioctl(self.listener, _ADD_FILE, _FILE.pack(key, _AND_SEND, made.result, 0, os.O_CLOEXEC))
+            except OSError:  # the task has too many, which must not end its run unpaid
+                verdict = -errno.EMFILE, 0
+            else:
+                return
+            finally:
+                os.close(made.result)
+        with suppress(OSError):  # a signal has interrupted the call
             fcntl.ioctl(self.listener, _SEND, _ANSWER.pack(key, 0, *verdict))
 
     def _make_room(self) -> bool:

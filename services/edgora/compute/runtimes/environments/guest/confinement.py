@@ -11,7 +11,7 @@ from contextlib import suppress
 from ...children import seccomp  # noqa: TID252 - see this package
 from ...children.seccomp import ALLOW, ASK, REFUSE, SKIP, fail, on_argument, on_calls  # noqa: TID252
 from ...children.system import call  # noqa: TID252
-from .places import CONTROL, QUESTIONS
+from .places import CONTROL, PATH_CALLS, QUESTIONS
 
 __all__ = ["confine", "lack"]
 
@@ -63,7 +63,7 @@ def lack() -> str:
     return "" if version >= _LEAST_LANDLOCK else f"its Landlock has version {version}"
 
 
-def confine(readable: Iterable[str], own_folder: str) -> None:
+def confine(readable: Iterable[str], own_folder: str, *, has_absolute_paths: bool = False) -> None:
     """Confine this process, which has one thread, for good. Raises OSError."""
     seccomp.forbid_new_privileges()
     ruleset = call("syscall", _CREATE_RULESET, struct.pack("Q", _ALL_RIGHTS), 8, 0)
@@ -80,7 +80,7 @@ def confine(readable: Iterable[str], own_folder: str) -> None:
     call("syscall", seccomp.number_of("capset"), struct.pack("Ii", _CAPABILITIES_3, 0), bytes(24))
     call("prctl", _SET_PARENT_DEATH_SIGNAL, 9, 0, 0, 0)
     to_itself = on_argument(0, [os.getpid()], ALLOW)
-    counted = ALLOW if _have_service_count() else REFUSE
+    counted = ALLOW if _have_service_count(PATH_CALLS if has_absolute_paths else ()) else REFUSE
     seccomp.install(
         on_calls("clone", on_argument(0, [_NEW_THREAD], counted, mask=2**32 - 1 - _IGNORED_CLONE_FLAG)),
         on_calls("clone3", fail(errno.ENOSYS)),  # a filter cannot read its flags. The C library then tries clone
@@ -97,10 +97,10 @@ def confine(readable: Iterable[str], own_folder: str) -> None:
     )
 
 
-def _have_service_count() -> bool:
+def _have_service_count(further: Iterable[str]) -> bool:
     """Return False where that cannot be: a process has one listener, and some container managers have taken it."""
     try:
-        listener = seccomp.install_asking(on_calls(_COUNTED, ASK), ALLOW)
+        listener = seccomp.install_asking(on_calls(" ".join((_COUNTED, *further)), ASK), ALLOW)
     except OSError:
         return False
     with socket.socket(fileno=os.dup(CONTROL)) as service:

@@ -22,7 +22,7 @@ from importlib import import_module
 from ...children.channel import Channel  # noqa: TID252 - see this package
 from ...children.system import be_killed_first, forbid_core_dumps  # noqa: TID252
 from . import confinement, pools, surroundings, task
-from .places import CONFINED, CONTROL, PACKAGES, PACKAGES_FD, ROOT, THREAD_BYTES, most_threads
+from .places import ABSOLUTE_PATHS, COMMAND, CONFINED, CONTROL, PACKAGES, PACKAGES_FD, ROOT, THREAD_BYTES, most_threads
 
 _STANDARD = "asyncio bz2 csv dataclasses decimal fractions gzip lzma pathlib pickle pyexpat sqlite3 ssl statistics tempfile uuid"
 _SYSTEM_LIBRARIES = "libstdc++.so.6 libgcc_s.so.1 libdl.so.2 librt.so.1 libpthread.so.0 libutil.so.1 libz.so.1"
@@ -103,6 +103,7 @@ def _fork(files: list[int], readable: list[str], memory_bytes: int, file_bytes: 
         os.closerange(PACKAGES_FD + 1, 2**16)
         os.chdir(ROOT)
         be_killed_first()
+        has_absolute_paths = ABSOLUTE_PATHS in os.pread(COMMAND, 2**16, 0)
         with open("/proc/self/statm") as sizes:
             address_bytes = int(sizes.read().split()[0]) * resource.getpagesize() + memory_bytes
         address_bytes += (cores - 1) * _BUFFER_BYTES
@@ -110,7 +111,7 @@ def _fork(files: list[int], readable: list[str], memory_bytes: int, file_bytes: 
         resource.setrlimit(resource.RLIMIT_NOFILE, (_MAX_OPEN_FILES, _MAX_OPEN_FILES))
         resource.setrlimit(resource.RLIMIT_SIGPENDING, (64, 64))
         resource.setrlimit(resource.RLIMIT_AS, (address_bytes, address_bytes + most_threads(cores) * THREAD_BYTES))
-        confinement.confine(readable, ROOT)
+        confinement.confine(readable, ROOT, has_absolute_paths=has_absolute_paths)
         os.write(CONTROL, CONFINED)
         os.read(CONTROL, 1)  # the service first measures what the process has inherited
         os._exit(task.run(readable, cores))

@@ -12,6 +12,16 @@ SHOW_STACK = 62
 """The signal at which a task writes where it stands to standard error. It is a real-time one that no library uses."""
 THREAD_BYTES = 9 * 2**20
 """The address space that a thread adds to a task's: its stack. Only the part that it uses counts as memory."""
+ABSOLUTE_PATHS = b'"EDGORA_ABSOLUTE_PATHS=1"'
+"""A task with this among its variables has the service look at each of its PATH_CALLS."""
+# fmt: off
+PATH_CALLS = {
+    "openat": "dpom", "newfstatat": "dpsn", "statx": "dpnnx", "open": "pom", "stat": "ps", "lstat": "ps", "access": "pn",
+    "faccessat": "dpn", "faccessat2": "dpnn", "mkdir": "pm", "mkdirat": "dpm", "rmdir": "p", "unlink": "p",
+    "unlinkat": "dpn", "rename": "pp", "renameat": "dpdp", "readlink": "pb1", "readlinkat": "dpb1",
+}
+"""Their arguments: a descriptor, path, flags of open, mode, number, stat, statx, buffer, and that buffer's length."""
+# fmt: on
 
 
 def most_threads(cores: int) -> int:
