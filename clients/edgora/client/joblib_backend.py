@@ -1,40 +1,61 @@
-"""Runs the calls of `joblib.Parallel` on the executor. Importing `edgora` registers it as the backend "edgora"."""
+"""Runs the calls of `joblib.Parallel` on the executor. Importing `edgora` registers it as the backend "edgora".
 
-import sys
+The user's own loops and scikit-learn's searches go to the servers. An estimator has inner loops too, which nobody has
+asked to be parallel. Such a loop begins at home, and leaves only if it proves long and its results can come back.
+"""
+
 import threading
+import time
+import traceback
 from collections.abc import Callable, Iterator, Sequence, Sized
 from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager
 from copy import copy
+from functools import partial
 from typing import Any
 
-from joblib import ParallelBackendBase
+import joblib
 
 from edgora.client.functions.calls import Function, fix_shown
+from edgora.client.functions.forms import Missing, private
+from edgora.client.functions.guest import science
+from edgora.client.functions.handed import parts_of
+from edgora.client.functions.imports import origin_of
+from edgora.client.functions.opaque import Opaque
+from edgora.client.functions.surroundings import warn
 from edgora.client.maps.executor import Executor, open_clients, when_done
 from edgora.client.sync import Client
 from edgora.wire.errors import Refused
 
 __all__ = ["Backend"]
 
+if not hasattr(getattr(joblib, "ParallelBackendBase", None), "submit"):
+    _detail = f'the backend "edgora" needs joblib 1.5 or later, and you have {joblib.__version__}'
+    raise Refused(_detail, field="backend", fix="pip install --upgrade joblib")
+
 _Call = tuple[Any, tuple[Any, ...], dict[str, Any]]
-_Futures = Sequence[Future[Any]]
+_Results = Callable[[], list[Any]]
 
 _JOBS = 32
-"""What `n_jobs=-1` stands for. joblib begins with twice as many calls."""
-_BATCH_CALLS = 16
+"""What `n_jobs=-1` stands for."""
+_UNASKED = -(2**20)
+"""The `n_jobs` of a loop that names none."""
+_CALLS_PER_JOB = 16
+_SHORT_S = 0.5
+"""An inner loop stays at home for this much processor time, which is about what it takes to send one away."""
+_SEARCH_MODULES = tuple(f"sklearn.{name}" for name in ("model_selection", "utils", "base", "callback"))
 _MANY_ELEMENTS = 256
 _WARNING_LIBRARIES = frozenset(("builtins", "numpy", "scipy", "sklearn"))
 
 
-class Backend(ParallelBackendBase):  # type: ignore[misc]  # joblib has no types
+class Backend(joblib.ParallelBackendBase):  # type: ignore[misc]  # joblib has no types
     """A backend of joblib, which opens one executor for each `Parallel`.
 
     client: The client that pays. By default it is that of the innermost `with Client()`, or else a new one.
     options: Those of `Client.executor`, such as `max_cost` and `cores`.
     """
 
-    default_n_jobs = -1
+    default_n_jobs = _UNASKED
     supports_retrieve_callback = True
 
     def __init__(self, client: Client | None = None, nesting_level: int | None = None, **options: Any) -> None:
@@ -44,43 +65,55 @@ class Backend(ParallelBackendBase):  # type: ignore[misc]  # joblib has no types
         self._client, self._options = client, options
         self._lock, self._stack = threading.RLock(), ExitStack()
         self._executor: Executor | None = None
+        self._is_asked = True
         self.start_call()
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
         if n_jobs == 0:
             raise ValueError("n_jobs == 0 in Parallel has no meaning")
-        return _JOBS if n_jobs is None or n_jobs < 0 else n_jobs
+        return (
+            1 if n_jobs is None else _JOBS if n_jobs < 0 else n_jobs
+        )  # with None, an estimator asks how to cut its data
 
     def configure(self, n_jobs: int | None = 1, parallel: Any = None, **_: object) -> int:
         # All `Parallel`s of one configuration share its backend, and one may end while another runs.
-        vars(parallel)["_backend"] = Backend(self._client, self.nesting_level, **self._options)
-        return self.effective_n_jobs(n_jobs)
-
-    def compute_batch_size(self) -> int:
-        """A batch only makes joblib hand out more calls at once. The executor packs them by their time."""
-        return _BATCH_CALLS
+        private(parallel, "_backend")
+        own = vars(parallel)["_backend"] = Backend(self._client, self.nesting_level, **self._options)
+        own._is_asked, jobs = n_jobs != _UNASKED, self.effective_n_jobs(n_jobs)
+        # The executor packs the calls that wait. joblib's own batches would shrink to single calls at a loop's end.
+        if str(parallel.pre_dispatch).replace(" ", "") == "2*n_jobs":
+            parallel.pre_dispatch = _CALLS_PER_JOB * max(jobs, 4)
+        return jobs
 
     def start_call(self) -> None:
-        self._held: list[tuple[Sequence[_Call], Callable[[_Futures], None]]] = []
+        self._held: list[tuple[Sequence[_Call], Callable[[_Results], None]]] = []
         """The first call waits for the second, which shows what data they have in common."""
         self._data: list[object] | None = None
         self._latest: tuple[object, Function] | None = None
+        self._is_inner = self._is_at_home = not self._is_asked and _is_inside_an_estimator()
 
-    def submit(self, func: Any, callback: Callable[[_Futures], None]) -> None:
+    def submit(self, func: Any, callback: Callable[[_Results], None]) -> None:
         with self._lock:
-            self._held.append((func.items, callback))
-            must_wait = self._data is None and len(self._held) == len(func.items) == 1
+            self._held.append((private(func, "items"), callback))
+            must_wait = self._is_at_home or (self._data is None and len(self._held) == len(func.items) == 1)
         if not must_wait:
             self._send_held()
 
     @contextmanager
     def retrieval_context(self) -> Iterator[None]:
+        began_s, must_stay = time.process_time(), False
+        while self._is_at_home and self._held:
+            calls, callback = self._held.pop(0)
+            results = list(map(_at_home, calls))
+            callback(results.copy)  # joblib then submits the next
+            if not must_stay and len(self._held) > 1 and time.process_time() - began_s > _SHORT_S:
+                self._is_at_home = must_stay = not _can_come_back(results)
         self._send_held()
         yield
 
-    def retrieve_result_callback(self, out: _Futures) -> list[Any]:
+    def retrieve_result_callback(self, out: _Results) -> list[Any]:
         with fix_shown():
-            return [future.result() for future in out]
+            return out()
 
     def terminate(self) -> None:
         self._stack.close()
@@ -94,9 +127,29 @@ class Backend(ParallelBackendBase):  # type: ignore[misc]  # joblib has no types
             held, self._held = self._held, []
             if self._data is None:
                 self._data = _common_data([call for calls, _ in held for call in calls])
-            sent = [(list(map(self._send, calls)), callback) for calls, callback in held]
-        for futures, callback in sent:  # a callback takes joblib's lock, under which `submit` is called
-            when_done(futures, callback)
+            sent = [(calls, list(map(self._send, calls)), callback) for calls, callback in held]
+        for calls, futures, callback in sent:  # a callback takes joblib's lock, under which `submit` is called
+            when_done(futures, partial(self._report, calls, callback))
+
+    def _report(
+        self, calls: Sequence[_Call], callback: Callable[[_Results], None], done: Sequence[Future[Any]]
+    ) -> None:
+        callback(lambda: list(map(self._result, calls, done)))
+
+    def _result(self, call: _Call, future: Future[Any]) -> Any:
+        if (
+            self._is_inner
+            and isinstance(error := future.exception(), Refused)
+            and error.field in {"function", "packages"}
+        ):
+            return _at_home(call)
+        value = future.result()
+        if _is_sklearns_wrapper(call[0]) and any(type(part) in {Opaque, Missing} for part in parts_of([value], {})):
+            warn(
+                "scikit-learn cannot use an opaque result, so its call is repeated at home; Client(unpickle=True) avoids that"
+            )
+            return _at_home(call)
+        return value
 
     def _send(self, call: _Call) -> Future[Any]:
         function, args, kwargs = call
@@ -107,7 +160,7 @@ class Backend(ParallelBackendBase):  # type: ignore[misc]  # joblib has no types
                     self._stack.callback((client := Client()).close)
                 self._executor = client.executor(**self._options)
                 self._stack.callback(self._executor.close)
-            inner = function.function if _is_sklearns_wrapper(function) else function
+            inner = private(function, "function") if _is_sklearns_wrapper(function) else function
             if self._latest is None or self._latest[0] is not inner:
                 self._latest = inner, self._executor._captured(_portable(function), self._data or ())  # noqa: SLF001 - not for users
             return self._executor._enqueue(self._latest[1], args, kwargs)  # noqa: SLF001 - not for users
@@ -115,6 +168,29 @@ class Backend(ParallelBackendBase):  # type: ignore[misc]  # joblib has no types
             failed = Future[Any]()
             failed.set_exception(error)
             return failed
+
+
+def _at_home(call: _Call) -> Any:
+    function, args, kwargs = call
+    with joblib.parallel_config("sequential"):
+        return function(*args, **kwargs)
+
+
+def _is_inside_an_estimator() -> bool:
+    modules = (str(frame.f_globals.get("__name__")) for frame, _ in traceback.walk_stack(None))
+    return any(name.startswith("sklearn.") and not name.startswith(_SEARCH_MODULES) for name in modules)
+
+
+def _can_come_back(results: list[Any]) -> bool:
+    """Whether such results would arrive as data, as far as the types of their parts show."""
+    for part in parts_of(results, {}):
+        top = str(type(part).__module__).partition(".")[0]
+        if top in {"sklearn", "scipy"}:
+            if science.fields_of(part) is None:
+                return False
+        elif top not in science.LIBRARIES and origin_of(top) not in {"standard", "own", "missing"}:
+            return False
+    return True
 
 
 def _common_data(calls: Sequence[_Call]) -> list[object]:
@@ -131,12 +207,12 @@ def _is_data(value: object) -> bool:
 
 
 def _is_sklearns_wrapper(function: object) -> bool:
-    return type(function) is getattr(sys.modules.get("sklearn.utils.parallel"), "_FuncWrapper", None)
+    return type(function).__module__ == "sklearn.utils.parallel"
 
 
 def _portable(function: Any) -> Any:
     """scikit-learn sends all filters of warnings along, and each class among them would bring its whole package."""
-    if _is_sklearns_wrapper(function) and hasattr(function, "warning_filters"):
+    if _is_sklearns_wrapper(function) and hasattr(function, "warning_filters"):  # since 1.7
         function = copy(function)
         function.warning_filters = [
             each for each in function.warning_filters if each[2].__module__.partition(".")[0] in _WARNING_LIBRARIES

@@ -12,12 +12,16 @@ import datetime as dt
 import functools
 import importlib
 import json
+import pickle
 import re
 import resource
 import sys
+import tempfile
+import traceback
 import tracemalloc
 import warnings
 from fractions import Fraction
+from pathlib import Path
 from unittest import mock
 
 with (
@@ -25,18 +29,22 @@ with (
     if __name__ == "__main__"
     else contextlib.nullcontext()
 ):
-    from edgora.client.functions.guest import calls, errors, instances, objects, science, values  # noqa: F401 - `calls.part` finds them
+    from edgora.client.functions.guest import calls, errors, instances, objects, pickles, science, tables, values  # noqa: F401 - `calls.part` finds them
     from edgora.client.functions.values import Sent, decode
 
 import joblib
 import numpy as np
 import pandas as pd
+import polars as pl
+import pyarrow as pa
 from PIL import Image
 from scipy import optimize, sparse, stats
 from sklearn import cluster, ensemble, linear_model, neighbors, pipeline, preprocessing, svm, tree
 from sklearn.utils import Bunch
 
-from edgora import Refused
+from edgora import Opaque, Refused
+from edgora.client.files.places import Places
+from edgora.client.functions.calls import Function
 
 X, Y = np.arange(24.0).reshape(12, 2) % 7, np.arange(12) % 3
 called = []
@@ -77,6 +85,13 @@ for _name in [
 class Named:
     def __hash__(self):
         return hash(self.name.lower())
+
+
+class Trap:
+    """Whoever unpickles it calls the helper."""
+
+    def __reduce__(self):
+        return helper, ()
 
 
 SENT = Sent({0: Spy, 1: Named}, {"2": helper}, (), (), (), is_native=True)
@@ -121,7 +136,17 @@ def honest():
         *(dt.datetime(2026, 1, 2, tzinfo=dt.UTC), BlockingIOError(11, "wait", 3), SyntaxError("no", ("f", 1, 2, "t"))),
         UnicodeDecodeError("utf-8", b"\xff", 0, 1, "no"),
         *(np.str_("a"), np.polynomial.Legendre([1, 2]), pd.Interval(1, 2), pd.offsets.Day(), pd.Series([1]).array),
-        *(pd.arrays.SparseArray([0, 1]), pd.array([1, None], "int8[pyarrow]"), [1, iter(())]),
+        *(pd.arrays.SparseArray([0, 1]), pd.array([1, None], "int8[pyarrow]"), [1, (n for n in ())]),
+        *(
+            [trap := Trap(), trap],
+            trap,
+            KeyError(trap),
+            pd.bdate_range("2026", periods=2, freq="C", holidays=["2026-01-02"]),
+        ),
+        *(pa.table({"a": [["x", None]], "b": [{"c": dt.datetime(2026, 1, 2, tzinfo=dt.UTC)}]}), pa.nulls(2)),
+        *(pa.array([{"a": 1}], pa.map_(pa.string(), pa.int8())), pa.array([[b"ab"]], pa.list_(pa.binary(2), 1))),
+        *(pa.array(["x" * 20], pa.string_view()), pa.record_batch({"a": pa.array([1], pa.decimal128(3, 1))})),
+        *(pl.DataFrame({"a": [["x", None]], "b": [{"c": 1.5}]}), pl.Series(["S", None], dtype=pl.Enum(["S", "L"]))),
         pd.Series([1]).set_flags(allows_duplicate_labels=False),
     ]
     estimators = [
@@ -154,6 +179,9 @@ def hostile():
         {"science": ["range", None, 0, 2**24, 1]},
         {"science": ["array", "<f8", [10**8, 0], "C", {"view": b""}]},
         {"science": ["array", "<U99999999", [0], "C", {"view": b""}]},
+        {"opaque": ["Trap", [function], ["antigravity"], {"bytes": pickle.dumps(Trap())}]},
+        {"dict": [[{"bytes": b"ARROW:extension:name"}], [{"bytes": b"POLARS_EXTENSION_TYPE"}]]},
+        {"science": ["arrow", "null", [], 2**26, [None], []]},
         {"builtins.range": [0, 10**8, 1]},
         *({"again": 0}, 10**8, 2**62, -(10**8), -1, 0, 1, None, True, 0.5, "", "O", [], [10**8], mapping()),
     ]
@@ -215,11 +243,38 @@ def _use(value):
     if hasattr(kind, "predict"):
         value.predict(X)
     elif issubclass(kind, Exception):
-        str(value)
+        traceback.format_exception(value)
+    elif kind is Opaque:
+        Function(len).encode((repr(value), copy.deepcopy(value), pickle.loads(pickle.dumps(value))))
+    elif kind.__module__.startswith("pyarrow"):
+        str(value[:9])
+    elif kind.__module__.startswith("polars"):
+        with contextlib.suppress(pl.exceptions.PanicException):
+            str(value.head())
     elif issubclass(kind, dict):
         np.asarray(value).tobytes()
     elif kind.__module__.startswith("scipy.sparse") and max(value.shape) < 1000:
         value @ np.ones(value.shape[1])
+
+
+def check_files(below):
+    """Save files with forged names, and see that only the outputs change. Return whether any was written."""
+    with tempfile.TemporaryDirectory() as name, contextlib.chdir(name), warnings.catch_warnings(action="ignore"):
+        root = Path(name).resolve()
+        for folder in ("out/.git", "kept"):
+            (root / folder).mkdir(parents=True)
+        (root / "out/link").symlink_to(root / "kept")
+        starts = "out", "one", "outer", f".edgora/written{root}/far", ".edgora/written/out", "kept"
+        words = "a", "b", "..", "../kept", "link", ".git", "", ".", "..\\kept", "\0", "x" * 300, str(root / "kept")
+        names = [
+            "/".join((starts[below(len(starts))], *(words[below(len(words))] for _ in range(below(3)))))
+            for _ in range(1 + below(2))
+        ]
+        with contextlib.suppress(Refused):
+            Places((), ["out", "one", root / "far"]).save(dict.fromkeys(names, b"forged"), "f")
+        written = [path.relative_to(root).parts for path in root.rglob("*") if path.is_file()]
+    assert all(parts[0] in {"out", "one", "far"} and parts[:2] != ("out", ".git") for parts in written), names
+    return bool(written)
 
 
 def _fuzz():
@@ -229,7 +284,14 @@ def _fuzz():
 
     def one(data):
         choices = atheris.FuzzedDataProvider(data)
-        check(forged(lambda count: choices.ConsumeIntInRange(0, count - 1)))
+
+        def below(count):
+            return choices.ConsumeIntInRange(0, count - 1)
+
+        if below(10):
+            check(forged(below))
+        else:
+            check_files(below)
 
     atheris.Setup([sys.argv[0], "-max_len=48", "-timeout=60", *sys.argv[1:]], one)
     atheris.Fuzz()

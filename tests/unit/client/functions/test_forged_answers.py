@@ -7,7 +7,17 @@ import pytest
 
 from edgora.client.functions.values import decode
 from sizes import sized
-from unit.client.functions.forgeries import SENT, answer_of, check, forged, honest, hostile, mapping, places
+from unit.client.functions.forgeries import (
+    SENT,
+    answer_of,
+    check,
+    check_files,
+    forged,
+    honest,
+    hostile,
+    mapping,
+    places,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -17,6 +27,12 @@ def test_no_forged_answer_does_harm():
     draw = random.Random(1)
     accepted = [check(forged(draw.randrange)) for _ in range(sized(2500, 25_000))]
     assert len(accepted) / 20 < sum(accepted) < len(accepted) / 2
+
+
+def test_no_forged_name_of_a_file_leaves_the_outputs():
+    draw = random.Random(1)
+    written = [check_files(draw.randrange) for _ in range(sized(300, 5000))]
+    assert 0 < sum(written) < len(written)
 
 
 def test_no_builder_does_harm_with_any_hostile_field():

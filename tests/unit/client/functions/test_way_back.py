@@ -1,12 +1,16 @@
-"""A result comes back equal, or its caller is told: by an error, or by a warning that names the part."""
+"""A result comes back equal or opaque, or its caller is told by a warning that names the part."""
 
+import datetime as dt
 import io
 from contextlib import redirect_stderr
+from decimal import Decimal
 from importlib import import_module
 from unittest import mock
 
 import numpy as np
 import pandas as pd
+import polars as pl
+import pyarrow as pa
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
@@ -16,6 +20,7 @@ from scipy import sparse
 from sklearn import datasets, linear_model, metrics, model_selection
 from sklearn.utils import all_estimators
 
+from edgora import Opaque
 from edgora.client.functions.calls import Batch
 from edgora.client.functions.guest import calls
 from edgora.client.functions.values import Sent
@@ -27,7 +32,7 @@ X, Y = (part[::3] for part in datasets.load_iris(return_X_y=True))
 
 def back(value):
     """Return the value as its caller gets it, and the warnings. The guest's code runs in this process."""
-    for name in ("errors", "instances", "objects", "science", "values"):
+    for name in ("errors", "instances", "objects", "pickles", "science", "tables", "values"):
         import_module(calls.GUEST + name)
     with mock.patch.dict(calls.parts, science=""), redirect_stderr(io.StringIO()) as told:
         output, _ = calls.output_of([calls.answer(lambda: value, b"\x80\x05)}\x86.")])
@@ -140,18 +145,41 @@ np.poly1d([1, 2])
 np.unique_counts([1, 1])
 np.int16
 sparse.eye_array(3).todok()
-"""
-TOLD = """
 pd.date_range("2026", periods=2, freq=pd.DateOffset(months=1))
 pd.bdate_range("2026", periods=4, freq="C", holidays=["2026-01-02"])
+pd.date_range("2026", periods=4, freq=pd.offsets.BusinessHour(start="10:00"))
+pd.Series([[1], None], dtype=pd.ArrowDtype(pa.list_(pa.int8())))
+"""
+TOLD = """
 DAYS.tz_localize("dateutil/Europe/Paris")
 next(TABLE.itertuples())
 np.zeros(1, np.dtype("f8", metadata={"unit": "m"}))
+np.arange(2).view(type("Own", (np.ndarray,), {}))
+"""
+OPAQUE = """
 np.random.Generator(np.random.Philox(1))
 np.array(["a"], np.dtypes.StringDType(na_object=None))
 np.longdouble(1)
-np.arange(2).view(type("Own", (np.ndarray,), {}))
+{np.longdouble(1): 2}
+pd.Series([np.longdouble(1), "a"])
+pl.Series([1], dtype=pl.Int128)
+ensemble.GradientBoostingRegressor(n_estimators=1, init=linear_model.Ridge()).fit(X, Y)
+neighbors.KNeighborsClassifier(metric="seuclidean", metric_params={"V": X[0]}).fit(X, Y)
+svm.SVC(kernel="precomputed").fit(X @ X.T, Y)
+pipeline.make_pipeline(svm.SVC(), memory="cache")
 """
+COLUMNS = {
+    "text": ["ä", None, "x" * 20],
+    "flag": [True, None, False],
+    "nothing": [None] * 3,
+    "rows": [[{"a": 1.5}], None, [None, {"a": None}]],
+    "pair": [{"a": [b"x"]}, {"a": []}, None],
+    "price": [Decimal("1.50"), None, Decimal("2.25")],
+    "moment": [dt.datetime(2026, 1, 2, tzinfo=dt.UTC)] * 3,
+    "day": [dt.date(2026, 1, 2)] * 3,
+    "hour": [dt.time(3)] * 3,
+    "span": [dt.timedelta(1)] * 3,
+}
 
 
 @pytest.mark.parametrize("text", EVERY_INDEX.strip().splitlines())
@@ -172,6 +200,36 @@ def test_what_cannot_is_named_and_the_rest_is_kept(text):
     assert (rest.tolist(), told.startswith("edgora: warning:")) == ([0, 1, 2], True)
 
 
+@pytest.mark.parametrize("text", OPAQUE.strip().splitlines())
+def test_what_cannot_be_checked_is_opaque(text):
+    (got, again, rest), told = back((sent := eval(text), sent, b"rest"))
+    assert (type(got), got is again, rest, told) == (Opaque, True, b"rest", "")
+    assert_equal(got.load(), sent)
+
+
+def test_tables_of_arrow_are_data():
+    further = {
+        "kind": pa.array(["b", None, "a"]).dictionary_encode(),
+        "map": pa.array([{"a": 1}, None, {"b": None}], pa.map_(pa.string(), pa.int8())),
+        "point": pa.array([[1, 2], None, [3, 4]], pa.list_(pa.float32(), 2)),
+        "view": pa.array(COLUMNS["text"], pa.string_view()),
+        "id": pa.array([b"ab", None, b"cd"], pa.binary(2)),
+    }
+    table = pa.table(COLUMNS | further, metadata={"by": "me"})
+    for sent in (table, table[1:], table[:0], pa.concat_tables([table, table[2:]]), table.to_batches()[0]):
+        assert back(sent)[0].equals(sent, check_metadata=True)
+    assert all(back(column)[0].equals(column) for column in (*table.columns, *further.values()))
+
+
+def test_tables_of_polars_are_data():
+    frame = pl.DataFrame(COLUMNS).with_columns(
+        kind=pl.col("text").cast(pl.Categorical), size=pl.Series(list("SLS"), dtype=pl.Enum(list("SML")))
+    )
+    for sent in (frame, frame[1:], frame[:0], pl.DataFrame(), *frame):
+        got, _ = back(sent)
+        assert (got.equals(sent), pl.DataFrame(got).schema) == (True, pl.DataFrame(sent).schema)
+
+
 def test_a_search_outlives_its_scorer():
     scorer = metrics.make_scorer(lambda true, guessed: -abs(true - guessed).max())
     search = model_selection.GridSearchCV(linear_model.Ridge(), {"alpha": [1, 9]}, scoring=scorer).fit(X, Y)
@@ -184,7 +242,7 @@ def test_a_search_outlives_its_scorer():
 
 def test_an_object_that_a_missing_part_had_too_is_still_shared():
     rows = [b"ab"]
-    (_, one, other), _ = back([pd.Series([rows, iter(rows)]), rows, rows])
+    (_, one, other), _ = back([pd.Series([rows, (row for row in rows)]), rows, rows])
     assert (one, one is other) == (rows, True)
 
 
@@ -206,6 +264,7 @@ def test_every_estimator_answers_as_at_home_or_is_named():
         estimator, rows = (None, None) if "Dictionary" in name else fitted(kind)  # those two take many seconds
         try:
             got, told = back(estimator)
+            got = Opaque.load_all(got)
         except TypeError as error:
             told = str(error)
         if told or estimator is None:
@@ -219,4 +278,4 @@ def test_every_estimator_answers_as_at_home_or_is_named():
                 *(each.toarray() if sparse.issparse(each) else each for each in (here, there)), atol=1e-9, err_msg=name
             )
         equal += 1
-    assert equal >= 150
+    assert equal >= 180

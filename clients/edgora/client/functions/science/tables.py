@@ -65,6 +65,8 @@ def array(
             )
         require([kind.field(at).type for at in range(kind.num_fields)] == [e.type for e in inner], "wrong children")
         require(len(data) >= kind.num_buffers and not (length and None in data[1:]), "too few buffers")
+        if name.endswith("_view") and length:  # its cells may all show the same long text
+            allowance.allocate(sum(memoryview(data[1])[: 16 * length].cast("I")[::4]))
         buffers = [None if each is None else arrow.py_buffer(each) for each in data]
         made = arrow.Array.from_buffers(kind, length, buffers, children=list(inner))
     made.validate(full=True)
@@ -83,8 +85,16 @@ def table(allowance: Allowance, name: str, metadata: Any, labels: list[Any], *co
     return made
 
 
+def _grows_in_polars(kind: Any) -> bool:
+    """polars writes a dictionary out for each cell, unless its words are texts."""
+    if import_module("pyarrow").types.is_dictionary(kind):
+        return str(kind.value_type) not in {"string", "large_string", "string_view"}
+    return any(_grows_in_polars(kind.field(at).type) for at in range(kind.num_fields))
+
+
 def polars_table(name: str, source: Any) -> Any:
     polars = import_module("polars")
+    require(not any(map(_grows_in_polars, source.schema.types)), "categories that are no texts")
     try:
         frame = polars.from_arrow(source)
     except polars.exceptions.PanicException as error:  # it is no `Exception`

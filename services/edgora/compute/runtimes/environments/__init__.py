@@ -14,5 +14,6 @@ sleep      how long that process sleeps
 threads    how many threads it may start, and whether they are blocked
 memory     how much memory it holds
 scratch    a task's files
+paths      lets its compiled code find them by their absolute paths
 guest/     what runs in the warm process and in its children
 """
