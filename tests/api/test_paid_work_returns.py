@@ -236,7 +236,13 @@ def test_the_passes_of_sha256_over_data_that_goes_there_and_back(edge, monkeypat
     values = np.arange(2_200_000)
     np.testing.assert_array_equal(edge.call(np.asarray, values, expected_seconds=20), values)
     # Whoever seals hashes the plaintext and the ciphertext, and whoever receives hashes one of the two.
-    passes = {"client seals": 2, "server receives": 1, "server seals": 2, "holder receives": 1, "client receives": 1}
+    passes = {
+        "client seals": 2,
+        "server receives": 1,
+        "server seals": 2,
+        "two holders receive": 2,
+        "client receives": 1,
+    }
     assert round(sum(sizes) / values.nbytes) == sum(passes.values())
 
 

@@ -42,7 +42,7 @@ from edgora.node.runs.control import RunControl
 from edgora.ports.runner import Job, Runner
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused, Unavailable, WireError
-from edgora.wire.market.transactions import SEALED_CODES, STOPPED_CODES, Offer, ResultCode, filed_code
+from edgora.wire.market.transactions import SEALED_CODES, STOPPED_CODES, Offer, OfferFlag, ResultCode, filed_code
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import file_keys
 from edgora.wire.tasks.runtimes import CLASSIC
@@ -79,7 +79,7 @@ def _readers(files: HeldFiles, plaintext: bytes, offer: Offer) -> Sequence[Reada
 
 def _is_compared(offer: Offer) -> bool:
     """Whether another server may compute the task too, and must then get the same ciphertext and trace."""
-    return offer.runtime_kind.is_repeatable or offer.runs > 1 or offer.is_channel
+    return offer.runtime_kind.is_repeatable or bool(offer.flags & OfferFlag.VERIFY) or offer.is_channel
 
 
 def _unpaid(key: ContentKey, code: ResultCode, detail: str, log: RunLog | None = None) -> RunOutcome:

@@ -118,6 +118,7 @@ REFUSED = {
     "an index before the bytes": lambda: error(
         "UnicodeDecodeError", "utf-8", {"bytes": b"a"}, 0, 1, "no", start=-9, end=-8
     ),
+    "a cache on disk": lambda: {"science": ["instance", "sklearn.pipeline", "Pipeline", None, mapping(memory="c")]},
     "a thousand processes": lambda: {
         "science": ["instance", "sklearn.pipeline", "FeatureUnion", None, mapping(n_jobs=1000)]
     },

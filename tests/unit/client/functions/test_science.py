@@ -194,7 +194,6 @@ def test_a_fitted_estimator_answers_here_as_it_does_there(call, estimator):
         (svm.SVC(), "e._intercept_ = e._intercept_[:1]"),
         (KMeans(2), "e.cluster_centers_ = e.cluster_centers_[:, :1]"),
         (KNeighborsClassifier(), "e._y[0] = 10**6"),
-        (pipeline.make_pipeline(svm.SVC()), "e.memory = 'cache'"),
         (linear_model.Ridge(), "e.predict = abs"),
         (linear_model.Ridge(), "import scipy.sparse as s; e.coef_ = s.csr_array([[1]]); e.coef_.indices[0] = 9"),
     ],
@@ -229,8 +228,7 @@ def test_settings_go_along_and_errors_keep_their_class(call):
         call(np.linalg.inv, np.zeros((2, 2)), verify=True)
     with pd.option_context("display.precision", 2):
         assert call(str, pd.Series([np.pi])) == str(pd.Series([np.pi]))
-    with pytest.raises(TypeError, match="DataFrameGroupBy of pandas, which cannot come back"):
-        call(lambda: frame().groupby("kind"))
+    assert call(lambda groups: groups.ngroups, call(lambda: frame().groupby("kind"))) == 2
 
 
 def test_tasks_share_no_random_numbers(call):

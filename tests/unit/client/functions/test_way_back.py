@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from hypothesis.extra import numpy as arrays
 from hypothesis.extra import pandas as tables
 from scipy import sparse
-from sklearn import datasets, linear_model, metrics, model_selection
+from sklearn import datasets, ensemble, linear_model, metrics, model_selection, neighbors, pipeline, svm  # noqa: F401 - OPAQUE
 from sklearn.utils import all_estimators
 
 from edgora import Opaque
@@ -151,12 +151,12 @@ pd.date_range("2026", periods=4, freq=pd.offsets.BusinessHour(start="10:00"))
 pd.Series([[1], None], dtype=pd.ArrowDtype(pa.list_(pa.int8())))
 """
 TOLD = """
-DAYS.tz_localize("dateutil/Europe/Paris")
 next(TABLE.itertuples())
 np.zeros(1, np.dtype("f8", metadata={"unit": "m"}))
 np.arange(2).view(type("Own", (np.ndarray,), {}))
 """
 OPAQUE = """
+DAYS.tz_localize("dateutil/Europe/Paris")
 np.random.Generator(np.random.Philox(1))
 np.array(["a"], np.dtypes.StringDType(na_object=None))
 np.longdouble(1)
@@ -271,8 +271,12 @@ def test_every_estimator_answers_as_at_home_or_is_named():
             assert estimator is None or "cannot come back" in told, name
             continue
         assert (type(got), repr(got)) == (kind, repr(estimator))
-        for method in filter(lambda each: hasattr(estimator, each), ("predict", "predict_proba", "transform")):
-            here, there = (getattr(each, method)(rows) for each in (got, estimator))
+        for method in ("predict", "predict_proba", "transform"):
+            try:
+                there = getattr(estimator, method)(rows)
+            except (AttributeError, ValueError):  # it has no such method, or was fitted with what it cannot predict
+                continue
+            here = getattr(got, method)(rows)
             here, there = (np.hstack(each) if type(each) is list else each for each in (here, there))
             np.testing.assert_allclose(
                 *(each.toarray() if sparse.issparse(each) else each for each in (here, there)), atol=1e-9, err_msg=name

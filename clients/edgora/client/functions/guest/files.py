@@ -44,7 +44,7 @@ def _versions() -> dict[str, object]:
 def prepare() -> None:
     """Make the folders that the function expects, and enter the first of them."""
     for folder in choices["folders"]:
-        os.makedirs(choices["root"] + folder, exist_ok=True)
+        os.makedirs(folder or ".", exist_ok=True)
     os.chdir(choices["root"] + choices["folders"][0])
     _given.update(_versions())
 
