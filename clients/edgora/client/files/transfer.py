@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from edgora.client.network.steps import Flow, InThread, Now, Tell
+from edgora.wire.tasks.files import reuse_chunk_memory
 
 __all__ = ["CHUNK_TIMEOUT_MS", "Meter", "Window", "in_thread", "shown_bytes"]
 
@@ -24,6 +25,7 @@ class Window:
     """The number of chunks in flight. Many hide a fast link's latency; on a slow link all of them would time out."""
 
     def __init__(self) -> None:
+        reuse_chunk_memory()
         self.chunks = 2
 
     def adapt(self, took_ms: int, *, failed: bool) -> None:

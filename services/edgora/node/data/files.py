@@ -26,7 +26,7 @@ from edgora.ports.clock import Clock
 from edgora.ports.files import ChunkStore
 from edgora.wire.errors import Conflict, NoSpace, NotFound, Refused, TooMany
 from edgora.wire.market.transactions import MAX_PACK_BYTES
-from edgora.wire.tasks.files import CHUNK_BYTES, Manifest
+from edgora.wire.tasks.files import CHUNK_BYTES, Manifest, reuse_chunk_memory
 
 __all__ = ["KEEP_MS", "Files", "KeptFile", "Needs"]
 
@@ -165,6 +165,8 @@ class Files:
     ) -> KeptFile:
         file = await self.find(manifest.id)
         if file is None:  # nothing is awaited until it is listed, so two callers never both create it
+            if manifest.chunks > 1:
+                reuse_chunk_memory()
             make_room(manifest, owner)
             file = KeptFile(manifest, owner, bool(task), self._clock.now_ms(), set(range(manifest.chunks)))
             self._kept[manifest.id] = file

@@ -8,6 +8,7 @@ order. The hash is SHA-256 and not keccak, because processors and browsers compu
 """
 
 from dataclasses import dataclass
+from functools import cache
 from hashlib import sha256
 from struct import Struct
 from typing import Self
@@ -26,6 +27,7 @@ __all__ = [
     "chunk_path",
     "file_path",
     "manifest_path",
+    "reuse_chunk_memory",
 ]
 
 CHUNK_BYTES = 2**20
@@ -41,6 +43,15 @@ MEDIA_TYPE = "application/octet-stream"
 
 def chunk_count(size: int) -> int:
     return -(-size // CHUNK_BYTES)
+
+
+@cache
+def reuse_chunk_memory() -> None:
+    """Have the C library keep freed chunks. Else it returns each to the system, and new pages cost more than hashing them.
+
+    glibc keeps up to twice the largest block that it has seen freed. This one is never touched, so it takes no memory.
+    """
+    bytes(16 * CHUNK_BYTES)
 
 
 def file_path(file_id: bytes) -> str:

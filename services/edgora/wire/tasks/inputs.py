@@ -193,6 +193,9 @@ class ProgramOutput(WireStruct, frozen=True):
     @classmethod
     def unpack(cls, output: bytes) -> "ProgramOutput":
         """Decode an output. Raises WireError, also for a path that would lead out of the folder it is written to."""
+        size = len(output) - 8
+        if size >= 2**16 and output[:6] + output[-2:] == b"\x93\xc6" + size.to_bytes(4) + b"\x00\x90":
+            return cls(output[6:-2])  # only a large stdout, which `decode` would copy once more to check its form
         value = decode(output, cls)
         for file in value.files:
             if not _is_plain_path(file.path):
