@@ -166,6 +166,12 @@ def gas(found: Any) -> Iterator[str]:
     yield bars("gas", "gas of each function", {name.replace("_", " "): used for name, used in found.items()})
 
 
+def data(found: Any) -> Iterator[str]:
+    yield table(
+        "median | Edgora | 0.4.0 | joblib | must | goal", columns(found["data"], "what edgora release joblib must goal")
+    )
+
+
 def trades(found: Any) -> Iterator[str]:
     yield bars("trades", "gas of one trade", {f"{row['system']}: {row['way']}": row["gas"] for row in found})
 
@@ -178,6 +184,7 @@ TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
         solvers,
         calls,
         packages,
+        data,
         models,
         chat,
         programs,

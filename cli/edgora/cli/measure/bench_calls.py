@@ -19,10 +19,10 @@ def bench_calls(
     item_seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Time of each of those, in the sandbox.")] = 1.0,
     quick: Annotated[bool, typer.Option("--quick", help="5 calls, 500 items, 0.1 s, and 4 items of 0.1 s.")] = False,
     part: Annotated[
-        Literal["all", "plain", "packages", "crowds", "limits"],
+        Literal["all", "plain", "packages", "crowds", "limits", "data"],
         typer.Option(
             help="Plain Python, numpy and sympy, or both. `crowds` is many calls at once, in three runs. "
-            "`limits` is what native work is billed, and how users take turns."
+            "`limits` is what native work is billed, and how users take turns. `data` is large values, and a search."
         ),
     ] = "all",
     release: Annotated[
@@ -31,7 +31,7 @@ def bench_calls(
             exists=True,
             dir_okay=False,
             metavar="PYTHON",
-            help="For `crowds` and `limits`: also measure the Edgora that this Python has.",
+            help="For `crowds`, `limits` and `data`: also measure the Edgora that this Python has.",
         ),
     ] = None,
 ) -> CommandResult:
@@ -45,6 +45,8 @@ def bench_calls(
         return _crowds(calls, release, quick=quick)
     if part == "limits":
         return _limits(release)
+    if part == "data":
+        return _data(release, quick=quick)
     if release is not None:
         raise Refused("this part measures no other release", field="release", fix="add --part crowds")
     sizes = Sizes(5, 500, 0.1, 4, 0.1) if quick else Sizes(calls, items, seconds, long_items, item_seconds)
@@ -122,3 +124,15 @@ def _limits(release: Path | None) -> CommandResult:
         for r in rows
     ]
     return CommandResult({"limits": rows}, build_table("limits", "what | Edgora | release | bound | holds", cells))
+
+
+def _data(release: Path | None, *, quick: bool) -> CommandResult:
+    from edgora.deploy.benchmarks.work.large_data import DataSizes, bench_data
+
+    rows = bench_data(DataSizes(5, 50, 1, 1) if quick else DataSizes(), 1 if quick else 2, release, progress)
+    cells = [
+        (r.what, *(f"{x:,.2f}" if x else "" for x in (r.edgora, r.release, r.joblib, r.must, r.goal))) for r in rows
+    ]
+    return CommandResult(
+        {"data": rows}, build_table("large data", "what | Edgora | release | joblib | must | goal", cells)
+    )

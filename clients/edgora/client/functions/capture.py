@@ -620,8 +620,8 @@ class Capture(pickle.Pickler):
             tables = {word for text in uses.mentions.texts for word in _SQL_TABLE.findall(text)}
             names += tuple(sorted(word for word in tables if hasattr(type(home.variables.get(word)), "columns")))
         for text in sorted(uses.mentions.texts):  # and patsy looks up what a formula calls
-            words = _FORMULA_CALL.findall(text) if "~" in text else ()
-            names += tuple(word for word in words if callable(home.variables.get(word)))
+            words = set(_FORMULA_CALL.findall(text) if "~" in text else ())
+            names += tuple(word for word in sorted(words) if callable(home.variables.get(word)))
         for name in filter(home.variables.__contains__, names):
             value = home.variables[name]
             is_module = isinstance(value, ModuleType)

@@ -77,15 +77,18 @@ class CallWork:
         try:
             if _plan_key(function, arguments) not in self._plans:
                 yield from self._plan_for(function, [arguments] if function.wanted(arguments) else [])
+            return self._unit(unit.place.item, unit.payload)
         except Refused as error:
             return Unit(unit.place, error, 0, bytes(32), group=None)
-        return self._unit(unit.place.item, unit.payload)
 
     def _unit(self, index: int, call: Call) -> Unit:
         function, arguments = call
         wanted, digest = _plan_key(function, arguments), sha256(arguments).digest()
         kind = function.name if wanted is None else f"{function.name} {hash(wanted)}"
         new_sizer = self._plans[wanted][0].new_sizer if wanted in self._plans else None
+        if new_sizer and type(arguments) is not bytes:  # it has large values, for which only this item may fail
+            plan = self._plans[wanted][0].plan
+            plan.placed(function.batch([arguments], **self._limits).program).require_room(plan.memory)
         unit = Unit(Place(index), call, size_of(arguments), digest, (function, wanted), kind, None, new_sizer)
         return unit if new_sizer else unit._replace(planning=self._planned(unit))
 

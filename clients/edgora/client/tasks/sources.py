@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from edgora.client.account.orders import Order, Quote, compute_quote
-from edgora.client.account.session import CACHE_TTL_MS, Session, retry_unavailable
-from edgora.client.files import LocalFile, Uploaded, upload_files
+from edgora.client.account.session import CACHE_TTL_MS, Session, retry_unavailable, source_url
+from edgora.client.files import LocalFile, Uploaded, find_source, upload_files
 from edgora.client.network.nodes import demote_node
 from edgora.client.network.steps import Flow, Tell
 from edgora.client.tasks.offers import upload_module
@@ -32,6 +32,10 @@ def bring_files(
                 session.clear_cache()
         return (yield from compute_quote(session, order, CACHE_TTL_MS))
 
+    if source is None and order.source is None and files and session.listing:
+        numbers = {url: each.id for each in session.listing.servers if each.live and (url := source_url(session, each))}
+        holders = [url for url in numbers if url not in session.demoted]
+        source = numbers.get((yield from find_source(session, files, holders)) or "")
     for tries_left in reversed(range(_SOURCES_TRIED)):
         quote = yield from retry_unavailable(session, make_quote, patience_ms)
         try:

@@ -8,6 +8,7 @@ hashing an incomplete file finds that out, whatever a crash has left. The modifi
 
 import os
 import shutil
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from itertools import count
@@ -84,7 +85,9 @@ class ChunkFiles:
 
     def write(self, manifest: Manifest, index: int, chunk: bytes) -> None:
         with self._open(manifest, os.O_WRONLY) as descriptor:
-            _write_all(descriptor, chunk, _HEADER.size + len(manifest.packed) + manifest.span(index)[0])
+            _write_all(descriptor, chunk, start := _HEADER.size + len(manifest.packed) + manifest.span(index)[0])
+            if sys.platform == "linux":  # it then begins to write, while the next chunks arrive
+                os.posix_fadvise(descriptor, start, len(chunk), os.POSIX_FADV_DONTNEED)
             if next(self._writes) % _FLUSH_EVERY == 0:
                 sync(descriptor)
 

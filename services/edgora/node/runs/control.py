@@ -37,6 +37,8 @@ class RunControl:
     """`RuleSet.measured_time`."""
     speed: int = 0
     """The speed at which the ledger values processor time."""
+    is_compared: bool = True
+    """Whether another server may compute the task too."""
 
     def cancel(self) -> None:
         """Stop the run because its UE asks for that."""
@@ -45,7 +47,8 @@ class RunControl:
 
     async def compute(self, runner: Runner, job: Job) -> RunResult:
         if kind_of(job.runtime).is_paid_by_time:
-            return await run_by_time(runner, job, job.limits.fuel, None if self.measures_time else job.limits.fuel)
+            filed = None if self.measures_time else job.limits.fuel
+            return await run_by_time(runner, job, job.limits.fuel, filed, is_compared=self.is_compared)
         if job.limits.is_shared and self.measures_time:
             job = replace(job, limits=replace(job.limits, valued_speed=self.speed))
         return await runner.run(job)

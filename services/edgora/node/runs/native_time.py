@@ -34,7 +34,7 @@ async def verify_by_time(runner: Runner, job: Job, code: ResultCode | None, file
     return await run_by_time(runner, job, min(fuel, RUNTIMES[WASI].fuel), filed)
 
 
-async def run_by_time(runner: Runner, job: Job, fuel: int, filed: int | None) -> RunResult:
+async def run_by_time(runner: Runner, job: Job, fuel: int, filed: int | None, *, is_compared: bool = True) -> RunResult:
     """Run for at most `fuel`. The result has the fuel `filed`, or with None that of its measured time."""
     result = await runner.run(replace(job, limits=replace(job.limits, fuel=Fuel(fuel), cpu_ms=None), speed=None))
     if result.code not in SEALED_CODES or not (result.fuel_used or result.code in PAID_CODES):
@@ -45,7 +45,7 @@ async def run_by_time(runner: Runner, job: Job, fuel: int, filed: int | None) ->
             tuple(structs.replace(run, fuel=START_FUEL) for run in PackOutput.unpack(output).runs)
         ).pack()
     # Native memory does not repeat. A verifier proves its run by the output, which is kept from it until the verdict.
-    trace = await to_thread_if_large(len(output), hashlib.sha256, output)
+    trace = await to_thread_if_large(len(output), hashlib.sha256, output if is_compared else b"")
     if filed is None:
         measured = max(1, result.cpu_ms) * job.limits.cores * FUEL_PER_MS
         filed = fuel if result.code is ResultCode.OUT_OF_FUEL else min(fuel, measured)

@@ -114,6 +114,7 @@ class TaskRunner:
         A failed run is reported in the result code, not as an exception.
         """
         offer, control = record.offer, control or RunControl()
+        control.is_compared = _is_compared(offer)
         context = context_of(self._genesis, offer)
         try:
             key = await self._keys.unwrap(record)

@@ -53,7 +53,7 @@ class DataSizes(NamedTuple):
     echo_mb: int = 100
     argument_mb: int = 500
     search_s: float = 10
-    repeats: int = 5
+    repeats: int = 3
 
 
 class DataRow(msgspec.Struct):
