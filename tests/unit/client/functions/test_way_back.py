@@ -225,7 +225,7 @@ def test_tables_of_polars_are_data():
     frame = pl.DataFrame(COLUMNS).with_columns(
         kind=pl.col("text").cast(pl.Categorical), size=pl.Series(list("SLS"), dtype=pl.Enum(list("SML")))
     )
-    for sent in (frame, frame[1:], frame[:0], pl.DataFrame(), *frame):
+    for sent in (frame, frame[1:], frame[:0], pl.DataFrame(), pl.Series([1]), *frame):
         got, _ = back(sent)
         assert (got.equals(sent), pl.DataFrame(got).schema) == (True, pl.DataFrame(sent).schema)
 

@@ -47,7 +47,7 @@ def _of_polars(value: Any) -> list[Any] | None:
     if polars.Object in frame.dtypes:  # its cells are addresses
         return None
     again = polars.from_arrow(table := frame.to_arrow())
-    return ["polars", name, table] if (again.schema, again.shape) == (frame.schema, frame.shape) else None
+    return ["polars", name, table] if (again.dtypes, again.shape) == (frame.dtypes, frame.shape) else None
 
 
 def fields_of(value: Any) -> list[Any] | None:

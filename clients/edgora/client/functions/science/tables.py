@@ -99,4 +99,5 @@ def polars_table(name: str, source: Any) -> Any:
         frame = polars.from_arrow(source)
     except polars.exceptions.PanicException as error:  # it is no `Exception`
         raise ValueError(str(error)) from None
+    frame.columns = source.column_names  # polars has named those without a name
     return frame.to_series() if name == "Series" else frame
