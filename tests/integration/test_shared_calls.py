@@ -113,7 +113,7 @@ ROOTS = f"""(module
 """Square roots take much time for their fuel. With an argument they do not end."""
 
 
-@on_platform()
+@on_platform(core_speed=10**10)
 async def test_nobody_pays_for_a_slow_neighbour(platform, edge):
     speed = platform.ledger.market.server(0).advert.speed
     quick = Program(bytes(wasmtime.wat2wasm(ROOTS)), fuel_limit=speed // 4_000 * 1_000 - 1)

@@ -1,10 +1,12 @@
 """Planted bugs by which a user would pay for, or get, something else than it asked for. Each must fail its test."""
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
-from planted import Edit, hunt_all, plant
+from planted import Edit
 from python_runtime import INSTALL_S
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
@@ -23,13 +25,11 @@ MUTANTS = {
 }
 
 
-def ending_with(name):
-    edit, module, test = MUTANTS[name]
-    plant([edit])
-    (path,) = Path(__file__).parents[1].rglob(module)
-    return pytest.main(["-qqx", "--tb=line", "-p", "no:cacheprovider", f"{path}::{test}"]).name
-
-
 @pytest.mark.parametrize("name", MUTANTS)
 def test_the_mutant_is_killed(name):
-    assert hunt_all([name], ending_with, str, jobs=1)[name] == "TESTS_FAILED"
+    (edit, module, test), tests = MUTANTS[name], Path(__file__).parents[1]
+    (path,) = tests.rglob(module)
+    words = ["-qx", "--tb=line", "-p", "no:cacheprovider", f"{path}::{test}"]
+    script = f"import pytest; from planted import Edit, plant; plant([{edit!r}]); pytest.main({words!r})"
+    ended = subprocess.run([sys.executable, "-c", script], cwd=tests, capture_output=True, text=True, check=False)
+    assert "1 failed" in ended.stdout, ended.stdout + ended.stderr

@@ -105,8 +105,15 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
     with_packs = [
         Plan("validator-channel", in_channel, 0, seed, version),
         Plan("honest-channel", [(Deviation("cancel", "midway"), Deviation("silence", "reported"))], 0, seed, version),
-        Plan("honest-shared", [(each,) for each in DEVIATIONS if each.step == "neighbour"], 0, seed, version),
+        Plan(
+            "honest-shared",
+            [(each,) for each in DEVIATIONS if each.step == "neighbour" and each.way != "flood"],
+            0,
+            seed,
+            version,
+        ),
     ]
+    dawdling: list[Case] = [(each,) for each in DEVIATIONS if each.step == "time"]
     slowed: list[Case] = [(away, other) for other in DEVIATIONS if other.way == "slow"]
     return [
         Plan("validator", [(), (lie,), *lies, (cancel, Deviation("run", "past-cancel"))], 0, seed, version),
@@ -120,6 +127,7 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
             version,
         ),
         Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied")), *withheld], 0, seed, version),
+        *([Plan("native-validator-verified", dawdling, 0, seed, version)] if rules_of(version).measured_time else []),
         *(with_packs if rules_of(version).channels else []),
     ]
 
