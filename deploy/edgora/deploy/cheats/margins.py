@@ -86,7 +86,7 @@ MARGINS = (
     ),
     Margin(
         "a verified native run may take half as long again as its verifier's",
-        Fraction(2, 5),
+        Fraction(41, 100),  # it needs 2.1 s, and the slowest verifier backs 1.5 x 2.2 s + 0.25 s
         lambda scene, outcome: (
             _of_faulty(outcome.run_pay) * (scene.is_native and scene.verify and outcome.executor in outcome.deviants)
         ),
