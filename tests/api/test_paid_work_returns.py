@@ -17,7 +17,7 @@ import joblib
 import numpy as np
 import pandas as pd
 import pytest
-from sklearn import base, datasets, ensemble, linear_model, model_selection, multiclass, preprocessing, svm
+from sklearn import base, datasets, ensemble, linear_model, model_selection, multiclass, pipeline, preprocessing, svm
 from sklearn.utils import all_estimators
 
 from api.test_environments import edge, platform, science, told, with_async_client  # noqa: F401 - fixtures
@@ -295,6 +295,8 @@ def searched_at_home(kind):
     for arguments, given in product(required, (*data, ([{"a": 1}] * 4,), ([[1, 2]] * 4,), (np.ones((4, 10, 10)),))):
         with suppress(Exception):
             estimator = kind(*arguments)
+            if kind.__name__ == "FrozenEstimator":  # no search takes it bare
+                estimator = pipeline.make_pipeline(estimator)
             small = {
                 "random_state": 0,
                 "n_estimators": 3,

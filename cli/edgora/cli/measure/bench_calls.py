@@ -129,7 +129,7 @@ def _limits(release: Path | None) -> CommandResult:
 def _data(release: Path | None, *, quick: bool) -> CommandResult:
     from edgora.deploy.benchmarks.work.large_data import DataSizes, bench_data
 
-    rows = bench_data(DataSizes(5, 50, 1, 1) if quick else DataSizes(), 1 if quick else 2, release, progress)
+    rows = bench_data(DataSizes(5, 50, 1, 1) if quick else DataSizes(), 1, release, progress)
     cells = [
         (r.what, *(f"{x:,.2f}" if x else "" for x in (r.edgora, r.release, r.joblib, r.must, r.goal))) for r in rows
     ]
