@@ -17,6 +17,7 @@ import joblib
 import numpy as np
 import pandas as pd
 import pytest
+from PIL import ImageChops
 from sklearn import base, datasets, ensemble, linear_model, model_selection, multiclass, pipeline, preprocessing, svm
 from sklearn.utils import all_estimators
 
@@ -54,6 +55,8 @@ def test_an_unknown_result_is_opaque_until_its_user_trusts_it(platform, edge, ru
     assert (got["first"].x, got["points"].type_name) == (3, "collections.UserList")
     with pytest.raises(TypeError, match="still pickled"):
         list(got["points"])
+    with pytest.raises(TypeError, match="still pickled"):
+        ImageChops.invert(got["points"])  # it begins with `image.load()`
     assert edge.call(lambda given: given["points"][0].x, got, runtime=runtime) == 3
     got["points"].save(tmp_path / "saved")
     assert type(pickle.loads((tmp_path / "saved").read_bytes())[0]) is type(Opaque.load_all(got)["points"][0]) is Point
@@ -85,6 +88,29 @@ def test_an_exception_has_the_text_that_it_has_at_home(edge):
     got = list(edge.map(fail, range(4), return_exceptions=True))
     assert list(map(str, got)) == [str(error(at)) for at in range(4)]
     assert (isinstance(got[0], Described), isinstance(got[2], KeyError), type(got[3])) == (True, True, ValueError)
+    assert type(pickle.loads(pickle.dumps(got[1]))) is KeyError
+
+
+class Coded(Exception):
+    def __init_subclass__(cls, code):
+        cls.code = code
+
+
+def test_an_exception_whose_class_has_demands_on_subclasses_keeps_its_class(edge):
+    def fail():
+        raise Coded(UserList("b"))
+
+    with pytest.raises(Coded, match=r"\['b'\]"):
+        edge.call(fail, runtime="native")
+
+
+def test_a_folder_keeps_its_bare_name_beside_a_namesake(edge, tmp_path):
+    def read():
+        return [Path(each).read_text() for each in ("dev/a", "dev/b", os.devnull)]
+
+    (tmp_path / "dev").mkdir()
+    (given := tmp_path / "dev/a").write_text("a")
+    assert edge.call(read, files=[given.parent, ("dev/b", given)], runtime="native") == ["a", "a", ""]
 
 
 @in_both

@@ -3,7 +3,6 @@
 import os
 import posixpath
 import warnings
-from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path, PurePath
 from typing import Any
@@ -33,8 +32,11 @@ class Places:
         # A file from elsewhere is also found by its bare name, unless that is taken.
         far = [path for name, path in files if name is None and (path.is_absolute() or ".." in path.parts)]
         bare = [(self._place(_absolute(path).name), path) for path in far]
-        taken = Counter(self._shown(place).partition("/")[0] for place, _ in (*self.files, *bare))
-        self.files += [(place, path) for place, path in bare if taken[self._shown(place)] == 1]
+        below: dict[str, list[str]] = {}
+        for place, _path in (*self.files, *bare):
+            top, _, rest = self._shown(place).partition("/")
+            below.setdefault(top, []).append(rest)
+        self.files += [(place, path) for place, path in bare if _is_free(path, below[self._shown(place)])]
         self._outputs = {self._place(text): _writable(text) for text in spelt}
         self._saved: set[str] = set()
         is_folder = (text.endswith(("/", os.sep)) or Path(text).is_dir() for text in spelt)
@@ -83,6 +85,11 @@ class Places:
             )
         if again:
             warnings.warn(f"several calls of {user} wrote {_some(again)}, and only the last is kept", stacklevel=1)
+
+
+def _is_free(path: Path, wanted: Sequence[str]) -> bool:
+    """Whether a path can have its bare name, below which these paths are wanted. A folder can share it with others."""
+    return wanted.count("") == 1 and all(path.is_dir() and not (path / rest).exists() for rest in wanted if rest)
 
 
 def _is_below(name: str, place: str) -> bool:

@@ -26,8 +26,10 @@ class Opaque:
         self.type_name = "".join(filter(str.isprintable, type_name[:200]))
         """The name of the object's class, by its server's word."""
 
-    def load(self) -> Any:
-        """Unpickle the object. This lets the server that made it run any code on your machine."""
+    def load(self, *, trust: bool = False) -> Any:
+        """Unpickle the object, given `trust=True`. This lets the server that made it run any code on your machine."""
+        if not trust:  # a server can put this in the place of any result, and Pillow calls `load()` of every image
+            self()
         return unpickled(self._data, self._own)
 
     @staticmethod
@@ -50,7 +52,7 @@ class Opaque:
         return Opaque, (self.type_name, self._data, self._own, self._modules)
 
     def __deepcopy__(self, _memo: object) -> Any:
-        return self.load() if _is_loading.get() else self
+        return self.load(trust=True) if _is_loading.get() else self
 
     def __repr__(self) -> str:
         return f"<opaque {self.type_name}, {len(self._data):,} bytes>"
@@ -58,7 +60,7 @@ class Opaque:
     def __call__(self, *_args: object, **_kwargs: object) -> NoReturn:
         raise UnusableAttribute(
             f"this {self.type_name} is still pickled: give it to another call, or, if you trust the servers, "
-            "use Opaque.load_all(result) or Client(unpickle=True)"
+            "use its load(trust=True), Opaque.load_all(result) or Client(unpickle=True)"
         )
 
     # Any answer to these could differ from the object's own.

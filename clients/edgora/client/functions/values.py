@@ -301,7 +301,7 @@ class _Reader:
         needed = tuple(each for each in _all_of(modules, str) if any(each in among for among in known))
         value = Opaque(of(str, name), of(bytes, data), tuple(of(list, own)), needed)
         try:
-            return value.load() if self._sent.unpickle else value
+            return value.load(trust=True) if self._sent.unpickle else value
         except Exception as error:  # it is paid for, and another call may still read it
             warn(f"{value!r} cannot be unpickled here: {error!r}")
             return value
@@ -429,7 +429,10 @@ class _Reader:
         """`text` has what the exception prints, and whether it would print something else from these fields."""
         found = (self._exception_class(*of(list, base)) for base in bases)
         index, kind = next(((index, kind) for index, kind in enumerate(found) if kind), (1, Exception))
-        if is_stand_in := index or (text and of(bool, text[1])):
+        differs = bool(text) and of(bool, text[1])
+        if differs and not index and _watches_subclasses(kind):
+            differs, notes = False, [*notes, f"on the server: {of(str, text[0])}"]
+        if is_stand_in := index or differs:
             kind = _stand_in(of(str, bases[0][1]), of(str, bases[0][2]), kind, is_known=not index)
         built_in = instances.built_in_base(kind)
         if issubclass(kind, BaseExceptionGroup):
@@ -487,6 +490,19 @@ def _text_of(error: Exception) -> str:
     return str(vars(error)["__text__"]) if "__text__" in vars(error) else Exception.__str__(error)
 
 
+def _watches_subclasses(kind: type) -> bool:
+    """Whether a subclass would run the caller's code, which may refuse it, or register it in the place of the class."""
+    hooks = (base for base in kind.__mro__ if "__init_subclass__" in vars(base))
+    return any(each.__module__ not in {"builtins", "abc", "typing"} for each in (type(kind), *hooks))
+
+
+def _reduced(error: Exception) -> tuple[Any, ...]:
+    """A stand-in has the name of its base, so pickle could not find it."""
+    kind: Any = type(error)
+    maker, *rest = kind.__base__.__reduce__(error)
+    return kind.__base__ if maker is kind else maker, *rest
+
+
 def _stand_in(module: str, name: str, base: type[Exception], *, is_known: bool) -> type[Exception]:
     if not (name and f"{module}.{name}".isprintable()):
         raise ValueError("an exception without a name")
@@ -495,6 +511,8 @@ def _stand_in(module: str, name: str, base: type[Exception], *, is_known: bool) 
             return RemoteError
         bases = (base,) if is_known else (RemoteError,) if base is Exception else (base, RemoteError)
         body = {"__module__": module, "__qualname__": name, "__str__": _text_of, "__repr__": Exception.__repr__}
+        if is_known:
+            body["__reduce__"] = _reduced
         _stand_ins[module, name, base] = type(name.rpartition(".")[2], bases, body)
     return _stand_ins[module, name, base]
 

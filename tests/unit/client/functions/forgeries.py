@@ -246,6 +246,7 @@ def _use(value):
         traceback.format_exception(value)
     elif kind is Opaque:
         Function(len).encode((repr(value), copy.deepcopy(value), pickle.loads(pickle.dumps(value))))
+        value.load()  # as Pillow does with what it takes for an image
     elif kind.__module__.startswith("pyarrow"):
         str(value[:9])
     elif kind.__module__.startswith("polars"):

@@ -204,7 +204,7 @@ def test_what_cannot_is_named_and_the_rest_is_kept(text):
 def test_what_cannot_be_checked_is_opaque(text):
     (got, again, rest), told = back((sent := eval(text), sent, b"rest"))
     assert (type(got), got is again, rest, told) == (Opaque, True, b"rest", "")
-    assert_equal(got.load(), sent)
+    assert_equal(got.load(trust=True), sent)
 
 
 def test_tables_of_arrow_are_data():

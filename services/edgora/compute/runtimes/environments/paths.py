@@ -61,5 +61,7 @@ def _moved(folder: Path, text: bytes) -> bytes:
     path = text.partition(b"\0")[0]
     if not path.startswith(b"/") or not (inner := os.path.normpath(path).lstrip(b"/")):
         return b""
+    if path == os.fsencode(os.devnull):  # a task may have a folder "dev" of its own
+        return b""
     top = bytes(folder) + b"/"
     return top + inner if os.path.lexists(top + (inner.rpartition(b"/")[0] or inner)) else b""
