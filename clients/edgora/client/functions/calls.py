@@ -54,7 +54,7 @@ __all__ = [
     "stages_of",
 ]
 
-_PARTS = ("classes", "errors", "instances", "objects", "pickles", "values")
+_PARTS = ("errors", "instances", "objects", "pickles", "values")
 _MAX_INLINE_BYTES = 64 * 1024
 """A function that is larger, with its constants, travels as a file: once, and not with each task."""
 _CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
@@ -462,6 +462,9 @@ class Function:
             names += "packs", "states"
         common = [each for stage in stages for each in stage.stream if isinstance(each, InMemory)]
         own = [item.values for item in items if isinstance(item, _LargeItem)]
+        pieces = (*(each for stage in stages for each in stage.stream if isinstance(each, bytes)), *items)
+        if is_resident or common or own or any(b"guest.classes" in each for each in pieces):  # as a pickle names it
+            names.append("classes")
         choices = dict(self._places.choices) if self._places else {}
         if common or own or choices:
             names.append("files")

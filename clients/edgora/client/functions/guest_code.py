@@ -4,6 +4,7 @@ To compile them takes longer than all the rest of a small call. So those that mo
 the sandbox's Python, which `make artifacts` writes. Any other Python compiles their source.
 """
 
+import re
 import zlib
 from functools import cache
 from hashlib import sha256
@@ -19,6 +20,7 @@ COMPILED = ("calls", "values")
 _FOLDER = resources.files("edgora.client.functions.guest")
 BYTECODE = _FOLDER / "bytecode.msgpack"
 """The last two fields of a `Part`, by the SHA-256 of its source. So bytecode of another source is never sent."""
+_DOCSTRING, _COMMENT = re.compile(rb'(?ms)^( *)""".*?"""$'), re.compile(rb"(?m)(^ *|  )# .*")
 
 
 @cache
@@ -29,4 +31,6 @@ def source_of(name: str) -> bytes:
 @cache
 def part(name: str, *, is_native: bool) -> Part:
     compiled = {} if is_native else msgspec.msgpack.decode(BYTECODE.read_bytes(), type=dict[bytes, tuple[bytes, bytes]])
-    return zlib.compress(source_of(name)), *compiled.get(sha256(source_of(name)).digest(), (b"", b""))
+    # Prose is a third of the bytes. `ast.unparse` would drop it too, but its text differs between versions of Python.
+    bare = _COMMENT.sub(b"", _DOCSTRING.sub(rb'\1""', source_of(name)))
+    return zlib.compress(bare, 9), *compiled.get(sha256(source_of(name)).digest(), (b"", b""))
