@@ -213,6 +213,19 @@ def test_money_for_less_than_a_generous_limit_is_enough(platform):
         assert list(edge.map(abs, range(20), runtime="native", max_cost=little)) == list(range(20))
 
 
+def test_a_generous_limit_leaves_money_for_spot_checks(platform, caplog):
+    for runner in platform.simulated.runners:
+
+        async def run(job, quick=runner.run):
+            await asyncio.sleep(0.3)  # virtual time
+            return replace(await quick(job), cpu_ms=300)
+
+        runner.run = run
+    with platform.client(spot_checks=1) as edge:
+        assert list(edge.map(abs, range(3), runtime="native", max_cost=30_000 * FUEL_PER_MS * 21)) == [0, 1, 2]
+    assert "left out" not in caplog.text
+
+
 def test_a_liar_cannot_escape_its_spot_check_by_refusing_it(platform, monkeypatch):
     make_up_results(platform, 0)
     check_offer = uploads._check_offer

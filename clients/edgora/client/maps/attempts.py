@@ -73,6 +73,7 @@ from edgora.wire.errors import (
     TooMany,
     Unavailable,
 )
+from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.runtimes import kind_of
 
@@ -302,6 +303,8 @@ class Attempts:
             )
             if avoid:
                 changes |= {"source": (yield from self._other_server(order, quote, avoid)), "at_source": True}
+            if allowance is not None and attempt.start and self.is_native and session.spot_checks and not order.verify:
+                allowance = self._beside_check(attempt, quote, allowance)
             if allowance is not None and quote.maximum > allowance:
                 rung = rung._replace(fuel=affordable_fuel(quote, allowance))
                 # A plan's total has no room for a loss that was paid, so the repeat makes do with the rest.
@@ -346,6 +349,12 @@ class Attempts:
                 avoid = {quote.source, *self.session.outvoted}
                 return [quote.source, (yield from self._other_server(replace(order, source=None), quote, avoid))]
         return [quote.source]
+
+    def _beside_check(self, attempt: Attempt, quote: Quote, allowance: int) -> int:
+        """A pack's generous limit leaves money for a spot check, which has f + 1 runs and may need dearer servers."""
+        part = allowance // (2 * max_faulty(len(self.session.known()[0].validators)) + 2)
+        is_ample = affordable_fuel(quote, part) >= native_margin(pays_limit=False) * (attempt.least_fuel or 0)
+        return part if is_ample and not attempt.span.is_raised else allowance
 
     def _may_spend(self, attempt: Attempt, wei: int) -> bool:
         committed = 0 if self.budget is None or attempt.allowance is None else self.budget - attempt.allowance

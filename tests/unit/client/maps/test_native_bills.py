@@ -25,9 +25,9 @@ UNEVEN = {
 }
 
 
-def run_map(items, *, dawdles=False):
+def run_map(items, *, dawdles=False, ladder=LADDER):
     """Return the fuel of each task, and how often each item began. A task begins no item after an eighth of its limit."""
-    schedule, bills, starts, now_ms = Schedule(lambda: Measured(LADDER), window=8, repeats=False), [], Counter(), 0
+    schedule, bills, starts, now_ms = Schedule(lambda: Measured(ladder), window=8, repeats=False), [], Counter(), 0
     for index, fuel in enumerate(items):
         schedule.add(Unit(Place(index), fuel, 1, b""))
     schedule.end()
@@ -37,12 +37,13 @@ def run_map(items, *, dawdles=False):
         elif not schedule.take():
             attempt, used, done = schedule.live[0], SECOND // 50, 0
             for unit in attempt.units:
-                if 8 * used < attempt.rung.fuel:
+                if ladder.margin * used < attempt.rung.fuel:
                     used, done = used + unit.payload, done + 1
                     starts[unit.place] += 1
-            bills.append(attempt.rung.fuel if dawdles else min(used, attempt.rung.fuel))
+            bills.append(attempt.rung.fuel if dawdles or ladder.pays_limit else min(used, attempt.rung.fuel))
             ending = Ending([None] * done) if used <= attempt.rung.fuel else Ending(failure=TimeoutError(), met="fuel")
-            schedule.ended(attempt, now_ms, ending._replace(needs=Needs(bills[-1], 0, done, 0, 0)))
+            told = bills[-1] if dawdles else min(used, attempt.rung.fuel)
+            schedule.ended(attempt, now_ms, ending._replace(needs=Needs(told, 0, done, 0, 0)))
     return bills, starts
 
 
@@ -59,6 +60,12 @@ def test_new_items_that_differ_a_hundredfold_cost_little_more_than_they_use(kind
 def test_no_item_starts_a_third_time():
     _, starts = run_map([SECOND // 100] * 50 + [500 * SECOND] + [SECOND // 100] * 50)
     assert max(starts.values()) == 2
+
+
+def test_where_limits_are_paid_a_dear_item_does_not_make_its_whole_pack_dear():
+    items = [SECOND // 100] * 50 + [5 * SECOND // 2] + [SECOND // 100] * 50
+    bills, _ = run_map(items, ladder=replace(LADDER, pays_limit=True))
+    assert sum(bill > SECOND * 2 for bill in bills) <= 2
 
 
 def test_a_server_that_bills_every_limit_does_not_raise_the_next():
