@@ -170,6 +170,19 @@ def test_a_blocked_item_of_a_map_is_paid_once(platform, edge):
     assert sum(filed.code != 0 for filed in told(platform, events.ResultFiled)) == 1
 
 
+def test_an_endless_item_among_many_starts_only_twice(platform, edge, capfd):
+    def endless_at_150(number):
+        while number == 150:
+            pass
+        return number
+
+    got = list(edge.map(endless_at_150, range(300), runtime="native", seconds=1.5, return_exceptions=True))
+    assert isinstance(got.pop(150), ProgramFailed)
+    assert got == [*range(150), *range(151, 300)]
+    assert sum(filed.code != 0 for filed in told(platform, events.ResultFiled)) <= 2
+    assert "000" not in capfd.readouterr().err, "the marks of the calls are not shown"
+
+
 def test_a_future_stands_for_its_result(platform, edge):
     with edge.executor() as pool:
         gate, rest = Future(), [10]

@@ -43,6 +43,7 @@ from edgora.wire.tasks.runtimes import PYTHON
 from edgora.wire.units import ceil_div
 
 __all__ = [
+    "CALL_MARK",
     "Batch",
     "Function",
     "Outcome",
@@ -58,6 +59,8 @@ _PARTS = ("errors", "instances", "objects", "pickles", "values")
 _MAX_INLINE_BYTES = 64 * 1024
 """A function that is larger, with its constants, travels as a file: once, and not with each task."""
 _CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
+CALL_MARK = re.compile(rb"\x1d(\d{5})\x1d")
+"""On the standard error of a native pack: the place of a call that begins."""
 _SCALARS = frozenset((int, float, str, bytes, bool, type(None)))
 _FUEL_PER_NS = 4
 """The pace of a task's clock (sandbox.md)."""
@@ -119,7 +122,8 @@ class Batch(NamedTuple):
         has_answered = result.code in {ResultCode.MEMORY, ResultCode.TRAP} and result.exit_status in {0, OUT_OF_MEMORY}
         outcomes = self.read((result if has_answered else result.check()).stdout)
         if outcomes and result.stderr:  # it has bypassed `sys.stderr`, as by a logging handler that an import has made
-            lines = (line for line in io.BytesIO(result.stderr) if not line.endswith((b"\x1e\n", b"\x1f\n")))
+            written = CALL_MARK.sub(b"", result.stderr)
+            lines = (line for line in io.BytesIO(written) if not line.endswith((b"\x1e\n", b"\x1f\n")))
             outcomes[0] = outcomes[0]._replace(stderr=outcomes[0].stderr + b"".join(lines).decode(errors="replace"))
         if outcomes and result.files:
             outcomes[0] = outcomes[0]._replace(save=functools.partial(self._save, result.files, outcomes[0].value))

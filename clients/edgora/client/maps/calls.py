@@ -5,7 +5,7 @@ from hashlib import sha256
 from typing import Any, NamedTuple
 
 from edgora.client.account.session import Session
-from edgora.client.functions.calls import Batch, Function, Outcome, size_of
+from edgora.client.functions.calls import CALL_MARK, Batch, Function, Outcome, size_of
 from edgora.client.maps.sizing import Declared, Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
 from edgora.client.network.steps import Flow
@@ -113,6 +113,15 @@ class CallWork:
         return function.batch([unit.payload.arguments], is_resident=True, **self._limits)
 
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Outcome]:
+        try:
+            return self._outcomes(units, ticket, delivery)
+        except TaskFailed as failed:
+            marks = CALL_MARK.findall(delivery.log.stderr if delivery.log else b"")
+            if marks and failed.met in {"fuel", None}:  # memory and output are used up by all calls together
+                failed.culprit = min(int(marks[-1]), len(units) - 1)
+            raise
+
+    def _outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Outcome]:
         function: Function = units[0].payload.function
         work, program = self._plans[_plan_key(*units[0].payload)]
         work.checked(program, ticket, delivery)

@@ -126,6 +126,8 @@ class Ending(NamedTuple):
     cost: int = 0
     most: int = 0
     """The most that it can cost, fees included."""
+    culprit: int | None = None
+    """The place of the unit at fault among several, if that is known."""
 
 
 class Seen(NamedTuple):
@@ -465,6 +467,12 @@ class Schedule:
                 self._requeue(_Span(span.start + len(ending.outcomes), span.end))
             return self._finish(span.start, ending.outcomes, ending.needs.output_bytes if ending.needs else 0)
         above = ending.met and ending.needs and sizer.above(attempt.rung, ending.met, ending.needs)
+        if len(units) > 1 and ending.culprit is not None:
+            alone = span.start + ending.culprit
+            for start, end in pairwise(sorted({span.start, alone, alone + 1, span.end})):
+                rung = (above or attempt.rung) if start == alone else None
+                self._requeue(_Span(start, end, rung, avoid=ending.server))
+            return 0
         if len(units) > 1:
             parts = min(_SPLIT, len(units))
             # Where a limit is paid in full, each part must not get more time than the whole had.

@@ -44,6 +44,8 @@ class TaskFailed(Exception):
         """`error` is for the item at fault. `met` is the limit that another attempt should have more of."""
         super().__init__(error)
         self.error, self.met = error, met
+        self.culprit: int | None = None
+        """The place of the unit in which it ended, by its server's word."""
 
 
 class Computation(Protocol):

@@ -1,6 +1,8 @@
 """Makes the calls of a task that has several, each as if it were alone, and stops before a limit would lose them all."""
 
+import os
 import time
+from contextlib import suppress
 
 from edgora.client.functions.guest.calls import Answer, answer, finish, load_function, loaded, part, parts
 
@@ -16,6 +18,7 @@ class Pack:
         self._step_ns = 0
         """How long the latest call took, if the clock was read before and after it."""
         self._answers: list[Answer] = []
+        self._marked = -1
         self._sound = 1
         """So many of the first calls are known to have begun with the function as it was sent."""
 
@@ -24,6 +27,8 @@ class Pack:
         load_function()
         state, answers, size = part("states").State(loaded, time.monotonic_ns), self._answers, 0
         while True:
+            if "science" in parts:
+                self._mark(len(answers))
             answers.append(answer(loaded[0], items[len(answers)]))
             count, size = len(answers), size + answers[-1][-1]
             is_last = (
@@ -52,6 +57,15 @@ class Pack:
             if is_last:
                 break
         finish(answers[: self._sound])
+
+    def _mark(self, place: int) -> None:
+        """Say on standard error which call begins, so that the caller knows whose fault a limit or a crash is."""
+        mark = b"\x1d%05d\x1d" % place
+        with suppress(OSError):  # a call may have redirected it
+            if os.lseek(2, 0, os.SEEK_CUR) == self._marked:  # only its end is kept, which marks must not fill
+                os.lseek(2, -len(mark), os.SEEK_CUR)
+            os.write(2, mark)
+            self._marked = os.lseek(2, 0, os.SEEK_CUR)
 
     def _is_late(self, count: int) -> bool:
         """The sandbox's clock is read only now and then, because that costs more than a small call."""
