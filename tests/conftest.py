@@ -45,7 +45,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
     The search for cheats forks for each trial, which costs least before other tests have made the worker large.
     """
-    items.sort(key=lambda item: [name not in item.path.parts for name in ("test_cheats.py", "e2e", "integration")])
+    items.sort(
+        key=lambda item: [name not in item.path.parts for name in ("test_cheats.py", "e2e", "integration", "virtual")]
+    )
 
 
 def pytest_collection_finish() -> None:

@@ -5,7 +5,11 @@ from pathlib import Path
 import pytest
 
 TIERS = ("unit", "virtual", "realtime")
-_OF_FOLDER = {"api": "virtual", **dict.fromkeys(("integration", "e2e", "browser", "helm"), "realtime")}
+_OF_FOLDER = {
+    "api": "virtual",
+    "virtual": "virtual",
+    **dict.fromkeys(("integration", "e2e", "browser", "helm"), "realtime"),
+}
 _TESTS = Path(__file__).parent
 
 

@@ -1,4 +1,4 @@
-"""How a client's limits join those of an operation. `integration/test_limits.py` has every way to run something."""
+"""How a client's limits join those of an operation. `virtual/test_limits.py` has every way to run something."""
 
 from collections.abc import AsyncIterator
 from dataclasses import replace

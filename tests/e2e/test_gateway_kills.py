@@ -15,7 +15,7 @@ from edgora.client import Program
 from edgora.wire.tasks.shares import SHARE_FUEL
 from edgora.wire.units import ceil_div
 from embedded import Embedded
-from integration.test_gateway import SHOUT, wait_until_ordered
+from virtual.test_gateway import SHOUT, wait_until_ordered
 
 WORDS = [first + second for first in "abcde" for second in "fghij"] * 2
 """Each takes the same fuel. Equal bodies under two keys are two jobs."""

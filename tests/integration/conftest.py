@@ -1,6 +1,6 @@
 """Platforms for the modules whose tests leave it as they found it, and clusters of consensus nodes alone.
 
-Each test is a UE of its own. In real time, nodes and allocators write the spans of every task to a file, so that
+Each test is a UE of its own. Nodes and allocators write the spans of every task to a file, so that
 tracing is on under all of these tests.
 """
 
@@ -11,11 +11,8 @@ import pytest
 
 from cluster import Cluster
 from edgora.client import Wallet
-from edgora.deploy.scenario import load
-from edgora.node.host.settings import AdvertSettings
 from embedded import Embedded
 from hosted import Hosted
-from virtual import Virtual
 
 
 @pytest.fixture(scope="package")
@@ -25,7 +22,7 @@ def spans(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="package")
-def real_platform(spans: Path) -> Iterator[Embedded]:
+def platform(spans: Path) -> Iterator[Embedded]:
     running = Embedded(
         "market.file_ms=600000",  # a task may be held for as long as a test looks at it
         "market.margin_ms=240000",  # the ledger refuses tasks once payments are half of this behind
@@ -38,25 +35,6 @@ def real_platform(spans: Path) -> Iterator[Embedded]:
         yield running
     finally:
         running.__exit__()
-
-
-@pytest.fixture(scope="module")
-def platform(request: pytest.FixtureRequest) -> Iterator[Hosted]:
-    """In virtual time if the module is marked so."""
-    if request.node.get_closest_marker("virtual"):
-        with Virtual() as running:
-            yield running
-    else:
-        yield request.getfixturevalue("real_platform")
-
-
-@pytest.fixture
-def paced() -> Iterator[Virtual]:
-    """For tests of who takes a task: servers with stated speeds, which ask 24, 16, 20 and 12 gwei/Mfuel."""
-    city = load(None, ["paced=true"])
-    adverts = [AdvertSettings(**city.advert_settings(index)) for index in range(4)]
-    with Virtual(params=city.market_params(), adverts=adverts) as running:
-        yield running
 
 
 @pytest.fixture(scope="module")

@@ -7,7 +7,7 @@ import httpx2
 import pytest
 
 from embedded import Embedded
-from integration import test_bad_input
+from virtual import test_bad_input
 
 nobody_is_alarmed = test_bad_input.nobody_is_alarmed
 

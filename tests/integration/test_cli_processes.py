@@ -11,8 +11,8 @@ import msgspec
 import pytest
 
 from embedded import Embedded
-from integration import test_cli_tasks
-from integration.test_cli_tasks import Edgora, document
+from virtual import test_cli_tasks
+from virtual.test_cli_tasks import Edgora, document
 
 home, edgora = test_cli_tasks.home, test_cli_tasks.edgora
 

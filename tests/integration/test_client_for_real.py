@@ -9,7 +9,7 @@ from edgora.wire.chain.settlement import lock_key
 from edgora.wire.errors import Unknown
 from edgora.wire.market.transactions import ResultCode
 from embedded import Embedded, spin, wallet
-from integration.test_client_life import delivered
+from virtual.test_client_life import delivered
 from waiting import until
 
 

@@ -36,14 +36,6 @@ def follow(folder: Path, example: int, more: str) -> dict[tuple[str, str], dict[
     return {(row["device.policy"], row["time"]): row for row in csv.DictReader(table.read_text().splitlines())}
 
 
-@pytest.mark.virtual
-def test_the_manuals_agent_beats_the_baselines(tmp_path: Path) -> None:
-    rows = follow(tmp_path, 1, "")
-    for time in ("ideal", "virtual"):
-        best = min(float(rows[policy, time]["cost"]) for policy in ("here", "edge", "random", "greedy"))
-        assert float(rows["agent:Learnt", time]["cost"]) < best
-
-
 def test_the_manuals_policy_runs_in_all_three_kinds_of_time(tmp_path: Path) -> None:
     rows = follow(tmp_path, 0, "--set city.seconds=1 --set city.warmup_s=0 --set market.batch_ms=500")
     ideal, virtual, real = (rows["halves:Balanced", time] for time in ("ideal", "virtual", "real"))

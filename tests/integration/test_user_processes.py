@@ -9,10 +9,10 @@ import pytest
 
 from edgora import AsyncClient
 from embedded import Embedded
-from integration.users import at_home
 from python_runtime import INSTALL_S, python_offered
+from virtual.users import at_home
 
-pytestmark = [pytest.mark.realtime, pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -7,6 +7,9 @@
 platform      what a test calls
 loop          when time passes
 surroundings  the clock, random bytes and network that clients in this process meet
+users         how a test acts as a user
+
+The tests in this folder use it.
 """
 
 from virtual.platform import Virtual

@@ -71,9 +71,9 @@ class Backend(joblib.ParallelBackendBase):  # type: ignore[misc]  # joblib has n
     def effective_n_jobs(self, n_jobs: int | None) -> int:
         if n_jobs == 0:
             raise ValueError("n_jobs == 0 in Parallel has no meaning")
-        return (
-            1 if n_jobs is None else _JOBS if n_jobs < 0 else n_jobs
-        )  # with None, an estimator asks how to cut its data
+        if n_jobs is None:  # an estimator asks how to cut its data
+            return 1
+        return _JOBS if n_jobs < 0 else n_jobs
 
     def configure(self, n_jobs: int | None = 1, parallel: Any = None, **_: object) -> int:
         # All `Parallel`s of one configuration share its backend, and one may end while another runs.

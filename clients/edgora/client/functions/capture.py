@@ -283,9 +283,8 @@ class Capture(pickle.Pickler):
         yield from library_settings(self.packages.modules)
         for variables in (vars(sys.modules["__main__"]), *(home.variables for home in sent.homes.values())):
             yield from assigned_settings(variables, libraries)
-        for home in (
-            sent.homes.values() if libraries & {"patsy", "formulaic"} else ()
-        ):  # a formula may name any of these
+        # A formula may name any imported module.
+        for home in sent.homes.values() if libraries & {"patsy", "formulaic"} else ():
             for name, held in list(home.variables.items()):
                 if isinstance(held, ModuleType) and held.__name__.partition(".")[0] in {*libraries, "math"}:
                     yield (id(home), name), Call(setattr, (home, name, held))

@@ -267,9 +267,8 @@ def _parts(ticket: Ticket, delivery: Delivery | None, cost: int, most: int, firs
     spare = [offer.runs * (own.fuel + SHARE_FUEL) - copies * used + 1 for own, used in zip(limits, fuel, strict=True)]
     for_fuel = min(cost, copies * offer.cost(sum(fuel)))
     for_time = spare
-    if (
-        is_slow
-    ):  # its cost is only a bound until auditors have judged, and the first call's time is worth its limit at most
+    if is_slow:
+        # Its cost is only a bound until auditors have judged, and the first call's time is worth its limit at most.
         for_time = [1] + [0] * (len(limits) - 1)
         cost = max(for_fuel, min(cost, offer.runs * offer.cost(limits[0].fuel)))
     amounts = _divided(for_fuel, fuel), _divided(cost - for_fuel, for_time), _divided(max(0, most - cost), spare)

@@ -30,7 +30,7 @@ class Ticket:
     fields: dict[str, Any]
     """The ticket as it is stored in the journal."""
     secret: bytes | None = None
-    """The secret that opens the sealed result (`crypto.results`). None in old tickets (release 398c6e2)."""
+    """The secret that opens the sealed result (`crypto.results`). None in tickets of the first release."""
 
     @property
     def body(self) -> bytes:

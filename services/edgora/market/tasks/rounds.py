@@ -350,9 +350,8 @@ def close_round(execution: Execution, round_cache: RoundCache) -> None:
     assert round_ is not None
     candidates = _candidates(execution, round_cache)
     least = len(candidates[0].plan.pairs) if turns.apply_to(execution, table.instance.servers) else 0
-    winner = _pick_winner(
-        execution, [each for each in candidates if len(each.plan.pairs) >= least]
-    )  # or it skips a turn
+    # A plan that places fewer tasks would skip somebody's turn.
+    winner = _pick_winner(execution, [each for each in candidates if len(each.plan.pairs) >= least])
     at_once = round_.opened_ms == execution.now_ms
     execution.emit(_closed_event(execution, table, candidates, winner, at_once=at_once))
     for j, server in winner.plan.pairs:

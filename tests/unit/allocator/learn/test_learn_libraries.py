@@ -1,4 +1,4 @@
-"""Training without torch, whether or not this environment has it. With torch: integration/test_torch_learners.py."""
+"""Training without torch, whether or not this environment has it. With torch: unit/allocator/test_torch_learners.py."""
 
 import json
 import subprocess

@@ -1,6 +1,6 @@
 """The ready models, with real weights, against the libraries that they were published with.
 
-Here onnxruntime stands in for the servers; tests/integration/test_ready_models.py has them.
+Here onnxruntime stands in for the servers; tests/virtual/test_ready_models.py has them.
 """
 
 import hashlib

@@ -1,0 +1,138 @@
+"""Functions and scripts on a platform, from a client that is given nothing but the command line's environment."""
+
+import re
+import runpy
+from pathlib import Path
+
+import numpy as np
+import pytest
+from typer.testing import CliRunner
+
+from edgora import Client, ProgramFailed, Refused, Untrusted
+from edgora.cli import app
+from edgora.client.functions.calls import Function
+from edgora.client.keys.home import Pins
+from edgora.client.tasks.ticket import ticket_of
+from python_runtime import INSTALL_S, python_offered
+from unit.client.functions import specimens
+from unit.client.functions.test_values import VALUES
+from virtual import Virtual
+from virtual.users import at_home
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+MANUAL = re.findall(
+    r"^```python\n(.*?)^```$", (Path(__file__).parents[2] / "docs/functions.md").read_text(), re.DOTALL | re.MULTILINE
+)
+
+
+@pytest.fixture(scope="module")
+def platform(tmp_path_factory):
+    with python_offered(), Virtual() as platform, at_home(platform, tmp_path_factory.mktemp("home")):
+        yield platform
+
+
+@pytest.fixture
+def edge(platform, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with Client() as client:
+        yield client
+
+
+def edgora(*arguments):
+    return CliRunner().invoke(app, list(arguments), catch_exceptions=False)
+
+
+def test_the_manuals_program_shares_the_command_lines_journal_and_pins(platform, edge, capsys) -> None:
+    Path("first.py").write_text(MANUAL[0])
+    runpy.run_path("first.py", run_name="__main__")
+    assert capsys.readouterr().out == "111\n"
+    task = next(task for task, fields in edge.journal.tasks().items() if fields["name"] == "collatz")
+    assert task.hex() in edgora("tasks", "list", "--json").stdout
+    assert Pins().get(platform.urls[0]) == platform.genesis_id
+
+
+def test_the_manuals_package_is_uploaded_once_and_needs_no_second_attempt(edge, capsys) -> None:
+    pytest.importorskip("sympy", reason="it comes with torch")
+    before = len(edge.journal.tasks())
+    Path("factors.py").write_text(f"from edgora import Client\n{MANUAL[1]}")
+    runpy.run_path("factors.py", run_name="__main__")
+    assert capsys.readouterr().out == "{274177: 1, 67280421310721: 1}\n"
+    assert len(edge.journal.tasks()) == before + 1
+    other = Function(abs, packages=["sympy"]).batch([]).program
+    other.source = ticket_of(*edge.journal.tasks().popitem()).offer.source
+    assert edge.run(other).check().uploaded == 0
+
+
+def test_a_pinned_consortium_is_enforced(platform, monkeypatch, tmp_path) -> None:
+    monkeypatch.setenv("EDGORA_HOME", str(tmp_path))
+    Pins().pin(platform.urls[0], "0x" + "11" * 32)
+    with Client(wallet=platform.wallet()) as edge, pytest.raises(Untrusted):
+        edge.call(abs, -1)
+
+
+def test_functions_and_values_cross_to_another_python(edge) -> None:
+    cases = {name: case for name, case in vars(specimens).items() if name.startswith("case_")}
+    results, values = edge.call(lambda: ({name: case() for name, case in cases.items()}, VALUES))
+    assert results == {name: case() for name, case in cases.items()}
+    assert repr(values) == repr(VALUES)
+
+
+def test_files_arrays_printing_and_exceptions(edge, tmp_path, capsys) -> None:
+    def total(path, counts, *, currency):
+        import csv
+
+        with open(path, newline="") as file:
+            prices = [int(row["price"]) for row in csv.DictReader(file)]
+        print(sum(price * count for price, count in zip(prices, counts, strict=True)), currency)
+        return counts
+
+    path = tmp_path / "prices.csv"
+    path.write_text("item,price\ntea,5\nfig,7\n")
+    assert edge.call(total, path, np.array([2, 1]), currency="€", files=[path]).tolist() == [2, 1]
+    assert capsys.readouterr().out == "17 €\n"
+    with pytest.raises(specimens.Overdrawn) as raised:
+        edge.call(specimens.withdraw, 5)
+    assert re.search(r'specimens\.py", line \d+, in withdraw\n +raise Overdrawn\("Ann"', str(raised.value.__cause__))
+
+
+def test_a_refusal_costs_nothing_and_a_limit_is_named(edge) -> None:
+    before = len(edge.journal.tasks())
+    with pytest.raises(Refused, match=r"(?s)uses numpy.*fix: "):
+        edge.call(lambda: np.zeros(3))
+    assert len(edge.journal.tasks()) == before
+    with pytest.raises(ProgramFailed, match="max_cost"):
+        edge.call(lambda: sum(range(10**9)), max_cost="20 gwei")
+
+
+def test_a_second_call_starts_with_the_limits_that_the_first_needed(edge) -> None:
+    def hungry(mebibytes):
+        return len(bytearray(mebibytes * 2**20))
+
+    counts = [len(edge.journal.tasks())]
+    for mebibytes in (100, 101):
+        assert edge.call(hungry, mebibytes) == mebibytes * 2**20
+        counts.append(len(edge.journal.tasks()))
+        edge.call(abs, -1)  # another function in between
+        counts.append(len(edge.journal.tasks()))
+    assert np.diff(counts).tolist() == [2, 1, 1, 1]
+
+
+@pytest.mark.usefixtures("edge")
+def test_a_script_runs_with_its_modules_packages_and_arguments() -> None:
+    Path("tools/words").mkdir(parents=True)
+    Path("tools/words/__init__.py").write_text("from . import join\n")
+    Path("tools/words/join.py").write_text("import idna\nGLUE = idna.encode('ö').decode()\ndef plot(): import numpy\n")
+    script = "import sys, words\nprint(words.join.GLUE.join(sys.argv[1:]))\nopen('out.txt', 'w').write(__name__)\nsys.exit(3)\n"
+    Path("tools/glue.py").write_text(script)
+    done = edgora("submit", "tools/glue.py", "--yes", "--out-dir", "results", "--", "--a", "b c")
+    assert (done.exit_code, done.stdout, Path("results/out.txt").read_text()) == (3, "--axn--ndab c\n", "__main__")
+    Path("serve.py").write_text("import socket\n")
+    refused = edgora("submit", "serve.py", "--json")
+    assert refused.exit_code == 2
+    assert "serve.py uses socket" in refused.stdout
+
+
+@pytest.mark.asyncio
+async def test_a_blocking_call_works_inside_an_event_loop_and_can_raise_stop_iteration(edge) -> None:
+    with pytest.raises(StopIteration):
+        edge.call(lambda: next(iter(())))
