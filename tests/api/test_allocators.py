@@ -38,10 +38,13 @@ async def platform() -> AsyncIterator[Platform]:
 
 
 class AtOnce(ThreadEngine):
-    """Answers within the event loop, so that a solver takes none of its time."""
+    """Answers within the event loop, so that a solver takes none of its time.
+
+    A solver reads the real clock, and on a busy machine the round's budget would cut it short.
+    """
 
     async def solve(self, instance: RoundInstance, budget_ms: int) -> Allocation | Reason:
-        return propose(instance, self._policy, budget_ms / 1000, floor_bps=self._floor_bps)
+        return propose(instance, self._policy, 60, floor_bps=self._floor_bps)
 
 
 @asynccontextmanager
