@@ -10,6 +10,7 @@ import ssl
 from collections.abc import AsyncIterator, Iterator
 from typing import Any, Final, Generic, TypeVar
 
+import httpcore2
 import httpx2
 
 from edgora.outbound.environment import Proxy, proxy_for, tls_context
@@ -29,6 +30,9 @@ __all__ = [
 ]
 
 Pool = TypeVar("Pool", httpx2.HTTPTransport, httpx2.AsyncHTTPTransport)
+
+# In httpcore's own pieces of 64 KiB, one chunk of a file takes 16 trips through all its layers.
+httpcore2.HTTP11Connection.READ_NUM_BYTES = httpcore2.AsyncHTTP11Connection.READ_NUM_BYTES = 2**20
 
 MAX_REPLY_BYTES: Final = 32 * 2**20
 """The default limit of a reply, after decompression. The largest that a node sends is a sealed result in base64."""

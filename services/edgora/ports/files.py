@@ -42,6 +42,9 @@ class ChunkStore(Protocol):
 
     def write(self, manifest: Manifest, index: int, chunk: bytes) -> None: ...
 
+    def uncache(self, manifest: Manifest) -> None:
+        """Say that what has been written will probably not be read soon."""
+
     def read(self, manifest: Manifest, index: int) -> bytes:
         """Return what is in a chunk's place, unchecked."""
         ...

@@ -91,6 +91,11 @@ class ChunkFiles:
             if next(self._writes) % _FLUSH_EVERY == 0:
                 sync(descriptor)
 
+    def uncache(self, manifest: Manifest) -> None:
+        if sys.platform == "linux":
+            with self._open(manifest, os.O_RDONLY) as descriptor:
+                os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+
     def read(self, manifest: Manifest, index: int) -> bytes:
         offset, length = manifest.span(index)
         with self._open(manifest, os.O_RDONLY) as descriptor:

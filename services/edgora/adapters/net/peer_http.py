@@ -8,7 +8,6 @@ import asyncio
 from collections.abc import Mapping
 from http import HTTPStatus
 
-import httpcore2
 import httpx2
 
 from edgora.adapters.net.dial import url_origin
@@ -27,8 +26,6 @@ class PeerHttp:
     """A `ports.files.PeerApi`."""
 
     def __init__(self, transport: httpx2.AsyncBaseTransport | None = None) -> None:
-        # In httpcore's pieces of 64 KiB, a chunk takes 16 turns of the loop.
-        httpcore2.AsyncHTTP11Connection.READ_NUM_BYTES = 2**20
         timeout = httpx2.Timeout(None, connect=_CONNECT_S)
         # `_read_body` counts each reply against the limit of its request.
         self._http = async_http_client(

@@ -251,6 +251,8 @@ class Files:
                 if self.disk.free_bytes() < DISK_RESERVE:
                     raise NoSpace("this server's disk is full", fix=_DISK_FIX)
                 self.disk.write(manifest, index, chunk)
+                if file.is_result and not is_own and index % _CACHED_CHUNKS == _CACHED_CHUNKS - 1:
+                    self.disk.uncache(manifest)
 
         with self.using(file):
             try:
@@ -428,6 +430,8 @@ class Files:
         return deleted
 
 
+_CACHED_CHUNKS = 8
+"""A user reads a result from its executor. So another server's copy reuses this much of the page cache."""
 _DISK_FIX = "use another node, or try again once its operator has freed disk space; the upload goes on where it stopped"
 
 

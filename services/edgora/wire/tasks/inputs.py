@@ -190,11 +190,15 @@ class ProgramOutput(WireStruct, frozen=True):
     def pack(self) -> bytes:
         return encode(self)
 
+    def frame(self, size: int) -> tuple[bytes, bytes]:
+        """Return what `pack` would put before and after a stdout of this size, which must be 64 KiB or more."""
+        return b"\x93\xc6" + size.to_bytes(4), encode(self.exit_status) + encode(self.files)
+
     @classmethod
     def unpack(cls, output: bytes) -> "ProgramOutput":
         """Decode an output. Raises WireError, also for a path that would lead out of the folder it is written to."""
         size = len(output) - 8
-        if size >= 2**16 and output[:6] + output[-2:] == b"\x93\xc6" + size.to_bytes(4) + b"\x00\x90":
+        if size >= 2**16 and (output[:6], output[-2:]) == cls().frame(size):
             return cls(output[6:-2])  # only a large stdout, which `decode` would copy once more to check its form
         value = decode(output, cls)
         for file in value.files:

@@ -48,3 +48,12 @@ def test_an_input_that_no_program_can_start_with_is_refused(given, field, words)
     with pytest.raises(Refused, match=words) as refusal:
         given.check([10])
     assert refusal.value.field == field
+
+
+@pytest.mark.parametrize("status", [0, 300, None])
+@pytest.mark.parametrize("files", [(), (OutputFile("a/b", b"c"),)])
+def test_a_large_stdout_in_its_frame_is_the_packed_output(status, files):
+    whole = ProgramOutput(b"x" * 2**16, status, files)
+    head, tail = whole.frame(len(whole.stdout))
+    assert head + whole.stdout + tail == whole.pack()
+    assert ProgramOutput.unpack(whole.pack()) == whole

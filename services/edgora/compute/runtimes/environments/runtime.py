@@ -38,6 +38,7 @@ from edgora.compute.runtimes.environments.messages import (
     memory_file,
     receive,
     send,
+    size_of,
 )
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Refused, Unavailable, WireError
@@ -232,7 +233,7 @@ class _NativeProcess:
         if end.exit_status is None:
             return b""
         written = msgspec.msgpack.decode(content_of(self._files.tree, 2**30), type=tuple[OutputFile, ...])
-        output = ProgramOutput(content_of(self._files.stdout, limits.output_octets), end.exit_status, written).pack()
+        output = _packed(self._files.stdout, limits.output_octets, ProgramOutput(b"", end.exit_status, written))
         if any("\\" in file.path for file in written):
             end.code, end.reason, end.exit_status = (
                 ResultCode.TRAP,
@@ -244,6 +245,18 @@ class _NativeProcess:
         else:
             return output
         return b""
+
+
+def _packed(stdout: io.FileIO, most_bytes: int, rest: ProgramOutput) -> bytes:
+    """A large stdout is read straight into its place, because new memory costs more than hashing it does."""
+    if (size := min(size_of(stdout), most_bytes)) < _PIECE_BYTES:
+        return msgspec.structs.replace(rest, stdout=content_of(stdout, size)).pack()
+    head, tail = rest.frame(size)
+    packed = io.BytesIO(bytes(len(head) + size + len(tail)))
+    with packed.getbuffer() as view:
+        view[: len(head)], view[-len(tail) :] = head, tail
+        os.preadv(stdout.fileno(), [view[len(head) : -len(tail)]], 0)
+    return packed.getvalue()
 
 
 def _joined(extents: Sequence[Extent]) -> list[Extent]:
