@@ -86,14 +86,17 @@ def solvers(found: Any) -> Iterator[str]:
 
 
 def calls(found: Any) -> Iterator[str]:
-    yield table(
-        "in a channel | channel | plain calls | Dask | Ray", columns(found["channels"], "what channel plain dask ray")
-    )
-    yield table("as tasks | Edgora | Dask", columns(found["rows"], "what edgora dask"))
+    """A lone call, and the rates of plain calls, Dask and Ray, stand under `crowds`."""
+    channels = [(re.sub(r", \d+ plain clients", "", row["what"]), row["channel"]) for row in found["channels"]]
+    yield table("in a channel | Edgora", channels)
+    yield table("as tasks | Edgora | Dask", columns(found["rows"][1:], "what edgora dask"))
 
 
 def packages(found: Any) -> Iterator[str]:
-    yield table("median seconds | Edgora | joblib | Dask", columns(found["packages"], "what edgora_s joblib_s dask_s"))
+    """A lone call stands under `crowds`, and a large array under `data`."""
+    rows = columns(found["packages"][1:], "what edgora_s joblib_s dask_s")
+    named = [[what.replace("the same with", "a trivial call with"), *times] for what, *times in rows]
+    yield table("median seconds | Edgora | joblib | Dask", [row for row in named if "there and back" not in row[0]])
 
 
 def models(found: Any) -> Iterator[str]:
