@@ -208,7 +208,7 @@ INHERITED_PAGES = """for line in open('/proc/self/maps').readlines():
   span, rights, _, _, inode = line.split()[:5]; start, end = (int(at, 16) for at in span.split('-'))
   if (rights, inode) == ('rw-p', '0'):
     for at in range(start, end, 4096):
-      if ctypes.string_at(at, 8).strip(b'\\0'): ctypes.memmove(at, ctypes.string_at(at, 1), 1)
+      if ctypes.string_at(at, 8).strip(b'\\0'): ctypes.memmove(at, at, 1)
 """
 REMOVED_FOLDERS = """held = []
 for _ in range(100):
