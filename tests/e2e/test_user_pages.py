@@ -40,7 +40,7 @@ RUNNERS = {
 }
 PRINTED = {
     "first_task.md": ["478\n", "SETTLED"],
-    "functions.md": ["111\n{274177: 1, 67280421310721: 1}\n{'C': 10}\n3\n"],
+    "functions.md": ["111\n{274177: 1, 67280421310721: 1}\nstring.Template Hello, Ada\n{'C': 10}\n3\n"],
     "maps.md": ["278\n", "126410606437752\n2432902008176640000\n285\n"],
     "programs.md": ["HELLO, WASM 42", "FROM PYTHON"],
     "tasks.md": ["126410606437752\n", "OK SETTLED"],
