@@ -1,14 +1,16 @@
 """Decides a verified task in an environment (market.md 5). Its code can be random on purpose, so nobody is fined.
 
     f + 1 agree with the executor    FINAL; these are paid
-    f + 1 agree against it           OPEN once more, without that executor. Or else FINAL without a result; these are paid
+    f + 1 agree against it           OPEN once more, without that executor; the second time FINAL without a result, and
+                                     these are paid. Since version 6 a task that cannot be opened again is free
     2f + 1 have run it, and differ   FINAL without a result; they share the price of f + 1 runs
     fewer have run it in two draws   DISPUTED, and free. No task can keep an honest server from filing
 
 Among 2f + 1 servers, f + 1 are honest. So the third case proves that the task does not repeat, and no liar can cause it.
 
 Under measured time a verifier files the executor's fuel, and its own time beside that. The price of a run is the
-executor's time as far as f verifiers back it. One verifier's low figure only makes the ledger wait for the others.
+executor's time as far as f verifiers back it. One verifier's low figure only makes the ledger wait for the others,
+and those that are busy or away have the grace for that.
 """
 
 from collections.abc import Sequence
@@ -17,7 +19,7 @@ from msgspec.structs import replace
 
 from edgora.market.audits.auditors import draw_auditors
 from edgora.market.model.execution import Execution
-from edgora.market.model.records import Task, with_run
+from edgora.market.model.records import LAST_DRAW, Task, with_run
 from edgora.market.tasks import lifecycle
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
@@ -45,19 +47,38 @@ def evaluate(execution: Execution, task: Task, *, is_draw_over: bool, is_out_of_
         draw_auditors(execution, task, 2, seed=keccak(audit.seed + execution.block_hash), witness=None)
         return
     task = _dismiss_auditors(execution, task)
-    if executor in agreeing:
+    if awaits_timing and audit.number != LAST_DRAW and any(a.server not in filed for a in audit.auditors):
+        draw_auditors(execution, task, LAST_DRAW, seed=keccak(audit.seed + execution.block_hash), witness=None)
+    elif executor in agreeing:
         code, digest, fuel = result.filing.code, result.filing.result_digest, result.filing.fuel_used
         execution.emit(events.Verdict(task.offer_id, True, code, digest, fuel, tuple(agreeing), (), ()))
         _pay(execution, task, agreeing, charge)
-    elif agreeing and not (task.reopened or task.run.cancel_ms) and lifecycle.can_reassign(execution, task, executor):
-        excluded = tuple(sorted((*task.excluded, executor)))
-        lifecycle.take_back(execution, replace(task, reopened=True, excluded=excluded), "OUTVOTED")
-    elif agreeing or len(runs) > 2 * execution.f:
-        _pay(execution, task, agreeing or list(runs), charge)
+    elif agreeing:
+        _outvote(execution, task, agreeing, charge)
+    elif len(runs) > 2 * execution.f:
+        _pay(execution, task, list(runs), charge)
     else:
-        lifecycle.end_unpaid(
-            execution, task, TaskState.DISPUTED, Reason("NO_VERDICT", task.offer_id.hex(), (executor,))
-        )
+        _end_free(execution, task)
+
+
+def _outvote(execution: Execution, task: Task, verifiers: Sequence[int], charge: int) -> None:
+    """One outvoted executor may have lied. If a second one is outvoted, the task is taken to tell servers apart."""
+    executor, frees_first = task.executor, execution.rules.measured_time
+    assert executor is not None
+    if not (task.reopened or task.run.cancel_ms) and lifecycle.can_reassign(execution, task, executor):
+        excluded = tuple(sorted((*task.excluded, executor)))
+        reason = Reason("OUTVOTED", task.offer_id.hex(), (executor,)) if frees_first else None
+        lifecycle.take_back(execution, replace(task, reopened=True, excluded=excluded, reason=reason), "OUTVOTED")
+    elif frees_first and task.reason is None and not task.run.cancel_ms:
+        _end_free(execution, task)
+    else:
+        _pay(execution, task, verifiers, charge)
+
+
+def _end_free(execution: Execution, task: Task) -> None:
+    assert task.executor is not None
+    reason = Reason("NO_VERDICT", task.offer_id.hex(), (task.executor,))
+    lifecycle.end_unpaid(execution, task, TaskState.DISPUTED, reason)
 
 
 def _backed_charge(execution: Execution, task: Task, servers: Sequence[int]) -> int:
@@ -82,6 +103,6 @@ def _dismiss_auditors(execution: Execution, task: Task) -> Task:
 def _pay(execution: Execution, task: Task, servers: Sequence[int], charge: int) -> None:
     units, _ = task.offer.line(charge)  # the contract rounds each line up
     share = min(charge, min(task.offer.runs, execution.f + 1) * units // len(servers) * task.offer.LINE_FUEL)
-    task = with_run(task, replace(task.run, charge=share if task.executor in servers else 0))
+    task = with_run(replace(task, reason=None), replace(task.run, charge=share if task.executor in servers else 0))
     lifecycle.finalise(execution, task)
     lifecycle.book_auditors(execution, task, ((server, share) for server in servers if server != task.executor))

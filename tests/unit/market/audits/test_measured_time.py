@@ -2,6 +2,7 @@
 
 import pytest
 
+from edgora.market.model.records import LAST_DRAW
 from edgora.wire.market.transactions import OfferFlag, ResultCode, TaskState, code_name
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from unit.market.tasks.test_several_cores import CLASS, market
@@ -51,3 +52,17 @@ def test_verifiers_bound_the_time(timings_ms, paid_ms):
         w.confirm(fuel_used=8_000 * FUEL_PER_MS, spent=ms * FUEL_PER_MS)
     assert w.bill() == pytest.approx(2 * paid_ms * MS, rel=0.001)
     assert not w.penalties()
+
+
+@pytest.mark.parametrize(("others_return", "paid_ms"), [(True, 8_000), (False, 250)])
+def test_one_low_time_counts_only_after_the_others_have_had_the_grace(others_return, paid_ms):
+    w = running(9_000, flags=OfferFlag.AUDITABLE | OfferFlag.VERIFY)
+    w.ends(fuel_used=8_000 * FUEL_PER_MS)
+    w.confirm(fuel_used=8_000 * FUEL_PER_MS, spent=0)
+    w.run_until(lambda: w.task(w.id).audit.number == LAST_DRAW)
+    w.block(after_ms=1_200_000)
+    assert w.state() == TaskState.DONE
+    if others_return:
+        w.confirm(fuel_used=8_000 * FUEL_PER_MS, spent=8_000 * FUEL_PER_MS)
+    w.run_until(lambda: w.state() != TaskState.DONE, most_ms=3_600_000)
+    assert w.bill() == pytest.approx(2 * paid_ms * MS, rel=0.001)
