@@ -53,7 +53,9 @@ async def repeat(
         delivery = await packs.result(again, is_lost=not await _send_again(packs, again, pack, count))
         if not isinstance(delivery, NoResult):
             filed = Filed(again, delivery, again.take_filed(delivery))
-            if len(again.transcript.answers) == count or again.transcript.is_full:
+            answered = len(again.transcript.answers)
+            differs = again.transcript.answer_digests[answered] != pack.transcript.answer_digests[answered]
+            if answered == count or again.transcript.is_full or (differs and pack.kind.is_repeatable):
                 return filed
             break  # another try would pay for some of them a third time
         tried.append(again.server)
@@ -137,8 +139,9 @@ async def _refute(packs: Packs, pack: Pack, right: Filed) -> str:
     return "it is fined"
 
 
-async def dispute(packs: Packs, pack: Pack) -> None:
+async def dispute(packs: Packs, pack: Pack, after_s: float = 0) -> None:
     """Have what was filed for a pack audited, unless it is too late."""
+    await asyncio.sleep(after_s)
     with suppress(EdgoraError):
         await packs.client.run(
             post_task_action(packs.client.session, "dispute", Kind.DISPUTE, Dispute(pack.ticket.task), _LANE)

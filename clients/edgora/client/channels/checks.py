@@ -15,6 +15,9 @@ from edgora.wire.errors import EdgoraError
 
 __all__ = ["Checks"]
 
+_DISPUTE_AFTER_S = 6.0
+"""A refutation spares the cost of a dispute, so it comes first. But a pack can be disputed for only ten seconds."""
+
 
 class Checks:
     """`fail` is told what the user must hear at its next call."""
@@ -33,10 +36,12 @@ class Checks:
             self._fail(contradiction)
             if not pack.kind.is_repeatable:
                 return
+            disputing = asyncio.ensure_future(audits.dispute(self._packs, pack, after_s=_DISPUTE_AFTER_S))
             try:
                 if pack.signatures:
                     await audits.audit(self._packs, pack)
             finally:
+                disputing.cancel()
                 await audits.dispute(self._packs, pack)
 
     async def unfiled(self, pack: Pack, nothing: NoResult) -> None:

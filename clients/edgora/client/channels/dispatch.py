@@ -16,7 +16,7 @@ from edgora.client.channels.packs import ClientAccess, Packs
 from edgora.client.channels.schedule import PACK_S, Schedule, Slot
 from edgora.client.channels.sizing import Sizing, sizing_for
 from edgora.client.functions.calls import Outcome
-from edgora.client.keys.trust import hex0x
+from edgora.client.keys.trust import Untrusted, hex0x
 from edgora.client.maps.sizing import Unit
 from edgora.client.maps.work import Computation
 from edgora.client.tasks import losses
@@ -141,8 +141,10 @@ class Dispatcher:
         try:
             if wanted := [call.outcome for call in self._schedule.calls if not call.is_done]:
                 await asyncio.wait(wanted)
+            # The error of a contradiction leaves the block at once. Its audit is paid, and only its end fines the liar.
+            is_refuting = self._failure_was_raised and isinstance(self._schedule.failure, Untrusted)
             with suppress(TimeoutError):
-                async with asyncio.timeout(PACK_S if is_interrupted else None):
+                async with asyncio.timeout(PACK_S if is_interrupted and not is_refuting else None):
                     await self._end_packs(self._tasks)
         finally:
             for task in self._tasks:
@@ -151,6 +153,8 @@ class Dispatcher:
             await self.checks.close()
         if not (is_interrupted or self._failure_was_raised):
             self._raise_failure()
+        if isinstance(lie := self._schedule.failure, Untrusted) and not self._failure_was_raised:
+            _log.warning("edgora: %s; %s", lie.detail, lie.fix)  # it may be the cause of the error that ends the block
 
     async def _end_packs(self, tasks: set[asyncio.Task[None]]) -> None:
         self._schedule.flush()
