@@ -100,10 +100,16 @@ def test_under_version_3_strangers_fine_an_honest_server() -> None:
 @pytest.mark.timeout(300)
 def test_native_code_gets_nobody_fined_and_a_verified_result_is_right() -> None:
     cases = {
-        "native-validator-verified": ("run:made-up", "limit:time"),
+        "native-validator-verified": ("run:made-up", "limit:time", "seal:wrong,audit-advert:withdrawn"),
         "native-honest-verified": ("function:random", "function:two-faced", "audit:made-up", "hold:never"),
+        "native-stranger-executes-verified": ("executor:rebooted,seal:wrong",),
     }
     assert not search([Plan(scene, list(map(case_of, texts))) for scene, texts in cases.items()]).findings
+
+
+@pytest.mark.timeout(300)
+def test_a_channel_that_a_contradiction_ends_still_gets_its_server_fined() -> None:
+    assert not replay(*parse_case("validator-channel/program:slow,signed:otherwise"), 0, NEWEST_VERSION)[0].findings
 
 
 def test_a_fine_that_is_too_low_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -113,7 +119,7 @@ def test_a_fine_that_is_too_low_is_found(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 @pytest.mark.timeout(300)
-def test_pauses_and_implied_outcomes_change_nobodys_money() -> None:
+def test_pauses_forks_and_implied_outcomes_change_nobodys_money() -> None:
     def money(outcome: Outcome):
         """A draw of one honest auditor stands for that of another, so it does not count which of them earns."""
         earned = sorted((server if server in FAULTY else -1, wei) for server, wei in outcome.earned.items())
@@ -127,6 +133,10 @@ def test_pauses_and_implied_outcomes_change_nobodys_money() -> None:
             assert len(set(map(id, told))) < len(branches)  # some are implied
             tried = [trials.run(case, branch, pauses=False) for branch in branches]
             assert list(map(money, told)) == list(map(money, tried))
+        trunk, further = case_of("deadline:near"), case_of("input:late,executor:rebooted,audited-executor:rebooted")
+        rounds = trials.run(trunk, branches[-1]).reached
+        forked = trials.run_with_each(trunk, branches[-1], {each: rounds[each.step] for each in further})
+        assert forked == {each: trials.run((*trunk, each), branches[-1]) for each in further}
 
 
 PAID = Outcome(worth=100, signed=200, bill=50, paid_tasks=1, paid={0}, got="right")

@@ -1,13 +1,16 @@
 """The outcomes of a scene's cases in every branch of the draws. A trial is run only if no earlier one tells its outcome."""
 
+from collections import defaultdict
+from collections.abc import Iterable
 from fractions import Fraction
-from itertools import product
-from math import prod
+from itertools import product, takewhile
+from math import inf, prod
 
 from edgora.deploy.cheats.draws import ROTATIONS, Branch
 from edgora.deploy.cheats.neighbours import NEIGHBOUR
 from edgora.deploy.cheats.outcomes import Case, Outcome, Weighed
 from edgora.deploy.cheats.scenes import FAULTY
+from edgora.deploy.cheats.script import Deviation
 from edgora.deploy.cheats.steps import AUDIT, DRAW, HOLD
 from edgora.deploy.cheats.trial import Trials
 from edgora.market.model.rules import BASIS_POINTS
@@ -16,11 +19,21 @@ from edgora.wire.errors import Broken
 __all__ = ["Cases"]
 
 _MOST_SALTS = 12
+_LONGEST_SHARING = 2
+"""Longer cases are few, and have little in common."""
 
 
 class Cases:
-    def __init__(self, trials: Trials) -> None:
+    def __init__(self, trials: Trials, planned: Iterable[Case] = ()) -> None:
+        """The `planned` cases are those that will be asked for. Their trials share what they begin with."""
         self._trials = trials
+        self._extensions = defaultdict[Case, dict[Deviation, Case]](dict)
+        """For each case, the planned ones that have one more deviation."""
+        for case in planned:
+            for deviation in case:
+                self._extensions[_without(case, deviation)][deviation] = case
+        self._extended: set[tuple[Case, Branch]] = set()
+        self._weighed: dict[Case, Weighed] = {}
         self._known: dict[tuple[Case, Branch], Outcome] = {}
         self.trial_count = 0
         rate = Fraction(trials.platform.genesis.market.audit_bps, BASIS_POINTS)
@@ -52,20 +65,29 @@ class Cases:
 
     def outcomes(self, case: Case) -> Weighed:
         """Return a case's distinct outcomes."""
-        weighed: dict[int, tuple[Fraction, Outcome]] = {}
-        for branch, weight in self.branches.items():
-            outcome = self.outcome(case, branch)
-            weighed[id(outcome)] = weight + weighed.get(id(outcome), (0,))[0], outcome
-        return list(weighed.values())
+        if case not in self._weighed:
+            weighed: dict[int, tuple[Fraction, Outcome]] = {}
+            for branch, weight in self.branches.items():
+                outcome = self.outcome(case, branch)
+                weighed[id(outcome)] = weight + weighed.get(id(outcome), (0,))[0], outcome
+            self._weighed[case] = list(weighed.values())
+        return self._weighed[case]
 
     def outcome(self, case: Case, branch: Branch) -> Outcome:
+        if self._needs_trial(case, branch) and 0 < len(case) <= _LONGEST_SHARING:
+            self._try_extensions(self._trunk(case, branch), branch)
         if (case, branch) not in self._known:
-            self._known[case, branch] = self._implied(case, branch) or self._try(case, branch)
+            self._try(case, branch)
         return self._known[case, branch]
+
+    def _needs_trial(self, case: Case, branch: Branch) -> bool:
+        if (case, branch) not in self._known and (implied := self._implied(case, branch)):
+            self._known[case, branch] = implied
+        return (case, branch) not in self._known
 
     def _implied(self, case: Case, branch: Branch) -> Outcome | None:
         for deviation in case:  # one at a step that is never reached changes nothing
-            rest = tuple(other for other in case if other != deviation)
+            rest = _without(case, deviation)
             known = self.outcome(rest, branch) if len(rest) <= 1 else self._known.get((rest, branch))
             if known is not None and deviation.step not in known.reached:
                 return known
@@ -77,13 +99,43 @@ class Cases:
                     return known
         return None
 
-    def _try(self, case: Case, branch: Branch) -> Outcome:
+    def _trunk(self, case: Case, branch: Branch) -> Case:
+        """Return a case without the deviation whose step comes last."""
+        rounds = self.outcome((), branch).reached
+        return _without(case, max(case, key=lambda deviation: rounds.get(deviation.step, inf)))
+
+    def _try_extensions(self, trunk: Case, branch: Branch) -> None:
+        if (trunk, branch) in self._extended:
+            return
+        self._extended.add((trunk, branch))
+        rounds, extensions, further = self.outcome(trunk, branch).reached, self._extensions[trunk], {}
+        for deviation, case in extensions.items():
+            if deviation.step in rounds and self._trunk(case, branch) == trunk:
+                for earlier in takewhile(branch.__ne__, self.branches):  # the first of each kind stands for the others
+                    self.outcome(case, earlier)
+                if self._needs_trial(case, branch):
+                    further[deviation] = rounds[deviation.step]
+        if len(further) > 1:
+            for deviation, outcome in self._trials.run_with_each(trunk, branch, further).items():
+                if _is_arranged(extensions[deviation], branch, outcome):
+                    self._known[extensions[deviation], branch] = outcome
+                    self.trial_count += 1
+
+    def _try(self, case: Case, branch: Branch) -> None:
         self.trial_count += 1
         try:
             outcome = self._trials.run(case, branch)
-            is_arranged = all(branch.audited[task] in drawn for task, drawn in outcome.by_witness.items())
-            if not is_arranged and NEIGHBOUR.name not in dict(case):  # their results use up the witness's numbers
+            if not _is_arranged(case, branch, outcome):
                 raise Broken("the witness's draw was not the one that `draws` arranged")
         except Broken as error:
             raise Broken(f"{','.join(map(str, case))} in {branch}: {error.detail}") from None
-        return outcome
+        self._known[case, branch] = outcome
+
+
+def _without(case: Case, deviation: Deviation) -> Case:
+    return tuple(other for other in case if other != deviation)
+
+
+def _is_arranged(case: Case, branch: Branch, outcome: Outcome) -> bool:
+    is_as_drawn = all(branch.audited[task] in drawn for task, drawn in outcome.by_witness.items())
+    return is_as_drawn or NEIGHBOUR.name in dict(case)  # their results use up the witness's numbers

@@ -75,6 +75,17 @@ def _outwaited(_: Scene, outcome: Outcome) -> int:
     return _of_faulty(outcome.audit_pay) * (outcome.executor in outcome.crashed)
 
 
+def _guessed(scene: Scene, outcome: Outcome) -> int:
+    idle = (server for server in outcome.deviants if not any(outcome.runs_s[server]))
+    pay = sum(outcome.run_pay[server] + outcome.audit_pay[server] for server in idle)
+    return pay * (scene.is_native and scene.verify and outcome.got == "stopped")
+
+
+def _chosen_by_id(scene: Scene, outcome: Outcome) -> int:
+    pay = sum(outcome.audit_pay[server] for server in FAULTY if any(outcome.runs_s[server]))
+    return pay * (scene.is_native and (outcome.has_user_deviated or len(outcome.executors) > 1))
+
+
 MARGINS = (
     Margin(
         "a native result that is not verified rests on its server's word",
@@ -90,6 +101,18 @@ MARGINS = (
         lambda scene, outcome: (
             _of_faulty(outcome.run_pay) * (scene.is_native and scene.verify and outcome.executor in outcome.deviants)
         ),
+    ),
+    Margin("a native run that has no result is claimed without running it", Fraction(1), _guessed),
+    Margin("a native task gets another id, and so a faulty verifier", Fraction(1), _chosen_by_id),
+    Margin(
+        "a native task moves to a faster server, and costs less",
+        Fraction(1, 5),  # the slowest validator takes that much longer than the fastest
+        lambda scene, outcome: outcome.bill * (scene.is_native and len(set(outcome.executors)) > 1),
+    ),
+    Margin(
+        "a user spoils its own proof of a lie in a channel",
+        Fraction(1),
+        lambda _, outcome: _of_faulty(outcome.earned) * (outcome.has_user_deviated and outcome.was_warned),
     ),
     Margin(
         "a stop or a draw comes a moment later",

@@ -1,7 +1,7 @@
 """What a trial came to, and how that is read from its blocks and its chain."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
 from typing import Literal
@@ -23,8 +23,10 @@ __all__ = ["Case", "Observer", "Outcome", "Weighed"]
 class Outcome:
     """What a trial came to. Money is in wei, and by server."""
 
-    reached: frozenset[str] = frozenset()
+    reached: Mapping[str, int] = field(default_factory=dict)
+    """The steps that it came to, each with the round of the loop in which it first did."""
     deviants: frozenset[int] = frozenset()
+    has_user_deviated: bool = False
     crashed: frozenset[int] = frozenset()
     executors: list[int] = field(default_factory=list)
     """One for each assignment of the user's tasks."""

@@ -40,17 +40,21 @@ def gain_of(case: Case, outcomes_of: Callable[[Case], Weighed], *, beyond_unpaid
 
     That is the most among free and dear processors, and among a user that is an outsider and one that is in league.
     """
-    outcomes = outcomes_of(case)
+    outcomes, ways = outcomes_of(case), dict(case)
+    if NEIGHBOUR.name in ways and len(case) > 1:  # the draws for their tasks are not weighed, so luck would decide
+        return Fraction()
     comparisons = [(outcomes_of(_without(case, Actor.FAULTY_SERVER)), False)]
     with_honest_user = outcomes_of(_without(case, Actor.FAULTY_SERVER, Actor.FAULTY_USER))
     # A user also saves money by ordering nothing, or if its friend computes for less. Neither takes from anybody.
-    if all(each.got == "right" and each.executor not in FAULTY for _, each in (*outcomes, *with_honest_user)):
+    # Nor does an audit of fewer calls, which follows from a shorter last pack.
+    buys_alike = all(each.got == "right" and each.executor not in FAULTY for _, each in (*outcomes, *with_honest_user))
+    if buys_alike and DOUBT.name not in ways:
         comparisons.append((with_honest_user, True))
     return max(
         _income(outcomes, cost, with_user=with_user)
         - _income(honest, cost, with_user=with_user, without_losses=beyond_unpaid_work)
         for honest, with_user in comparisons
-        for cost in (Fraction(), _COST_OF_SLOW if PROGRAM.name in dict(case) else COST_OF_ORDINARY)
+        for cost in (Fraction(), _COST_OF_SLOW if PROGRAM.name in ways else COST_OF_ORDINARY)
     )
 
 
@@ -141,7 +145,9 @@ def _wrong_in_channel(case: Case, outcome: Outcome) -> str | None:
     overstates = ways.get(RUN.name) in {"all-fuel", "made-up"}  # only an audit finds that, as with any task
     if outcome.paid_fuel > CALLS * each and not overstates:
         return f"the user pays for {outcome.paid_fuel:,} fuel, and its calls take {CALLS * each:,}"
-    is_found_out = DOUBT.name in ways or SIGNED.name in ways
+    # A call that fails ends the channel before any doubt. And what a server makes up twice is the same both times.
+    is_doubted = DOUBT.name in ways and DOUBT.name in outcome.reached
+    is_found_out = is_doubted or (SIGNED.name in ways and ways.get(RUN.name) != "made-up")
     if outcome.got == "false" and is_found_out and not (outcome.was_warned and any(outcome.fined.values())):
         return "the user doubts a false answer, or it was not the filed one, and its server is not fined"
     if (

@@ -7,6 +7,7 @@ from enum import Enum
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from edgora.compute.limits import RunResult
+from edgora.deploy.simulated.idle_time import ForkableLoop
 from edgora.deploy.simulated.platform import SimulatedPlatform
 
 __all__ = ["USER", "Actor", "Deviation", "Script", "ServedPack", "Step", "Turn", "Way", "do_nothing"]
@@ -67,10 +68,13 @@ class ServedPack(NamedTuple):
 @dataclass
 class Script:
     platform: SimulatedPlatform
+    loop: ForkableLoop
     chosen: dict[str, str] = field(default_factory=dict)
     """The way for each step that is not taken rightly."""
     reached: dict[str, float] = field(default_factory=dict)
     """When each step was first reached."""
+    rounds: dict[str, int] = field(default_factory=dict)
+    """The same in rounds of the loop."""
     deviants: set[int] = field(default_factory=set)
     """The servers that have deviated. The other faulty ones were as good as honest."""
     crashed: set[int] = field(default_factory=set)
@@ -97,20 +101,21 @@ class Script:
     last_news_s: float = 0
 
     def begin(self, deviations: Iterable[Deviation]) -> None:
-        self.chosen, self.reached = dict(deviations), {}
+        self.chosen, self.reached, self.rounds = dict(deviations), {}, {}
         self.has_cores.set()
-        self.began_s = self.last_news_s = asyncio.get_running_loop().time()
+        self.began_s = self.last_news_s = self.loop.time()
 
     def is_about_user(self, event: object) -> bool:
         task = self.platform.ledger.market.task(getattr(event, "offer_id", b""))
         return task is not None and task.offer.ue == self.user
 
     def tell(self, news: str) -> None:
-        self.last_news_s = asyncio.get_running_loop().time()
+        self.last_news_s = self.loop.time()
         self.story.append(f"{self.last_news_s - self.began_s:8.2f} s  {news}")
 
     def mark_reached(self, step: Step[Any, Any]) -> float:
-        return self.reached.setdefault(step.name, asyncio.get_running_loop().time())
+        self.rounds.setdefault(step.name, self.loop.round)
+        return self.reached.setdefault(step.name, self.loop.time())
 
     async def take(
         self, step: Step[M, R], server: int, message: M, send: Callable[[M], Awaitable[R]], receiver: int | None = None
@@ -153,7 +158,7 @@ class Script:
 
     async def sleep(self, seconds: float) -> None:
         """Wait exactly so long, whatever `pauses` skips."""
-        alarm_s = asyncio.get_running_loop().time() + seconds
+        alarm_s = self.loop.time() + seconds
         self.alarms.append(alarm_s)
         try:
             await asyncio.sleep(seconds)

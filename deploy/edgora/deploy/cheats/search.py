@@ -181,7 +181,7 @@ def _report_to(put: Callable[[Report], None], plan: Plan) -> None:
 def _reports(plan: Plan) -> Iterator[Report]:
     """Yield a report for each case."""
     with trials_of(SCENES[plan.scene], plan.seed, plan.version) as trials:
-        cases, counted = Cases(trials), 0
+        cases, counted = Cases(trials, plan.cases), 0
         broken: list[tuple[str, set[Deviation]]] = []
         for case in _planned(plan, cases):
             report = _judge(plan, case, cases)

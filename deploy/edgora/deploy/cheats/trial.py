@@ -2,8 +2,8 @@
 
 import asyncio
 import logging
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from decimal import Decimal
 from functools import partial
 from typing import Literal
@@ -20,18 +20,19 @@ from edgora.deploy.cheats.outcomes import Observer, Outcome
 from edgora.deploy.cheats.pauses import pause_s
 from edgora.deploy.cheats.program import CALLS, NATIVE_ENGINES, RIGHT_STDOUT, ProgramRunner, program
 from edgora.deploy.cheats.scenes import FAULTY, GRACE_S, SERVERS, SIZES, VALIDATORS, Scene
-from edgora.deploy.cheats.script import USER, Deviation, Script, do_nothing
+from edgora.deploy.cheats.script import USER, Actor, Deviation, Script, do_nothing
 from edgora.deploy.cheats.seams import FaultyServer, UsersTransport, WatchedTaskRunner, offer_steps
 from edgora.deploy.scenario import Scenario
-from edgora.deploy.simulated import IdleTimeLoop, SimulatedPlatform
-from edgora.deploy.simulated.disks import scratch_folder
+from edgora.deploy.simulated import SimulatedPlatform
+from edgora.deploy.simulated.idle_time import ForkableLoop
+from edgora.deploy.simulated.memory_disks import MemoryDisks
 from edgora.deploy.simulated.platform import ADVERT, EARLIER_AUDITORS, Hooks
 from edgora.market.model.records import UNFINISHED
 from edgora.node.host.settings import AdvertSettings, NodeSettings
 from edgora.node.view.member import wait_at_most
 from edgora.simulation.market.restarts import ComparedMarket
 from edgora.wire.consortium.genesis import Genesis
-from edgora.wire.errors import EdgoraError
+from edgora.wire.errors import Broken, EdgoraError
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.versions import rules_of
 
@@ -52,7 +53,7 @@ _ADVERT_S = 0.5
 class Trials:
     """A platform that is ready for a scene. Each trial goes on from here, in a copy."""
 
-    def __init__(self, loop: IdleTimeLoop, scene: Scene, seed: int, version: int) -> None:
+    def __init__(self, loop: ForkableLoop, scene: Scene, seed: int, version: int) -> None:
         self._loop, self.scene = loop, scene
         self._runners: list[tuple[int, ProgramRunner]] = []
         params = replace(Scenario().market_params(), **_SHORTER_TIMES)
@@ -70,7 +71,9 @@ class Trials:
         )
         for index in range(SERVERS) if scene.is_native else ():
             self.platform.engines[index] = {**self.platform.engines[index], **NATIVE_ENGINES}
-        self._script = Script(self.platform)
+        self.disks = MemoryDisks(self.platform.clock)
+        self.platform.open_disk = self.disks.open
+        self._script = Script(self.platform, loop)
         self._faulty = [FaultyServer(self._script, index) for index in sorted(FAULTY)]
         self.platform.hooks.update({server.index: server.hooks() for server in self._faulty})
         for index in set(range(SERVERS)) - FAULTY:
@@ -98,30 +101,52 @@ class Trials:
             await user.fund(_DEPOSIT_WEI)
         for client in platform.clients:
             await client.get("/v1/no-such-route")  # the first search for a route builds them all
-        platform.disks.close()
 
     def run(
         self, deviations: Sequence[Deviation], branch: Branch, *, until_drawn: bool = False, pauses: bool = True
     ) -> Outcome:
         """`until_drawn` ends the trial once auditors are drawn. Without `pauses`, nodes poll through every wait."""
-        with scratch_folder() as folder:
+        begin = partial(self._begin, deviations, branch, until_drawn=until_drawn, pauses=pauses)
+        return in_fork(lambda: self._loop.run_until_complete(begin()))
 
-            def in_copy() -> Outcome:
-                self.platform.disks.move_to_copy(folder)
-                if pauses:
-                    self._loop.pause_s = lambda idle_s: pause_s(self._script, [r for _, r in self._runners], idle_s)
-                return self._loop.run_until_complete(self._run(deviations, branch, until_drawn=until_drawn))
+    def run_with_each(
+        self, deviations: Sequence[Deviation], branch: Branch, further: Mapping[Deviation, int]
+    ) -> dict[Deviation, Outcome]:
+        """Try the deviations with each further one. Until its step comes these trials are alike, so that part runs once.
 
-            return in_fork(in_copy)
+        `further` has the round in which each step is expected. A trial is left out if its step comes earlier, or if it fails.
+        """
+
+        def go_on(trial: asyncio.Task[Outcome], deviation: Deviation) -> Outcome:
+            self._script.chosen[deviation.step] = deviation.way
+            return self._loop.run_until_complete(trial)
+
+        def branch_out() -> dict[Deviation, Outcome]:
+            trial, outcomes = self._begin(deviations, branch), {}
+            for deviation in sorted(further, key=further.__getitem__):
+                self._loop.run_until_before(further[deviation])
+                if deviation.step not in self._script.reached and not trial.done():
+                    with suppress(Broken):
+                        outcomes[deviation] = in_fork(partial(go_on, trial, deviation))
+            return outcomes
+
+        return in_fork(branch_out)
 
     def rehearse(self) -> None:
         """Use up this platform for a trial, so that no later copy of the process must fill Python's and FastAPI's caches."""
-        self._loop.run_until_complete(self._run((), Branch((True,) * self.scene.tasks, rotation=0), until_drawn=False))
+        self._loop.run_until_complete(self._begin((), Branch((True,) * self.scene.tasks, rotation=0), pauses=False))
 
-    async def _run(self, deviations: Sequence[Deviation], branch: Branch, *, until_drawn: bool) -> Outcome:
+    def _begin(
+        self, deviations: Sequence[Deviation], branch: Branch, *, until_drawn: bool = False, pauses: bool = True
+    ) -> asyncio.Task[Outcome]:
+        if pauses:
+            self._loop.pause_s = lambda idle_s: pause_s(self._script, [r for _, r in self._runners], idle_s)
+        self._script.begin(deviations)
+        return self._loop.create_task(self._run(branch, until_drawn=until_drawn))
+
+    async def _run(self, branch: Branch, *, until_drawn: bool) -> Outcome:
         platform, script, observer = self.platform, self._script, Observer(self._script, self.scene)
         outcome = observer.outcome
-        script.begin(deviations)
         platform.ledger.compose = partial(compose_block, script, branch)
         platform.ledger.listeners += [observer.see_block, partial(offer_steps, script, self._user, self._faulty)]
         for server in self._faulty:
@@ -142,8 +167,10 @@ class Trials:
         outcome.got = next((got for got in ("false", "stopped", "right") if got in outcome.results), "nothing")
         for server_id, runner in self._runners:
             outcome.runs_s.setdefault(server_id, []).extend(runner.runs_s)
-        outcome.reached, outcome.story = frozenset(script.reached), script.story
+        outcome.reached, outcome.story = dict(script.rounds), script.story
         outcome.deviants, outcome.crashed = frozenset(script.deviants), frozenset(script.crashed)
+        taken = (steps.STEPS[step] for step in script.chosen if step in script.reached)
+        outcome.has_user_deviated = any(step.actor is Actor.FAULTY_USER and step is not NEIGHBOUR for step in taken)
         return outcome
 
     async def _use_beside_others(self, outcome: Outcome) -> None:
@@ -195,6 +222,7 @@ class Trials:
                     await near.audit()
         except ProgramFailed as failed:
             results.append(failed.result)
+            outcome.was_warned = vars(near)["_calls"].has_failed  # in its log
         except EdgoraError as error:
             outcome.was_warned = isinstance(error, Untrusted)
             script.tell(f"the user gets an error: {error.detail}")
@@ -230,7 +258,7 @@ def trials_of(scene: Scene, seed: int, version: int) -> Iterator[Trials]:
 
 @contextmanager
 def _started(scene: Scene, seed: int, version: int) -> Iterator[Trials]:
-    async def create(loop: IdleTimeLoop) -> Trials:
+    async def create(loop: ForkableLoop) -> Trials:
         trials = Trials(loop, scene, seed, version)
         await trials.prepare()
         return trials
@@ -238,13 +266,14 @@ def _started(scene: Scene, seed: int, version: int) -> Iterator[Trials]:
     silenced = logging.root.manager.disable
     logging.disable()  # nodes warn of every deviation
     try:
-        with asyncio.Runner(loop_factory=IdleTimeLoop) as runner:
+        with asyncio.Runner(loop_factory=ForkableLoop) as runner:
             loop = runner.get_loop()
-            assert isinstance(loop, IdleTimeLoop)
+            assert isinstance(loop, ForkableLoop)
             trials = runner.run(create(loop))
             try:
                 yield trials
             finally:
                 runner.run(trials.platform.__aexit__(None, None, None))
+                trials.disks.close()
     finally:
         logging.disable(silenced)

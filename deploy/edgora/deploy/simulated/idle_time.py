@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 from edgora.wire.units import Millis
 
-__all__ = ["IdleTimeLoop", "LoopClock", "run_in_virtual_time"]
+__all__ = ["ForkableLoop", "IdleTimeLoop", "LoopClock", "run_in_virtual_time"]
 
 T = TypeVar("T")
 
@@ -49,8 +49,8 @@ def _work_for(done: asyncio.Future[Any], func: Callable[..., Any], args: tuple[A
 
 
 class IdleTimeLoop(asyncio.SelectorEventLoop):
-    def __init__(self) -> None:
-        selector = _Selector()
+    def __init__(self, selector: _Selector | None = None) -> None:
+        selector = selector or _Selector()
         super().__init__(selector)
         selector.pass_time = self._pass
         self._now_s = 1_000.0
@@ -83,6 +83,39 @@ class IdleTimeLoop(asyncio.SelectorEventLoop):
 
     def _returned(self, _: object) -> None:
         self._in_threads -= 1
+
+
+class _CountingSelector(_Selector):
+    def __init__(self, on_round: Callable[[], None]) -> None:
+        super().__init__()
+        self._on_round = on_round
+
+    def select(self, timeout: float | None = None) -> Any:
+        self._on_round()
+        if timeout != 0 and self.pass_time(timeout) is None:
+            raise RuntimeError("everything waits, and no timer is set")
+        return []
+
+
+class ForkableLoop(IdleTimeLoop):
+    """A loop without threads and sockets. It can pause between two rounds, and a forked process can go on from there."""
+
+    def __init__(self) -> None:
+        super().__init__(_CountingSelector(self._begin_round))
+        self.round = self._last_round = 0
+
+    def _begin_round(self) -> None:
+        self.round += 1
+        if self.round == self._last_round:
+            self.stop()
+
+    def run_until_before(self, round_number: int) -> None:
+        if self.round < round_number - 1:
+            self._last_round = round_number - 1
+            self.run_forever()
+
+    def run_in_executor(self, _: Any, func: Callable[..., Any], *args: Any) -> Any:  # type: ignore[override]
+        return super().run_in_executor(None, func, *args)
 
 
 class LoopClock:

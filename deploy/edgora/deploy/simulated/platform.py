@@ -27,14 +27,14 @@ from edgora.deploy.scenario import Consortium, Scenario
 from edgora.deploy.setup.run_folder import make_genesis
 from edgora.deploy.simulated.chain import CODE, FakeChain
 from edgora.deploy.simulated.client import SimulatedClient
-from edgora.deploy.simulated.disks import Disks, scratch_folder
+from edgora.deploy.simulated.disks import scratch_folder
 from edgora.deploy.simulated.echo_runner import SPIN_SPEED, EchoRunner
 from edgora.deploy.simulated.idle_time import LoopClock
 from edgora.deploy.simulated.instant_ledger import FakeConsensus, InstantLedger
 from edgora.deploy.simulated.network import Application, Message, Network, Receive, Send
 from edgora.deploy.simulated.seeds import Delays, Entropy, known_sealing_key
 from edgora.market.machine import Market
-from edgora.node.api_node import ApiNode, Ports, TaskRunnerFactory, create_runner, engine_generation
+from edgora.node.api_node import ApiNode, Disk, Ports, TaskRunnerFactory, create_runner, engine_generation, open_disk
 from edgora.node.data.records import NodeKeys
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.host.machine import Machine
@@ -160,6 +160,7 @@ class SimulatedPlatform:
         self.hooks = defaultdict[int, Hooks](Hooks)
         self.on_runner: Callable[[Runner], object] = _unchanged
         """Gets the runner of each node that starts."""
+        self.open_disk: Callable[[NodeSettings], Disk] = open_disk
         self.nodes: list[ApiNode] = []
         self.clients: list[httpx2.AsyncClient] = []
         """Plain HTTP to each node."""
@@ -205,7 +206,7 @@ class SimulatedPlatform:
         return ServerMetadata(self.urls[index], self.urls[index], self.sealing[index].public.spki, _link_key(index))
 
     async def __aenter__(self) -> Self:
-        self.disks = Disks(self._exits.enter_context(scratch_folder()))
+        self._folder = self._exits.enter_context(scratch_folder())
         self._exits.push_async_callback(self._stop)
         try:
             for index in range(len(self.signing)):
@@ -220,7 +221,7 @@ class SimulatedPlatform:
     @property
     def folder(self) -> Path:
         """Where all nodes keep what they store."""
-        return self.disks.folder
+        return self._folder
 
     def _all_sell(self) -> bool:
         market = self.ledger.market
@@ -277,7 +278,7 @@ class SimulatedPlatform:
             peer_api=partial(PeerHttp, self.network.transport(address_of(index))),
             measure_core=lambda: self._core_speed,
             audit_chains=open_audit_chains,
-            disk=self.disks.open,
+            disk=self.open_disk,
             machine=_MACHINE,
         )
         node = ApiNode(
