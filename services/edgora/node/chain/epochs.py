@@ -5,6 +5,7 @@ handover to the contract, so the validators take turns. While the contract is in
 calls to the chain.
 """
 
+import asyncio
 import logging
 
 from edgora.node.duties.turns import Turns
@@ -35,7 +36,7 @@ class EpochDuty:
         """Check whether the contract is behind the ledger, until cancelled."""
         while True:
             await self.advance_if_due()
-            await self._member.wait_for_block(POLL_S)
+            await asyncio.sleep(POLL_S)
 
     async def advance_if_due(self) -> None:
         """Advance the contract by one epoch, if it is behind and our turn has come."""

@@ -23,6 +23,8 @@ __all__ = ["Receipts"]
 
 _PAUSE_S = 0.2
 """The pause after a look-up, which takes two requests."""
+_BUSY_PAUSE_S = 5
+"""The same while tasks run, and nobody waits for a receipt. A look-up costs a node as much as a small task does."""
 _FAILURE_PAUSE_S = 10
 _RETRY_S, _MAX_RETRY_S = 10, 3_600
 """The first and the longest time for which a record is not looked up again. It doubles with each failure."""
@@ -41,7 +43,7 @@ class _Subject(NamedTuple):
 
 
 class Receipts:
-    """The duty that looks up receipts, one at a time: batches before transfers, and the newest first."""
+    """The duty that looks up receipts, one at a time: batches, then transfers that were asked for, and the newest first."""
 
     name = "receipts"
 
@@ -53,6 +55,8 @@ class Receipts:
         """The queue: for each subject, an event that is set after its look-up."""
         self._retries = BoundedMap[_Subject, tuple[float, int]](_MAX_WANTED)
         """When a subject's look-up last failed, and the seconds until another may follow."""
+        self._asked: set[_Subject] = set()
+        """The transfers in the queue that a client has asked for."""
         self._last_transfer = self._archive.totals.transfers
         self._has_work = asyncio.Event()
         member.follower.listen(self._observe_block)
@@ -69,17 +73,23 @@ class Receipts:
             for batch, record in missing.items():  # a listing has copies
                 record.receipt = (self._record(batch) or record).receipt
 
-    def want_transfers(self, numbers: Iterable[int]) -> None:
-        for number in numbers:
+    def want_transfers(self, numbers: Iterable[int], *, is_asked: bool = True) -> None:
+        for transfer in (_Subject(False, number) for number in numbers):
             if len(self._wanted) < _MAX_WANTED // 2:  # so that no batch is pushed out
-                self._want(_Subject(False, number))
+                self._want(transfer)
+            if is_asked and transfer in self._wanted:
+                self._asked.add(transfer)
+                self._has_work.set()
+
+    def _is_awaited(self, subject: _Subject) -> bool:
+        return subject.is_batch or subject in self._asked
 
     async def run(self) -> None:
         while True:
             while not self._wanted:
                 self._has_work.clear()
                 await self._has_work.wait()
-            subject, pause_s = max(self._wanted), _PAUSE_S
+            subject, pause_s = max(self._wanted, key=lambda each: (self._is_awaited(each), each)), _PAUSE_S
             done = self._wanted[subject]
             try:
                 await self._look_up(subject)
@@ -91,8 +101,12 @@ class Receipts:
                 pause_s = _FAILURE_PAUSE_S
             finally:
                 self._wanted.pop(subject, None)
+                self._asked.discard(subject)
                 done.set()
             await asyncio.sleep(pause_s)
+            if self._member.market.execution.state.assigned and not any(map(self._is_awaited, self._wanted)):
+                self._has_work.clear()
+                await wait_at_most(_BUSY_PAUSE_S, self._has_work.wait())
 
     def _observe_block(self, block: AppliedBlock) -> None:
         for item in block.events:
@@ -101,7 +115,7 @@ class Receipts:
                 if record is not None and record.receipt is None:  # a start replays blocks
                     self._want(_Subject(True, item.event.batch_id))
         seen, self._last_transfer = self._last_transfer, self._archive.totals.transfers
-        self.want_transfers(range(self._last_transfer, seen, -1))
+        self.want_transfers(range(self._last_transfer, seen, -1), is_asked=False)
 
     def _want(self, subject: _Subject) -> None:
         retry = self._retries.get(subject)
