@@ -241,6 +241,18 @@ def test_what_cannot_fit_or_changes_on_its_way_is_refused_unpaid(platform, edge)
     assert (small, type(large), tasks(platform)) == (3, TooLarge, 1)
 
 
+def test_chunks_travel_in_runs_and_singly_with_servers_of_0_4_0(edge, uploaded, monkeypatch):
+    values, read, counts = np.arange(2_200_000), Files.read_chunk, []
+    monkeypatch.setattr(Files, "read_chunk", lambda *given: counts.append(given[3]) or read(*given))
+    np.testing.assert_array_equal(edge.call(np.asarray, values, expected_seconds=20), values)
+    assert (max(uploaded) > 2**21, max(counts)) == (True, 4)
+    uploaded.clear()
+    monkeypatch.setattr("edgora.node.api.routes.files.MAX_RUN_CHUNKS", 1)
+    monkeypatch.setattr(Files, "read_chunk", lambda *given: read(*given[:3]))
+    np.testing.assert_array_equal(edge.call(np.asarray, -values, expected_seconds=20), -values)
+    assert max(uploaded) < 2**21
+
+
 def test_the_passes_of_sha256_over_data_that_goes_there_and_back(edge, monkeypatch):
     sizes, real = [], hashlib.sha256
 

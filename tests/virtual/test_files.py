@@ -105,6 +105,21 @@ def test_a_broken_connection_only_delays_an_upload(user: User) -> None:
     assert user.platform.get(f"/v1/files/0x{uploaded.id.hex()}").json()["missing"] == []
 
 
+def test_behind_a_proxy_that_takes_one_chunk_an_upload_sends_one_at_a_time(user: User) -> None:
+    class Proxy(Link):
+        refused = 0
+
+        def handle_request(self, request: httpx2.Request) -> httpx2.Response:
+            if len(request.content) < 2 * MIB:
+                return super().handle_request(request)
+            self.refused += 1
+            return httpx2.Response(413)
+
+    user.path.write_bytes(bytes(24 * MIB))
+    assert user.upload(proxy := Proxy()).sent == 24 * MIB
+    assert proxy.refused <= 4
+
+
 def test_a_file_that_changed_after_an_interruption_shares_nothing_with_its_first_version(user: User) -> None:
     before, after = full_from(2), Link()
     with pytest.raises(NoSpace):

@@ -41,9 +41,9 @@ class FileCipher:
         self._seals: dict[int, tuple[bytes, bytes]] = {}
         """The nonce and the tag of each chunk that was sealed, by index."""
 
-    def seal(self, index: int, plaintext: bytes) -> bytes:
+    def seal(self, index: int, plaintext: bytes | memoryview) -> bytes:
         if self._aead is None:
-            return plaintext
+            return bytes(plaintext)
         if index in self._seals:
             # Hashing is most of the work. The same tag shows that the plaintext is the same, and so is its nonce. With
             # another tag the ciphertext has reused a nonce, and never leaves this method.
@@ -53,7 +53,7 @@ class FileCipher:
                 return nonce + sealed
         return b"".join(self._seal(self._aead, index, plaintext, sha256(plaintext).digest()))
 
-    def hashes(self, index: int, plaintext: bytes, digest: bytes = b"") -> tuple[bytes, bytes]:
+    def hashes(self, index: int, plaintext: bytes | memoryview, digest: bytes = b"") -> tuple[bytes, bytes]:
         """Return the SHA-256 of the plaintext, and that of its chunk. `digest` is the first, if that is known."""
         digest = digest or sha256(plaintext).digest()
         if self._aead is None:
@@ -63,19 +63,21 @@ class FileCipher:
         of_chunk.update(sealed)
         return digest, of_chunk.digest()
 
-    def _seal(self, aead: AESGCM, index: int, plaintext: bytes, digest: bytes) -> tuple[bytes, bytes]:
+    def _seal(self, aead: AESGCM, index: int, plaintext: bytes | memoryview, digest: bytes) -> tuple[bytes, bytes]:
         position = index.to_bytes(4, "big")
         nonce = hmac.digest(self._nonce_key, position + digest, "sha256")[:_NONCE_BYTES]
         sealed = aead.encrypt(nonce, plaintext, position)
         self._seals[index] = nonce, sealed[-_TAG_BYTES:]
         return nonce, sealed
 
-    def open(self, index: int, chunk: bytes) -> bytes:
+    def open(self, index: int, chunk: bytes | memoryview) -> bytes:
         """Raises Tampered if the chunk was changed, or was sealed with another key or for another place."""
         if self._aead is None:
-            return chunk
+            return bytes(chunk)
         try:
-            return self._aead.decrypt(chunk[:_NONCE_BYTES], memoryview(chunk)[_NONCE_BYTES:], index.to_bytes(4, "big"))
+            return self._aead.decrypt(
+                bytes(chunk[:_NONCE_BYTES]), memoryview(chunk)[_NONCE_BYTES:], index.to_bytes(4, "big")
+            )
         except (InvalidTag, ValueError):
             raise Tampered(f"chunk {index} does not open with the file's key") from None
 
@@ -85,12 +87,12 @@ class SealedBytes:
 
     def __init__(self, plaintext: bytes, key: bytes, *, is_compared: bool = True) -> None:
         """Unless it `is_compared` with another server's, `key` must seal no other plaintext: the nonces then only count."""
-        self._plaintext, self._cipher = plaintext, FileCipher(key)
+        self._plaintext, self._cipher = memoryview(plaintext), FileCipher(key)
         digest, chunks = b"" if is_compared else bytes(32), range(chunk_count(len(plaintext)))
         hashes = b"".join(self._cipher.hashes(index, self._plain(index), digest)[1] for index in chunks)
         self.manifest = Manifest.of(len(plaintext), hashes, sealed=True)
 
-    def _plain(self, index: int) -> bytes:
+    def _plain(self, index: int) -> memoryview:
         return self._plaintext[index * CHUNK_BYTES : (index + 1) * CHUNK_BYTES]
 
     def chunk(self, index: int) -> bytes:

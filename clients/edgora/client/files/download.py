@@ -11,7 +11,7 @@ from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Together
 from edgora.crypto.files import FileCipher
 from edgora.crypto.results import referenced_file
 from edgora.crypto.seal import Envelope, SealError
-from edgora.wire.errors import Refused, Unavailable, WireError
+from edgora.wire.errors import EdgoraError, Refused, Unavailable, WireError
 from edgora.wire.tasks.files import Manifest, chunk_path, manifest_path
 
 __all__ = ["download_result"]
@@ -56,42 +56,60 @@ def download_result(
     order.sort(key=lambda url: url != holder)
     cipher, window, output = FileCipher(key), Window(), BytesIO()
 
-    def open_chunk(index: int, chunk: bytes) -> bytes | SealError | None:
-        if len(chunk) != manifest.span(index)[1]:
-            return None
-        try:
-            return cipher.open(index, chunk) if is_right or manifest.matches(index, chunk) else None
-        except SealError as error:
-            return error if manifest.matches(index, chunk) else None
+    def open_run(run: range, body: bytes) -> list[bytes]:
+        """Return the plaintexts up to the first chunk that the node has left out or falsified."""
+        opened = []
+        for index, chunk in manifest.cut(run.start, body).items():
+            if index not in run or len(chunk) != manifest.span(index)[1]:
+                break
+            if not (is_right or manifest.matches(index, chunk)):
+                break
+            try:
+                opened.append(cipher.open(index, chunk))
+            except SealError:
+                if manifest.matches(index, chunk):
+                    raise
+                break
+        return opened
 
-    def fetch(index: int) -> Flow[tuple[str, bytes | SealError | None]]:
+    def fetch_some(run: range) -> Flow[list[bytes]]:
         for attempt in range(_PASSES):
-            yield Pause(_PAUSE_MS * attempt)
-            for url in order:
-                reply = yield Http(
-                    "GET", url + chunk_path(file_id, index), headers=session.headers, timeout_ms=CHUNK_TIMEOUT_MS
-                )
-                if isinstance(reply, Reply) and reply.status == HTTPStatus.OK:
-                    opened = yield from in_thread(partial(open_chunk, index, reply.body))
-                    if opened is not None:
-                        return url, opened
-        return "", None
+            if attempt:
+                yield Pause(_PAUSE_MS * attempt)
+            for url in tuple(order):
+                path = chunk_path(file_id, run.start, len(run))
+                reply = yield Http("GET", url + path, headers=session.headers, timeout_ms=CHUNK_TIMEOUT_MS)
+                if not isinstance(reply, Reply) or reply.status != HTTPStatus.OK:
+                    run = run[:1]  # the link may have become slow
+                elif opened := (yield from in_thread(partial(open_run, run, reply.body))):
+                    order.insert(0, order.pop(order.index(url)))
+                    return opened
+        raise Unavailable(f"no node gives chunk {run.start} of the result", field="result", fix="ask again later")
+
+    def fetch(run: range) -> Flow[list[bytes] | EdgoraError]:
+        opened: list[bytes] = []
+        try:
+            while len(opened) < len(run):
+                opened += yield from fetch_some(run[len(opened) :])
+        except EdgoraError as error:
+            return error
+        return opened
 
     meter = Meter("downloading", "the result", size, (yield Now()))
-    remaining = range(manifest.chunks)
+    remaining, arrived = range(manifest.chunks), list[bytes]()
     while remaining:
         began_ms = yield Now()
-        batch, remaining = remaining[: window.chunks], remaining[window.chunks :]
-        fetched = yield Together([fetch(index) for index in batch])
-        for index, (url, opened) in zip(batch, fetched, strict=True):
-            if opened is None:
-                raise Unavailable(f"no node gives chunk {index} of the result", field="result", fix="ask again later")
-            if isinstance(opened, SealError):
+        runs, remaining = window.runs(remaining), remaining[window.chunks :]
+        # New memory is slow, so the last window is copied into it while the node sends this one.
+        *fetched, _ = yield Together([*map(fetch, runs), in_thread(partial(output.writelines, arrived))])
+        arrived = []
+        for opened in fetched:
+            if isinstance(opened, EdgoraError):
                 raise opened
-            output.write(opened)
-            order.insert(0, order.pop(order.index(url)))
+            arrived += opened
         window.adapt((yield Now()) - began_ms, failed=False)
-        yield from meter.tell(output.tell())
+        yield from meter.tell(output.tell() + sum(map(len, arrived)))
+    output.writelines(arrived)
     whole = output.getvalue()  # hands its buffer over without a copy
     if is_right is None or (yield from in_thread(partial(is_right, whole))):
         return whole

@@ -1,17 +1,18 @@
 """What uploads and downloads share: how many chunks travel at once, and how progress is told."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 from edgora.client.network.steps import Flow, InThread, Now, Tell
-from edgora.wire.tasks.files import reuse_chunk_memory
+from edgora.wire.tasks.files import MAX_RUN_CHUNKS, reuse_chunk_memory, run_from
 
 __all__ = ["CHUNK_TIMEOUT_MS", "Meter", "Window", "in_thread", "shown_bytes"]
 
 T = TypeVar("T")
 CHUNK_TIMEOUT_MS = 50_000
 """A little more than a node waits for one chunk."""
-_MAX_WINDOW = 8
+_REQUESTS = 4
+_MAX_WINDOW = _REQUESTS * MAX_RUN_CHUNKS
 _QUICK_MS, _SLOW_MS = 1_000, 4_000
 _TELL_EVERY_MS = 250
 
@@ -24,9 +25,17 @@ def in_thread(call: Callable[[], T]) -> Flow[T]:
 class Window:
     """The number of chunks in flight. Many hide a fast link's latency; on a slow link all of them would time out."""
 
-    def __init__(self) -> None:
+    def __init__(self, run_chunks: int = MAX_RUN_CHUNKS) -> None:
         reuse_chunk_memory()
-        self.chunks = 2
+        self.chunks, self.run_chunks = 2, run_chunks
+
+    def runs(self, wanted: Sequence[int]) -> list[range]:
+        """Return the first of the wanted chunks, as one run for each request."""
+        left, runs = set(wanted[: self.chunks]), []
+        while left:
+            runs.append(run_from(min(left), left, max(1, min(self.run_chunks, self.chunks // _REQUESTS))))
+            left.difference_update(runs[-1])
+        return runs
 
     def adapt(self, took_ms: int, *, failed: bool) -> None:
         if failed or took_ms > _SLOW_MS:

@@ -18,7 +18,7 @@ from edgora.client.keys.file_memory import KnownFile
 from edgora.client.network.nodes import ask, connect, decode_reply
 from edgora.client.network.steps import Entropy, Flow, Http, Now, Pause, Tell, Together, Unreachable
 from edgora.crypto.files import KEY_BYTES, FileCipher
-from edgora.wire.errors import EdgoraError, NoSpace, NotFound, TooMany, Unavailable
+from edgora.wire.errors import EdgoraError, NoSpace, NotFound, TooLarge, TooMany, Unavailable
 from edgora.wire.problems import error_from_response
 from edgora.wire.rest.files import StoredFile
 from edgora.wire.tasks.files import CHUNK_BYTES, MEDIA_TYPE, Manifest, chunk_count, chunk_path, file_path
@@ -171,9 +171,9 @@ def _upload(session: Session, file: LocalFile, manifest: Manifest, cipher: FileC
     """Return the number of bytes sent."""
     sent: list[int] = []
     for _ in range(_MAX_STARTS):
-        missing = yield from _put_manifest(session, manifest, url)
+        stored = yield from _put_manifest(session, manifest, url)
         try:
-            yield from _put_chunks(session, file, manifest, cipher, url, missing, sent)
+            yield from _put_chunks(session, file, manifest, cipher, url, stored, sent)
         except NotFound:
             continue
         sent_bytes = sum(map(manifest.plain_length, sent))
@@ -183,13 +183,13 @@ def _upload(session: Session, file: LocalFile, manifest: Manifest, cipher: FileC
     raise Unavailable(f"{url} keeps losing {file.label}", field="node", fix="use another node")
 
 
-def _put_manifest(session: Session, manifest: Manifest, url: str) -> Flow[list[int]]:
+def _put_manifest(session: Session, manifest: Manifest, url: str) -> Flow[StoredFile]:
     if session.trust is None:
         yield from connect(session)
     trust, _ = session.known()
     path = f"{file_path(manifest.id)}?{session.wallet.upload_query(trust.domain, manifest.id)}"
     reply = yield from ask(session, "PUT", path, manifest.packed, content_type=MEDIA_TYPE, node=url)
-    return sorted(set(decode_reply(reply, StoredFile).missing).intersection(range(manifest.chunks)))
+    return decode_reply(reply, StoredFile)
 
 
 def _put_chunks(
@@ -198,21 +198,22 @@ def _put_chunks(
     manifest: Manifest,
     cipher: FileCipher,
     url: str,
-    missing: list[int],
+    stored: StoredFile,
     sent: list[int],
 ) -> Flow[None]:
-    """Send the `missing` chunks, and add them to `sent`. Raises NotFound if the node no longer knows the file."""
-    window = Window()
+    """Send the missing chunks, and add them to `sent`. Raises NotFound if the node no longer knows the file."""
+    window, missing = Window(stored.run_chunks), sorted(set(stored.missing).intersection(range(manifest.chunks)))
 
-    def put(index: int) -> Flow[EdgoraError | None]:
-        chunk = yield from in_thread(lambda: cipher.seal(index, file.read_chunk(index)))
-        target = url + chunk_path(manifest.id, index)
-        reply = yield Http("PUT", target, chunk, MEDIA_TYPE, session.headers, CHUNK_TIMEOUT_MS)
+    def put(run: range) -> Flow[EdgoraError | None]:
+        body = yield from in_thread(lambda: b"".join([cipher.seal(index, file.read_chunk(index)) for index in run]))
+        target = url + chunk_path(manifest.id, run.start)
+        reply = yield Http("PUT", target, body, MEDIA_TYPE, session.headers, CHUNK_TIMEOUT_MS)
         if isinstance(reply, Unreachable):
             return Unavailable(f"the upload of {file.label} to {url} broke off: {reply.reason}", field="node")
         if reply.status < 300:
             return None
-        if not manifest.matches(index, chunk):  # a change that the file's times do not show
+        # The file's times do not show every change.
+        if not all(manifest.matches(index, chunk) for index, chunk in manifest.cut(run.start, body).items()):
             yield from in_thread(partial(session.files.forget, session.wallet.address, file.fingerprint))
             raise changed_error(file.label)
         return error_from_response(reply.status, reply.body, f"PUT {target}")
@@ -223,9 +224,10 @@ def _put_chunks(
     while missing:
         began_ms = yield Now()
         batch, missing = missing[: window.chunks], missing[window.chunks :]
-        outcomes: list[EdgoraError | None] = yield Together([put(index) for index in batch])
+        runs = window.runs(batch)
+        outcomes: list[EdgoraError | None] = yield Together([put(run) for run in runs])
         now_ms = yield Now()
-        failed = {index: error for index, error in zip(batch, outcomes, strict=True) if error is not None}
+        failed = {index: error for run, error in zip(runs, outcomes, strict=True) if error is not None for index in run}
         for index in set(batch) - failed.keys():
             sent.append(index)
             done += manifest.plain_length(index)
@@ -235,6 +237,9 @@ def _put_chunks(
         for error in failed.values():
             if isinstance(error, NoSpace | NotFound):
                 raise error
+            if isinstance(error, TooLarge) and len(runs) < len(batch):  # a proxy in front of it may take less
+                window.run_chunks = 1
+                continue
             is_alone = len(batch) == 1  # several at once may be too much for the link
             if not isinstance(error, Unavailable | TooMany) or (is_alone and now_ms - progress_ms > _STALL_MS):
                 fix = "nothing was paid; submit again, and the upload goes on where it stopped"

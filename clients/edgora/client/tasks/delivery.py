@@ -400,8 +400,9 @@ def _is_certified(ticket: Ticket, certified: CertifiedResult, output: bytes) -> 
 
 
 def _holder_urls(session: Session, holders: Sequence[int]) -> Flow[list[str]]:
+    """The first of the holders is the executor, which alone still has the result in its cache."""
     platform = yield from get_listing(session, CACHE_TTL_MS)
-    servers = sorted(platform.servers, key=lambda server: server.id not in holders)
+    servers = sorted(platform.servers, key=lambda server: (server.id != holders[0], server.id not in holders))
     return [url for server in servers if (url := server_url(session, server)) is not None] + session.nodes
 
 

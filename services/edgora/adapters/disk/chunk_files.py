@@ -83,7 +83,7 @@ class ChunkFiles:
     def touch(self, manifest: Manifest, now_ms: int) -> None:
         os.utime(self._path(manifest), (now_ms / 1000, now_ms / 1000))
 
-    def write(self, manifest: Manifest, index: int, chunk: bytes) -> None:
+    def write(self, manifest: Manifest, index: int, chunk: bytes | memoryview) -> None:
         with self._open(manifest, os.O_WRONLY) as descriptor:
             _write_all(descriptor, chunk, start := _HEADER.size + len(manifest.packed) + manifest.span(index)[0])
             if sys.platform == "linux":  # it then begins to write, while the next chunks arrive
@@ -122,7 +122,7 @@ class ChunkFiles:
         return trash
 
 
-def _write_all(descriptor: int, data: bytes, offset: int) -> None:
+def _write_all(descriptor: int, data: bytes | memoryview, offset: int) -> None:
     written = 0
     while written < len(data):  # a disk that fills up takes a part, and fails the next call
         written += os.pwrite(descriptor, memoryview(data)[written:], offset + written)

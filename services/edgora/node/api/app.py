@@ -22,7 +22,7 @@ from edgora.node.host.settings import LimitSettings
 from edgora.node.limits.rate_limits import TokenBuckets
 from edgora.own_hosts import OwnHosts, OwnHostsMiddleware
 from edgora.wire import rest
-from edgora.wire.tasks.files import MAX_CHUNK_BYTES, MAX_MANIFEST_BYTES
+from edgora.wire.tasks.files import MAX_CHUNK_BYTES, MAX_MANIFEST_BYTES, MAX_RUN_CHUNKS
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 
 __all__ = ["build_app", "prepare_schemas"]
@@ -46,7 +46,7 @@ _BODY_RULES = (
     BodyRule(re.compile(f"/v1/inputs/{_HEX}"), 23 * 1024 * 1024, max_in_memory=1),
     BodyRule(re.compile(f"/v1/modules/{_HEX}"), RUNTIMES[WASI].module_bytes, max_in_memory=1),
     BodyRule(re.compile(f"/v1/files/{_HEX}"), MAX_MANIFEST_BYTES),
-    BodyRule(re.compile(f"/v1/files/{_HEX}/chunks/[0-9]+"), MAX_CHUNK_BYTES),
+    BodyRule(re.compile(f"/v1/files/{_HEX}/chunks/[0-9]+"), MAX_RUN_CHUNKS * MAX_CHUNK_BYTES),
     BodyRule(re.compile("/v1/tx"), 64 * 1024),
     BodyRule(re.compile("/v1/txs"), 8 * 1024 * 1024),
 )

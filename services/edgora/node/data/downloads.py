@@ -18,15 +18,25 @@ from edgora.ports.clock import Clock
 from edgora.ports.files import PeerApi
 from edgora.wire.encoding.hashing import keccak_large
 from edgora.wire.errors import Conflict, NoSpace, Refused, Unavailable, WireError
-from edgora.wire.tasks.files import CHUNK_BYTES, MAX_MANIFEST_BYTES, Manifest, chunk_path, manifest_path
+from edgora.wire.tasks.files import (
+    CHUNK_BYTES,
+    MAX_MANIFEST_BYTES,
+    MAX_RUN_CHUNKS,
+    Manifest,
+    chunk_path,
+    manifest_path,
+    run_from,
+)
 
 __all__ = ["Downloads"]
 
 _SERVERS_AT_ONCE = 3
 _REQUESTS_PER_SERVER = 2
-"""One chunk is on its way while the other is checked and written."""
+"""One run of chunks is on its way while the other is checked and written."""
 _CHUNK_TIMEOUT_S = 32.0
 """Two chunks at 64 KiB a second, the least that a node asks of its own clients."""
+_QUICK_MS = 250
+"""A server that has taken less for each chunk is asked for several at once."""
 _MANIFEST_TIMEOUT_S = 5.0
 _MAX_MISSES = 32
 """A server that has failed on this many chunks of a file is not asked for the rest."""
@@ -46,6 +56,7 @@ class _Holder:
     """Why it is not asked again; empty as long as it is."""
     silent_ms: int | None = None
     """When it last gave no answer."""
+    is_quick: bool = False
 
 
 class Downloads:
@@ -109,14 +120,14 @@ class Downloads:
 
     async def _fetch_from(self, file: KeptFile, holders: Sequence[_Holder], on_chunk: Callable[[], None]) -> None:
         """Return when no chunk is missing, or when no holder can give another."""
-        requests: dict[asyncio.Task[None], tuple[_Holder, int]] = {}
+        requests: dict[asyncio.Task[None], tuple[_Holder, range]] = {}
         try:
             while file.missing:
                 useful = [holder for holder in holders if not holder.failure and file.missing - holder.lacks]
                 steady = [holder for holder in useful if holder.silent_ms is None][:_SERVERS_AT_ONCE]
                 for holder in (*steady, *(holder for holder in useful if holder.silent_ms is not None)):
-                    while (index := _next_chunk(file, holder, requests.values())) is not None:
-                        requests[asyncio.create_task(self._fetch_chunk(file, index, holder))] = holder, index
+                    while run := _next_run(file, holder, requests.values()):
+                        requests[asyncio.create_task(self._fetch_run(file, run, holder))] = holder, run
                 if not requests:
                     return
                 done, _ = await asyncio.wait(requests, timeout=_POLL_S, return_when=asyncio.FIRST_COMPLETED)
@@ -137,17 +148,20 @@ class Downloads:
             if holder.silent_ms is not None and holder.silent_ms <= due_ms and len(holder.lacks) < _MAX_MISSES:
                 holder.failure = ""
 
-    async def _fetch_chunk(self, file: KeptFile, index: int, holder: _Holder) -> None:
-        _, length = file.manifest.span(index)
+    async def _fetch_run(self, file: KeptFile, run: range, holder: _Holder) -> None:
+        manifest, began_ms = file.manifest, self._clock.now_ms()
+        path, length = chunk_path(manifest.id, run.start, len(run)), sum(manifest.span(index)[1] for index in run)
         try:
-            chunk = await self._get(holder.server, chunk_path(file.manifest.id, index), length, _CHUNK_TIMEOUT_S)
-            await self._files.add_chunk(file, index, lambda: chunk)
+            chunks = manifest.cut(run.start, await self._get(holder.server, path, length, _CHUNK_TIMEOUT_S))
+            holder.is_quick = self._clock.now_ms() - began_ms < _QUICK_MS * len(chunks)
+            await self._files.add_chunks(file, chunks.items())
         except NoSpace:
             raise
         except Unavailable as error:
             holder.failure, holder.silent_ms = error.detail, self._clock.now_ms()
-        except Refused:  # it lacks this chunk, or sent a wrong one
-            holder.lacks.add(index)
+            holder.is_quick = False
+        except Refused:  # it lacks a chunk, or sent a wrong one
+            holder.lacks.add(min(file.missing.intersection(run), default=run.start))
             if len(holder.lacks) >= _MAX_MISSES:
                 holder.failure = "it lacks or falsifies many chunks"
 
@@ -169,10 +183,11 @@ class Downloads:
         return wasm
 
 
-def _next_chunk(file: KeptFile, holder: _Holder, requests: Collection[tuple[_Holder, int]]) -> int | None:
+def _next_run(file: KeptFile, holder: _Holder, requests: Collection[tuple[_Holder, range]]) -> range | None:
     """Choose what to ask of a holder next. The last chunks are asked of several, in case one never answers."""
-    own = {index for asked, index in requests if asked is holder}
-    if len(own) >= _REQUESTS_PER_SERVER:
+    own = [run for asked, run in requests if asked is holder]
+    if len(own) >= _REQUESTS_PER_SERVER or not (wanted := file.missing.difference(holder.lacks, *own)):
         return None
-    wanted = file.missing - holder.lacks - own
-    return min(wanted - {index for _, index in requests} or wanted, default=None)
+    if unasked := wanted.difference(*(run for _, run in requests)):
+        return run_from(min(unasked), unasked, MAX_RUN_CHUNKS if holder.is_quick and not holder.lacks else 1)
+    return run_from(min(wanted), wanted, 1)

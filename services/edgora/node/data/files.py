@@ -12,11 +12,12 @@ Rule 5: the result of a channel's pack may exceed the quota, because its user ha
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import takewhile
 from typing import Protocol, TypeVar
 
 from edgora.crypto.files import checksum
@@ -223,63 +224,69 @@ class Files:
 
     # ---- chunks
 
-    async def upload_chunk(self, file_id: bytes, index: int, chunk: bytes) -> None:
+    async def upload_chunk(self, file_id: bytes, index: int, run: bytes) -> None:
         file = await self.get(file_id)
-        is_new = index in file.missing
-        await self.add_chunk(file, index, lambda: chunk)
+        _check_index(file.manifest, index)
+        chunks = file.manifest.cut(index, run)
+        is_new = not file.missing.isdisjoint(chunks)
+        await self.add_chunks(file, chunks.items())
         if is_new:
             file.uploaded_ms = self._clock.now_ms()
             self.lease(file)
 
-    async def add_chunk(
-        self, file: KeptFile, index: int, make_chunk: Callable[[], bytes], *, is_own: bool = False
+    async def add_chunks(
+        self, file: KeptFile, chunks: Iterable[tuple[int, bytes | memoryview]], *, is_own: bool = False
     ) -> None:
-        """Store a chunk; `make_chunk` is called in a thread. Raises Refused if it is a wrong one, and NoSpace.
+        """Store chunks with their indices, which are iterated in a thread. Raises Refused at a wrong one, and NoSpace.
 
         `is_own` means that this node has just made the manifest from the same bytes, so they are not hashed again.
         """
-        manifest = file.manifest
-        _check_index(manifest, index)
+        manifest, written = file.manifest, list[int]()
 
         def write() -> None:
-            chunk = make_chunk()
-            if not (is_own or manifest.matches(index, chunk)):
-                detail = f"these {len(chunk)} bytes are not chunk {index} of file 0x{manifest.id.hex()}"
-                raise Refused(detail, field="body", fix="send the chunk whose SHA-256 the manifest lists there")
-            file.checksums[index] = checksum(chunk)
-            if index in file.missing:
-                if self.disk.free_bytes() < DISK_RESERVE:
-                    raise NoSpace("this server's disk is full", fix=_DISK_FIX)
-                self.disk.write(manifest, index, chunk)
-                if file.is_result and not is_own and index % _CACHED_CHUNKS == _CACHED_CHUNKS - 1:
-                    self.disk.uncache(manifest)
+            has_room = self.disk.free_bytes() >= DISK_RESERVE
+            for index, chunk in chunks:
+                if not (is_own or manifest.matches(index, chunk)):
+                    detail = f"these {len(chunk)} bytes are not chunk {index} of file 0x{manifest.id.hex()}"
+                    raise Refused(detail, field="body", fix="send the chunk whose SHA-256 the manifest lists there")
+                file.checksums[index] = checksum(chunk)
+                if index in file.missing:
+                    if not has_room:
+                        raise NoSpace("this server's disk is full", fix=_DISK_FIX)
+                    self.disk.write(manifest, index, chunk)
+                    written.append(index)
+                    if file.is_result and not is_own and index % _CACHED_CHUNKS == _CACHED_CHUNKS - 1:
+                        self.disk.uncache(manifest)
 
         with self.using(file):
             try:
                 await self._in_thread(write)
             except OSError as error:
                 raise _disk_error(error) from None
-            file.missing.discard(index)
+            finally:
+                file.missing.difference_update(written)
             await self._settle(file)
 
-    async def read_chunk(self, file_id: bytes, index: int) -> bytes:
-        """Raises NotFound if the file is not here, and Conflict if only this chunk is not."""
+    async def read_chunk(self, file_id: bytes, index: int, count: int = 1) -> bytes:
+        """Return a run of up to `count` chunks. Raises NotFound without the file, and Conflict without its first chunk."""
         file = await self.get(file_id)
         _check_index(file.manifest, index)
+        present = list(takewhile(lambda at: at not in file.missing, range(index, file.manifest.chunks)[:count]))
 
-        def read() -> bytes | None:
+        def read(at: int) -> bytes:
             with suppress(OSError):
-                chunk = self.disk.read(file.manifest, index)
-                if (found := checksum(chunk)) == file.checksums.get(index) or file.manifest.matches(index, chunk):
-                    file.checksums[index] = found
+                chunk = self.disk.read(file.manifest, at)
+                if (found := checksum(chunk)) == file.checksums.get(at) or file.manifest.matches(at, chunk):
+                    file.checksums[at] = found
                     return chunk
-            return None
+            return b""
 
-        if index not in file.missing:
-            if (chunk := await self._in_thread(read)) is not None:
-                return chunk
+        chunks = await self._in_thread(lambda: list(takewhile(bool, map(read, present)))) if present else []
+        if len(chunks) < len(present):
             self.report_damage(file)
-        raise Conflict(f"this node lacks chunk {index} of that file", field="index", fix="ask another node")
+        if not chunks:
+            raise Conflict(f"this node lacks chunk {index} of that file", field="index", fix="ask another node")
+        return b"".join(chunks)
 
     def report_damage(self, file: KeptFile) -> None:
         """Have the file hashed before its next use. A disk seldom loses just one chunk."""

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from functools import partial
+from itertools import islice
 
 from edgora.crypto.files import SealedBytes
 from edgora.crypto.results import referenced_file
@@ -20,6 +21,7 @@ from edgora.ports.files import ChunkStore, PeerApi
 from edgora.wire.errors import Refused, RuleRefused, TooLarge
 from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.transactions import Offer
+from edgora.wire.tasks.files import MAX_RUN_CHUNKS
 
 __all__ = ["TaskFiles"]
 
@@ -146,9 +148,14 @@ class TaskFiles:
     async def store_result(self, offer_id: bytes, result: SealedBytes) -> None:
         """Write a result that this server computed. Raises NoSpace."""
         file = await self.kept.begin(result.manifest, self._offer_of(offer_id).ue, offer_id)
+        missing = iter(sorted(file.missing))
+
+        async def write() -> None:
+            while run := list(islice(missing, MAX_RUN_CHUNKS)):
+                await self.kept.add_chunks(file, ((index, result.chunk(index)) for index in run), is_own=True)
+
         with self.kept.using(file):
-            for index in sorted(file.missing):
-                await self.kept.add_chunk(file, index, partial(result.chunk, index), is_own=True)
+            await asyncio.gather(write(), write())  # one seals while the other waits for the disk
 
     async def hold_result(self, offer_id: bytes, reference: Envelope, executor: int) -> bool:
         """Fetch a result's file from its executor. Return False if that goes on, and the executor must ask again."""

@@ -17,3 +17,5 @@ class StoredFile:
     chunks: int
     missing: list[int]
     """The chunks that this node lacks, in ascending order. If there are none, the whole file is on its disk."""
+    run_chunks: int = 1
+    """How many consecutive chunks this node takes in one request."""

@@ -7,6 +7,7 @@ Whoever knows an id can check the manifest, and with it every chunk on its own. 
 order. The hash is SHA-256 and not keccak, because processors and browsers compute it several times faster.
 """
 
+from collections.abc import Container
 from dataclasses import dataclass
 from functools import cache
 from hashlib import sha256
@@ -21,6 +22,7 @@ __all__ = [
     "MAX_CHUNKS",
     "MAX_CHUNK_BYTES",
     "MAX_MANIFEST_BYTES",
+    "MAX_RUN_CHUNKS",
     "MEDIA_TYPE",
     "Manifest",
     "chunk_count",
@@ -28,14 +30,17 @@ __all__ = [
     "file_path",
     "manifest_path",
     "reuse_chunk_memory",
+    "run_from",
 ]
 
 CHUNK_BYTES = 2**20
-"""The plaintext in one chunk. A request's overhead is small against it, and decrypting it takes under a millisecond."""
+"""The plaintext in one chunk. Decrypting it takes under a millisecond."""
 _SEAL_BYTES = 12 + 16  # nonce and tag
 _HASH_BYTES = 32
 _HEAD = Struct(">BQ")
 MAX_CHUNK_BYTES = CHUNK_BYTES + _SEAL_BYTES
+MAX_RUN_CHUNKS = 4
+"""A run is what one request carries: consecutive chunks, joined. A request costs as much as checking two chunks."""
 MAX_CHUNKS = RUNTIMES[WASI].file_bytes // CHUNK_BYTES
 MAX_MANIFEST_BYTES = _HEAD.size + MAX_CHUNKS * _HASH_BYTES
 MEDIA_TYPE = "application/octet-stream"
@@ -45,13 +50,18 @@ def chunk_count(size: int) -> int:
     return -(-size // CHUNK_BYTES)
 
 
+def run_from(first: int, wanted: Container[int], most: int) -> range:
+    """Return the longest run of at most so many chunks that goes on from `first` with wanted ones."""
+    return range(first, next((index for index in range(first + 1, first + most) if index not in wanted), first + most))
+
+
 @cache
 def reuse_chunk_memory() -> None:
     """Have the C library keep freed chunks. Else it returns each to the system, and new pages cost more than hashing them.
 
     glibc keeps up to twice the largest block that it has seen freed. This one is never touched, so it takes no memory.
     """
-    bytes(16 * CHUNK_BYTES)
+    bytes(30 * CHUNK_BYTES)
 
 
 def file_path(file_id: bytes) -> str:
@@ -62,8 +72,8 @@ def manifest_path(file_id: bytes) -> str:
     return f"{file_path(file_id)}/manifest"
 
 
-def chunk_path(file_id: bytes, index: int) -> str:
-    return f"{file_path(file_id)}/chunks/{index}"
+def chunk_path(file_id: bytes, index: int, count: int = 1) -> str:
+    return f"{file_path(file_id)}/chunks/{index}" + (f"?count={count}" if count > 1 else "")
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -120,7 +130,13 @@ class Manifest:
         """Return the offset and the length of a chunk, if all chunks are joined."""
         return index * (CHUNK_BYTES + self._overhead), self.plain_length(index) + self._overhead
 
-    def matches(self, index: int, chunk: bytes) -> bool:
+    def cut(self, first: int, run: bytes) -> dict[int, memoryview]:
+        """Return the chunks of a run by index, unchecked. Whatever does not fit is part of the last one."""
+        view, step = memoryview(run), CHUNK_BYTES + self._overhead
+        count = max(1, min(-(-len(run) // step), self.chunks - first))
+        return {first + n: view[n * step : (n + 1) * step if n < count - 1 else None] for n in range(count)}
+
+    def matches(self, index: int, chunk: bytes | memoryview) -> bool:
         start = _HEAD.size + index * _HASH_BYTES
         return len(chunk) == self.span(index)[1] and sha256(chunk).digest() == self.packed[start : start + _HASH_BYTES]
 

@@ -111,6 +111,19 @@ async def test_only_the_listed_bytes_are_taken(node: Node) -> None:
     assert len(file.missing) == 5
 
 
+async def test_a_run_of_chunks_ends_before_a_wrong_missing_or_damaged_one(node: Node) -> None:
+    file, chunks = await node.upload([]), list(map(FILE.chunk, range(5)))
+    with pytest.raises(Refused, match="not chunk 2"):
+        await node.files.upload_chunk(ID, 0, chunks[0] + chunks[1] + chunks[3])
+    await node.files.upload_chunk(ID, 3, chunks[3] + chunks[4])
+    assert file.missing == {2}
+    assert await node.files.read_chunk(ID, 0, 4) == chunks[0] + chunks[1]
+    assert await node.files.read_chunk(ID, 3, 4) == chunks[3] + chunks[4]
+    node.damage(1)
+    assert await node.files.read_chunk(ID, 0, 4) == chunks[0]
+    assert (await node.upload([])).missing == {1, 2}
+
+
 async def test_a_chunk_that_the_disk_damaged_is_not_served_and_is_asked_for_again(node: Node) -> None:
     await node.upload()
     node.damage(3)
@@ -386,11 +399,12 @@ class SimulatedHolder:
             await asyncio.sleep(0)
         if path.endswith("manifest"):
             return FILE.manifest.packed
-        index = int(path.rpartition("/")[2])
-        if index in self.lost:
+        first, _, count = path.rpartition("/")[2].partition("?count=")
+        run = list(itertools.takewhile(lambda at: at not in self.lost, range(int(first), 5)[: int(count or 1)]))
+        if not run:
             raise Conflict("it lacks that part")
-        chunk = await self.node.files.read_chunk(ID, index)
-        return chunk[:-1] + bytes([chunk[-1] ^ 1]) if index in self.wrong else chunk
+        chunks = FILE.manifest.cut(run[0], await self.node.files.read_chunk(ID, run[0], len(run)))
+        return b"".join(bytes(len(chunk)) if index in self.wrong else chunk for index, chunk in chunks.items())
 
 
 @pytest.mark.parametrize("seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(3, 20))])

@@ -1,6 +1,6 @@
 """The files of a function's task: those that hold its large values, and those that it writes."""
 
-# ruff: noqa: PTH103, PTH104, PTH113, PTH116, PTH120 - pathlib takes long to import
+# ruff: noqa: PTH103, PTH104, PTH107, PTH113, PTH116, PTH120 - pathlib takes long to import
 
 import io
 import os
@@ -11,6 +11,7 @@ from edgora.client.functions.guest.calls import choices
 MOVED = ".edgora/written"
 """Servers return nothing below /tmp, so what the caller may want from there is moved to this folder."""
 _given: dict[str, object] = {}
+_read: set[str] = set()
 
 
 class Joined(io.RawIOBase):
@@ -28,10 +29,17 @@ class Joined(io.RawIOBase):
             self._file.close()
             piece = self._pieces.pop()
             self._file = io.BytesIO(piece) if isinstance(piece, bytes) else io.FileIO(choices["root"] + piece)
+            _read.update([piece] if isinstance(piece, str) else [])
         return int(count)
 
     def close(self) -> None:
         self._file.close()
+
+
+def remove_values() -> None:
+    """Give the function the memory of the files that its values have come from."""
+    while _read:
+        os.remove(choices["root"] + _read.pop())
 
 
 def _versions() -> dict[str, object]:

@@ -248,14 +248,16 @@ class _NativeProcess:
 
 
 def _packed(stdout: io.FileIO, most_bytes: int, rest: ProgramOutput) -> bytes:
-    """A large stdout is read straight into its place, because new memory costs more than hashing it does."""
+    """A large stdout is moved into its place piece by piece, because new memory costs more than hashing it does."""
     if (size := min(size_of(stdout), most_bytes)) < _PIECE_BYTES:
         return msgspec.structs.replace(rest, stdout=content_of(stdout, size)).pack()
     head, tail = rest.frame(size)
     packed = io.BytesIO(bytes(len(head) + size + len(tail)))
     with packed.getbuffer() as view:
         view[: len(head)], view[-len(tail) :] = head, tail
-        os.preadv(stdout.fileno(), [view[len(head) : -len(tail)]], 0)
+        for start in reversed(range(0, size, _PIECE_BYTES)):
+            os.preadv(stdout.fileno(), [view[len(head) : -len(tail)][start : start + _PIECE_BYTES]], start)
+            stdout.truncate(start)
     return packed.getvalue()
 
 

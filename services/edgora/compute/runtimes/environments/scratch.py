@@ -23,6 +23,7 @@ ENTRY_BYTES: Final = 4096
 """What a file or folder counts beside its content."""
 _MEMORY: Final = Path("/dev/shm")  # noqa: S108 - in a private folder
 _PREFIX: Final = "edgora-tasks-"
+_MOVED_BYTES: Final = 2**20
 _GIVEN_NS: Final = 946_684_800 * 10**9
 """The time of the files that a task is given. One with another time has been written."""
 
@@ -61,16 +62,23 @@ class Scratch:
         self._given: dict[str, int] = {}
 
     def fill(self, tree: io.FileIO, listing_bytes: int) -> None:
-        offset = listing_bytes
-        for name, size in msgspec.msgpack.decode(os.pread(tree.fileno(), listing_bytes, 0)):
+        """Move the files out of `tree`. It shrinks from its end meanwhile, so that nothing is in memory twice."""
+        listing = msgspec.msgpack.decode(os.pread(tree.fileno(), listing_bytes, 0))
+        offset = listing_bytes + sum(size or 0 for _, size in listing)
+        for name, size in listing:  # a folder lists its names in an order that follows from this one
             path = self.path / name
             (path if size is None else path.parent).mkdir(parents=True, exist_ok=True)
             if size is not None:
+                path.touch()
+        for name, size in reversed(listing):
+            if size is not None:
+                path, offset = self.path / name, offset - size
                 with path.open("wb", buffering=0) as file:
-                    while file.tell() < size and (
-                        count := os.sendfile(file.fileno(), tree.fileno(), offset, size - file.tell())
-                    ):
-                        offset += count
+                    for start in reversed(range(0, size, _MOVED_BYTES)):
+                        file.seek(start)
+                        while os.sendfile(file.fileno(), tree.fileno(), offset + file.tell(), _MOVED_BYTES):
+                            pass
+                        tree.truncate(offset + start)
                 os.utime(path, ns=(_GIVEN_NS, _GIVEN_NS))
                 self._given[name] = path.stat().st_ino
 

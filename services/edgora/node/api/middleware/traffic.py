@@ -10,6 +10,7 @@ import re
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, asynccontextmanager
 from io import BytesIO
+from itertools import pairwise
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import NamedTuple
@@ -30,6 +31,7 @@ MIN_OCTETS_PER_S = 64 * 1024
 """The minimum transfer rate. The timeout grows by the time that the bytes take at this rate."""
 REQUEST_OCTETS = 16 * 1024
 """Bytes of memory that each pending request is charged, not counting its body."""
+_PIECE_OCTETS, _LAST_PIECE_OCTETS = 2**19, 1024
 _CONTENT_LENGTH = b"content-length"
 
 
@@ -152,15 +154,15 @@ def _timeout_s(octets: int) -> float:
 
 
 def _split(message: Message) -> list[Message]:
-    """Split a large message into chunks. The HTTP server accepts the next chunk only as the client reads."""
+    """Split a large message into pieces. The HTTP server accepts the next piece only as the client reads.
+
+    The last one is small, because it no longer counts against the limits while it waits for the client.
+    """
     body, more_body = message["body"], message.get("more_body", False)
+    last = len(body) - _LAST_PIECE_OCTETS
     return [
-        {
-            **message,
-            "body": body[start : start + MAX_INLINE_OCTETS],
-            "more_body": more_body or start + MAX_INLINE_OCTETS < len(body),
-        }
-        for start in range(0, len(body), MAX_INLINE_OCTETS)
+        {**message, "body": body[start:end], "more_body": more_body or end < len(body)}
+        for start, end in pairwise((*range(0, last, _PIECE_OCTETS), last, len(body)))
     ]
 
 

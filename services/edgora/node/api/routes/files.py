@@ -6,7 +6,7 @@ its envelope, which is withheld if the result is.
 
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Path, Request, Response
+from fastapi import APIRouter, Path, Query, Request, Response
 
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.middleware.uploaders import UPLOADER_PARAMETERS, uploader_of
@@ -14,7 +14,7 @@ from edgora.node.api.routes.parameters import Hash
 from edgora.node.data.files import Files, KeptFile
 from edgora.node.view.resources import hex_of, unhex
 from edgora.wire.rest.files import StoredFile
-from edgora.wire.tasks.files import MAX_CHUNKS, MEDIA_TYPE, Manifest
+from edgora.wire.tasks.files import MAX_CHUNKS, MAX_RUN_CHUNKS, MEDIA_TYPE, Manifest
 
 __all__ = ["router"]
 
@@ -23,6 +23,7 @@ _BODY: dict[str, Any] = {"requestBody": {"required": True, "content": _CONTENT}}
 _BYTES: dict[int | str, dict[str, Any]] = {200: {"description": "the bytes", "content": _CONTENT}}
 _NO_SNIFFING = {"X-Content-Type-Options": "nosniff"}  # a public file may look like a web page
 _Index = Annotated[int, Path(ge=0, lt=MAX_CHUNKS, description="the chunk's number, from 0")]
+_Count = Annotated[int, Query(ge=1, le=MAX_RUN_CHUNKS, description="the most consecutive chunks to send")]
 
 
 def router(files: Files) -> APIRouter:
@@ -49,17 +50,24 @@ def router(files: Files) -> APIRouter:
 
     @routes.put("/{id}/chunks/{index}", status_code=204, openapi_extra=_BODY, responses=errors(404, 413, 507))
     async def put_chunk(id: Hash, index: _Index, request: Request) -> None:
-        """Upload a chunk. It needs no signature, because only the bytes that the manifest lists are taken."""
+        """Upload a chunk, or several in a row. No signature is needed: only the bytes that the manifest lists are taken."""
         await files.upload_chunk(unhex(id, "id"), index, await request.body())
 
     @routes.get("/{id}/chunks/{index}", responses=_BYTES | errors(404, 409, 507), response_class=Response)
-    async def get_chunk(id: Hash, index: _Index) -> Response:
-        """Download a chunk. The status is 409 if this node has the file without that chunk."""
-        return Response(await files.read_chunk(unhex(id, "id"), index), media_type=MEDIA_TYPE, headers=_NO_SNIFFING)
+    async def get_chunk(id: Hash, index: _Index, count: _Count = 1) -> Response:
+        """Download a chunk, or several in a row. The status is 409 if this node has the file without the first."""
+        run = await files.read_chunk(unhex(id, "id"), index, count)
+        return Response(run, media_type=MEDIA_TYPE, headers=_NO_SNIFFING)
 
     return routes
 
 
 def _resource(file: KeptFile) -> StoredFile:
     manifest = file.manifest
-    return StoredFile(id=hex_of(manifest.id), size=manifest.size, chunks=manifest.chunks, missing=sorted(file.missing))
+    return StoredFile(
+        id=hex_of(manifest.id),
+        size=manifest.size,
+        chunks=manifest.chunks,
+        missing=sorted(file.missing),
+        run_chunks=MAX_RUN_CHUNKS,
+    )
