@@ -26,6 +26,7 @@ from edgora import Opaque, ProgramFailed, Refused, TooLarge
 from edgora.client import joblib_backend
 from edgora.client.functions.calls import single_call
 from edgora.client.maps.executor import when_done
+from edgora.crypto.files import SealedBytes
 from edgora.node.data.files import Files
 from edgora.wire.market import events
 from science import MARKS
@@ -251,6 +252,17 @@ def test_chunks_travel_in_runs_and_singly_with_servers_of_0_4_0(edge, uploaded, 
     monkeypatch.setattr(Files, "read_chunk", lambda *given: read(*given[:3]))
     np.testing.assert_array_equal(edge.call(np.asarray, -values, expected_seconds=20), -values)
     assert max(uploaded) < 2**21
+
+
+def test_a_large_result_that_does_not_open_is_disputed_and_computed_again(platform, edge, monkeypatch):
+    seal, wrong_keys = SealedBytes.__init__, [bytes(32)]
+
+    def seal_once_wrongly(self, output, key, **options):
+        seal(self, output, wrong_keys.pop() if wrong_keys else key, **options)
+
+    monkeypatch.setattr(SealedBytes, "__init__", seal_once_wrongly)
+    assert edge.call(lambda: bytes(1_500_000), runtime="sandbox") == bytes(1_500_000)
+    assert [event.reason.code for event in told(platform, events.TaskEnded)] == ["LOST_DISPUTE"]
 
 
 def test_the_passes_of_sha256_over_data_that_goes_there_and_back(edge, monkeypatch):

@@ -37,6 +37,11 @@ class Filed(NamedTuple):
         count = len(pack.signatures)
         return self.pack.transcript.answer_digests[count : count + 1] == [pack.transcript.answer_digests[count]]
 
+    def contradicts(self, pack: Pack) -> bool:
+        """Whether it has another answer to a call that both have answered."""
+        count = min(len(pack.signatures), len(self.pack.transcript.answers))
+        return self.pack.transcript.answer_digests[count] != pack.transcript.answer_digests[count]
+
 
 async def repeat(
     packs: Packs, pack: Pack, *, verify: bool, without: Sequence[int] = (), most: int = MAX_CALLS
@@ -53,9 +58,8 @@ async def repeat(
         delivery = await packs.result(again, is_lost=not await _send_again(packs, again, pack, count))
         if not isinstance(delivery, NoResult):
             filed = Filed(again, delivery, again.take_filed(delivery))
-            answered = len(again.transcript.answers)
-            differs = again.transcript.answer_digests[answered] != pack.transcript.answer_digests[answered]
-            if answered == count or again.transcript.is_full or (differs and pack.kind.is_repeatable):
+            is_whole = len(again.transcript.answers) == count or again.transcript.is_full
+            if is_whole or (pack.kind.is_repeatable and filed.contradicts(pack)):
                 return filed
             break  # another try would pay for some of them a third time
         tried.append(again.server)
@@ -90,7 +94,7 @@ async def audit(packs: Packs, pack: Pack, *others: Pack) -> Filed:
         tried.append(right.pack.server)
         right = await repeat(packs, pack, verify=True, without=tried, most=len(right.pack.transcript.answers))
     for other in others:
-        if not right.confirms(other):
+        if right.contradicts(other):
             await _refute(packs, other, right)
     if not right.confirms(pack):
         raise wrong_answers(pack, await _refute(packs, pack, right))

@@ -15,8 +15,8 @@ from edgora.wire.errors import EdgoraError
 
 __all__ = ["Checks"]
 
-_DISPUTE_AFTER_S = 6.0
-"""A refutation spares the cost of a dispute, so it comes first. But a pack can be disputed for only ten seconds."""
+_DISPUTABLE_MS = 10_000
+"""For so long a pack can be disputed, unless batches are more frequent."""
 
 
 class Checks:
@@ -36,7 +36,9 @@ class Checks:
             self._fail(contradiction)
             if not pack.kind.is_repeatable:
                 return
-            disputing = asyncio.ensure_future(audits.dispute(self._packs, pack, after_s=_DISPUTE_AFTER_S))
+            # A refutation spares the cost of a dispute, so it gets half of that time.
+            after_s = min(_DISPUTABLE_MS, self._packs.client.session.known()[0].genesis.market.batch_ms) / 2000
+            disputing = asyncio.ensure_future(audits.dispute(self._packs, pack, after_s))
             try:
                 if pack.signatures:
                     await audits.audit(self._packs, pack)

@@ -56,7 +56,7 @@ def download_result(
     order.sort(key=lambda url: url != holder)
     cipher, window, output = FileCipher(key), Window(), BytesIO()
 
-    def open_run(run: range, body: bytes) -> list[bytes]:
+    def open_run(run: range, body: bytes) -> list[bytes] | SealError:
         """Return the plaintexts up to the first chunk that the node has left out or falsified."""
         opened = []
         for index, chunk in manifest.cut(run.start, body).items():
@@ -66,10 +66,8 @@ def download_result(
                 break
             try:
                 opened.append(cipher.open(index, chunk))
-            except SealError:
-                if manifest.matches(index, chunk):
-                    raise
-                break
+            except SealError as error:  # what a thread raises would bypass the flow, and so the dispute
+                return error if manifest.matches(index, chunk) else opened
         return opened
 
     def fetch_some(run: range) -> Flow[list[bytes]]:
@@ -82,6 +80,8 @@ def download_result(
                 if not isinstance(reply, Reply) or reply.status != HTTPStatus.OK:
                     run = run[:1]  # the link may have become slow
                 elif opened := (yield from in_thread(partial(open_run, run, reply.body))):
+                    if isinstance(opened, SealError):
+                        raise opened
                     order.insert(0, order.pop(order.index(url)))
                     return opened
         raise Unavailable(f"no node gives chunk {run.start} of the result", field="result", fix="ask again later")

@@ -9,6 +9,7 @@ from fractions import Fraction
 from typing import NamedTuple
 
 from edgora.deploy.cheats.outcomes import Outcome, Weighed
+from edgora.deploy.cheats.program import SLOWNESS_PERCENT
 from edgora.deploy.cheats.scenes import FAULTY, Scene
 
 __all__ = ["COST_OF_ORDINARY", "MARGINS", "UNPAID_WORK", "Margin", "granted", "rests_on_its_word"]
@@ -19,6 +20,8 @@ UNPAID_WORK = "a server leaves out a run that would not have paid"
 """The margin whose bound is computed for each case: what honest work would have lost on such runs."""
 _HALF_A_SECOND = Fraction(1, 8)
 """Of the task's fuel limit."""
+_SLOWEST_BY = Fraction(1, 5)
+"""The slowest validator of a search takes so much longer than the fastest."""
 
 
 class Margin(NamedTuple):
@@ -56,9 +59,14 @@ def _moved_pack(scene: Scene, outcome: Outcome) -> int:
 
 
 def _told_by_friend(_: Scene, outcome: Outcome) -> int:
-    """What the user has paid for the runs that were left out. A sampled audit of such a run earns a little less."""
+    """What the user has paid for the runs that were left out. A sampled audit of such a run earns a little less.
+
+    The auditors of a slow run share one price.
+    """
     idle = (server for server in outcome.deviants if not any(outcome.runs_s[server]))
-    paid = sum(outcome.sampled_price[server] or outcome.audit_pay[server] for server in idle)
+    price = min(outcome.run_pay.total(), outcome.audit_pay.total())
+    pays = {server: outcome.audit_pay[server] for server in idle}
+    paid = sum(outcome.sampled_price[server] or (pay and max(pay, price)) for server, pay in pays.items())
     return paid * (outcome.executor in FAULTY)
 
 
@@ -86,6 +94,21 @@ def _chosen_by_id(scene: Scene, outcome: Outcome) -> int:
     return pay * (scene.is_native and (outcome.has_user_deviated or len(outcome.executors) > 1))
 
 
+def _moved_to_faster(scene: Scene, outcome: Outcome) -> int:
+    slowness = [SLOWNESS_PERCENT[server] for server in outcome.executors]
+    return outcome.bill if scene.is_native and outcome.got == "right" and slowness[-1] < max(slowness) else 0
+
+
+def _timed_again(_: Scene, outcome: Outcome) -> int:
+    was_slow = outcome.got == "stopped" and outcome.was_cut_short
+    return sum(outcome.run_pay[server] for server in outcome.deviants) * (was_slow and outcome.was_drawn_again)
+
+
+def _not_refuted(scene: Scene, outcome: Outcome) -> int:
+    is_spoilt = scene.channel and outcome.has_user_deviated and outcome.was_warned and not _of_faulty(outcome.fined)
+    return _of_faulty(outcome.earned) * is_spoilt
+
+
 MARGINS = (
     Margin(
         "a native result that is not verified rests on its server's word",
@@ -103,17 +126,10 @@ MARGINS = (
         ),
     ),
     Margin("a native run that has no result is claimed without running it", Fraction(1), _guessed),
-    Margin("a native task gets another id, and so a faulty verifier", Fraction(1), _chosen_by_id),
-    Margin(
-        "a native task moves to a faster server, and costs less",
-        Fraction(1, 5),  # the slowest validator takes that much longer than the fastest
-        lambda scene, outcome: outcome.bill * (scene.is_native and len(set(outcome.executors)) > 1),
-    ),
-    Margin(
-        "a user spoils its own proof of a lie in a channel",
-        Fraction(1),
-        lambda _, outcome: _of_faulty(outcome.earned) * (outcome.has_user_deviated and outcome.was_warned),
-    ),
+    Margin("a native task gets another id or executor, and so a faulty verifier", Fraction(1), _chosen_by_id),
+    Margin("a native task moves to a faster server, and costs less", _SLOWEST_BY, _moved_to_faster),
+    Margin("an executor stalls until a slower auditor times its run", _SLOWEST_BY, _timed_again),
+    Margin("a user spoils its own proof of a lie in a channel", Fraction(1), _not_refuted),
     Margin(
         "a stop or a draw comes a moment later",
         Fraction(3, 100),

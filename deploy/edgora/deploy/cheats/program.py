@@ -26,6 +26,7 @@ __all__ = [
     "KINDS",
     "NATIVE_ENGINES",
     "RIGHT_STDOUT",
+    "SLOWNESS_PERCENT",
     "UNRUNNABLE",
     "ProgramRunner",
     "bare_program",
@@ -44,7 +45,7 @@ RIGHT_STDOUT = keccak(_STDIN + _FILE)
 _ENVIRONMENT = Environment("trial", "0" * DIGEST_LENGTH, {})
 _CLASS = _ENVIRONMENT.class_of(f"cp3{sys.version_info.minor}-echo")
 NATIVE_ENGINES = {**_ENVIRONMENT.approval, _CLASS: _CLASS}
-_SLOWNESS_PERCENT = (100, 105, 92, 110, 97, 90)
+SLOWNESS_PERCENT = (100, 105, 92, 110, 97, 90)
 """Timings of equal runs differ from server to server."""
 
 _STEP_S = 1.0
@@ -122,7 +123,7 @@ class ProgramRunner(EchoRunner):
     def __init__(self, server: int, cores: float, has_cores: asyncio.Event) -> None:
         super().__init__()
         self._server, self._cores, self._has_cores = server, cores, has_cores
-        self._slowness = _SLOWNESS_PERCENT[server % len(_SLOWNESS_PERCENT)]
+        self._slowness = SLOWNESS_PERCENT[server % len(SLOWNESS_PERCENT)]
         self.running = 0
         self.runs_s: list[float] = []
         """The processor time of each run so far, also of those that were abandoned."""

@@ -48,7 +48,8 @@ def gain_of(case: Case, outcomes_of: Callable[[Case], Weighed], *, beyond_unpaid
     # A user also saves money by ordering nothing, or if its friend computes for less. Neither takes from anybody.
     # Nor does an audit of fewer calls, which follows from a shorter last pack.
     buys_alike = all(each.got == "right" and each.executor not in FAULTY for _, each in (*outcomes, *with_honest_user))
-    if buys_alike and DOUBT.name not in ways:
+    has_same_packs = _assignments(outcomes) == _assignments(with_honest_user)
+    if buys_alike and (DOUBT.name not in ways or has_same_packs):
         comparisons.append((with_honest_user, True))
     return max(
         _income(outcomes, cost, with_user=with_user)
@@ -56,6 +57,10 @@ def gain_of(case: Case, outcomes_of: Callable[[Case], Weighed], *, beyond_unpaid
         for honest, with_user in comparisons
         for cost in (Fraction(), _COST_OF_SLOW if PROGRAM.name in ways else COST_OF_ORDINARY)
     )
+
+
+def _assignments(outcomes: Weighed) -> set[tuple[int, ...]]:
+    return {tuple(outcome.executors) for _, outcome in outcomes}
 
 
 def _income(outcomes: Weighed, cost: Fraction, *, with_user: bool, without_losses: bool = False) -> Fraction:

@@ -17,10 +17,10 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from edgora.market.audits.auditors import draw_auditors
+from edgora.market.audits.auditors import draw_auditors, eligible_auditors
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import LAST_DRAW, Task, with_run
-from edgora.market.tasks import lifecycle
+from edgora.market.tasks import debts, lifecycle
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
 from edgora.wire.market.transactions import PAID_CODES, Reason, TaskState
@@ -47,7 +47,7 @@ def evaluate(execution: Execution, task: Task, *, is_draw_over: bool, is_out_of_
         draw_auditors(execution, task, 2, seed=keccak(audit.seed + execution.block_hash), witness=None)
         return
     task = _dismiss_auditors(execution, task)
-    if awaits_timing and audit.number != LAST_DRAW and any(a.server not in filed for a in audit.auditors):
+    if awaits_timing and _may_be_timed_later(execution, task):
         draw_auditors(execution, task, LAST_DRAW, seed=keccak(audit.seed + execution.block_hash), witness=None)
     elif executor in agreeing:
         code, digest, fuel = result.filing.code, result.filing.result_digest, result.filing.fuel_used
@@ -59,6 +59,14 @@ def evaluate(execution: Execution, task: Task, *, is_draw_over: bool, is_out_of_
         _pay(execution, task, list(runs), charge)
     else:
         _end_free(execution, task)
+
+
+def _may_be_timed_later(execution: Execution, task: Task) -> bool:
+    """Not if the executor keeps the input from its verifiers. It could else hold their room for the grace, without a fine."""
+    assert task.audit is not None
+    if task.audit.number == LAST_DRAW or len(debts.complaints(execution, task)) > execution.f:
+        return False
+    return bool(eligible_auditors(execution, task, task.audit, LAST_DRAW, task.audit.seed))
 
 
 def _outvote(execution: Execution, task: Task, verifiers: Sequence[int], charge: int) -> None:

@@ -104,9 +104,13 @@ class Receipts:
                 self._asked.discard(subject)
                 done.set()
             await asyncio.sleep(pause_s)
-            if self._member.market.execution.state.assigned and not any(map(self._is_awaited, self._wanted)):
-                self._has_work.clear()
-                await wait_at_most(_BUSY_PAUSE_S, self._has_work.wait())
+            if self._member.market.execution.state.assigned:
+                await wait_at_most(_BUSY_PAUSE_S, self._until_awaited())
+
+    async def _until_awaited(self) -> None:
+        while not any(map(self._is_awaited, self._wanted)):
+            self._has_work.clear()
+            await self._has_work.wait()
 
     def _observe_block(self, block: AppliedBlock) -> None:
         for item in block.events:

@@ -57,6 +57,8 @@ class _Holder:
     silent_ms: int | None = None
     """When it last gave no answer."""
     is_quick: bool = False
+    has_gaps: bool = False
+    """It is then asked for single chunks, which shows exactly what it lacks."""
 
 
 class Downloads:
@@ -161,7 +163,8 @@ class Downloads:
             holder.failure, holder.silent_ms = error.detail, self._clock.now_ms()
             holder.is_quick = False
         except Refused:  # it lacks a chunk, or sent a wrong one
-            holder.lacks.add(min(file.missing.intersection(run), default=run.start))
+            holder.has_gaps = True
+            holder.lacks.update(run if len(run) == 1 else ())
             if len(holder.lacks) >= _MAX_MISSES:
                 holder.failure = "it lacks or falsifies many chunks"
 
@@ -189,5 +192,5 @@ def _next_run(file: KeptFile, holder: _Holder, requests: Collection[tuple[_Holde
     if len(own) >= _REQUESTS_PER_SERVER or not (wanted := file.missing.difference(holder.lacks, *own)):
         return None
     if unasked := wanted.difference(*(run for _, run in requests)):
-        return run_from(min(unasked), unasked, MAX_RUN_CHUNKS if holder.is_quick and not holder.lacks else 1)
+        return run_from(min(unasked), unasked, MAX_RUN_CHUNKS if holder.is_quick and not holder.has_gaps else 1)
     return run_from(min(wanted), wanted, 1)

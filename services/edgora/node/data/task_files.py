@@ -155,7 +155,9 @@ class TaskFiles:
                 await self.kept.add_chunks(file, ((index, result.chunk(index)) for index in run), is_own=True)
 
         with self.kept.using(file):
-            await asyncio.gather(write(), write())  # one seals while the other waits for the disk
+            # One seals while the other waits for the disk.
+            for error in filter(None, await asyncio.gather(write(), write(), return_exceptions=True)):
+                raise error
 
     async def hold_result(self, offer_id: bytes, reference: Envelope, executor: int) -> bool:
         """Fetch a result's file from its executor. Return False if that goes on, and the executor must ask again."""

@@ -5,7 +5,7 @@ import pytest
 from edgora.market.model.records import LAST_DRAW
 from edgora.wire.market.transactions import OfferFlag, ResultCode, TaskState, code_name
 from edgora.wire.tasks.environments import FUEL_PER_MS
-from unit.market.tasks.test_several_cores import CLASS, market
+from unit.market.tasks.test_several_cores import CLASS, RUNTIMES, market
 
 MS = 100 * FUEL_PER_MS
 """The wei of one core's millisecond."""
@@ -55,9 +55,12 @@ def test_verifiers_bound_the_time(timings_ms, paid_ms):
 
 
 @pytest.mark.parametrize(("others_return", "paid_ms"), [(True, 8_000), (False, 250)])
-def test_one_low_time_counts_only_after_the_others_have_had_the_grace(others_return, paid_ms):
+@pytest.mark.parametrize("is_withdrawn", [False, True])
+def test_one_low_time_counts_only_after_the_others_have_had_the_grace(others_return, paid_ms, is_withdrawn):
     w = running(9_000, flags=OfferFlag.AUDITABLE | OfferFlag.VERIFY)
     w.ends(fuel_used=8_000 * FUEL_PER_MS)
+    for other in {1, 2, 3} - {*w.auditors(w.id)} if is_withdrawn else ():
+        w.sell(other, capacity=0, cores=4000, runtimes=RUNTIMES)
     w.confirm(fuel_used=8_000 * FUEL_PER_MS, spent=0)
     w.run_until(lambda: w.task(w.id).audit.number == LAST_DRAW)
     w.block(after_ms=1_200_000)

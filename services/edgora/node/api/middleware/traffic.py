@@ -156,13 +156,13 @@ def _timeout_s(octets: int) -> float:
 def _split(message: Message) -> list[Message]:
     """Split a large message into pieces. The HTTP server accepts the next piece only as the client reads.
 
-    The last one is small, because it no longer counts against the limits while it waits for the client.
+    The first is small, for a client that reads nothing. So is the last, which waits without counting against the limits.
     """
     body, more_body = message["body"], message.get("more_body", False)
     last = len(body) - _LAST_PIECE_OCTETS
     return [
         {**message, "body": body[start:end], "more_body": more_body or end < len(body)}
-        for start, end in pairwise((*range(0, last, _PIECE_OCTETS), last, len(body)))
+        for start, end in pairwise((0, *range(MAX_INLINE_OCTETS, last, _PIECE_OCTETS), last, len(body)))
     ]
 
 
