@@ -6,6 +6,7 @@ A margin is granted only in the outcomes in which its cause has come about, and 
 from collections import Counter
 from collections.abc import Callable
 from fractions import Fraction
+from math import ceil
 from typing import NamedTuple
 
 from edgora.deploy.cheats.outcomes import Outcome, Weighed
@@ -20,6 +21,7 @@ UNPAID_WORK = "a server leaves out a run that would not have paid"
 """The margin whose bound is computed for each case: what honest work would have lost on such runs."""
 _HALF_A_SECOND = Fraction(1, 8)
 """Of the task's fuel limit."""
+_COST_OF_AUDIT = Fraction(4, 5)
 _SLOWEST_BY = Fraction(1, 5)
 """The slowest validator of a search takes so much longer than the fastest."""
 
@@ -67,6 +69,8 @@ def _told_by_friend(_: Scene, outcome: Outcome) -> int:
     price = min(outcome.run_pay.total(), outcome.audit_pay.total())
     pays = {server: outcome.audit_pay[server] for server in idle}
     paid = sum(outcome.sampled_price[server] or (pay and max(pay, price)) for server, pay in pays.items())
+    if outcome.was_drawn_again:  # by computing, it might have been too late for any pay
+        paid = max(paid, ceil(sum(pays.values()) / _COST_OF_AUDIT))
     return paid * (outcome.executor in FAULTY)
 
 
@@ -142,7 +146,7 @@ MARGINS = (
         lambda scene, outcome: _moved_to_faulty(outcome) * (scene.source in outcome.deviants),
     ),
     Margin("half a second after a cancel is paid", Fraction(1), _after_cancel),
-    Margin("an auditor is told a right run by its friend", Fraction(4, 5), _told_by_friend),
+    Margin("an auditor is told a right run by its friend", _COST_OF_AUDIT, _told_by_friend),
     Margin("the faulty stall until one of them gets a paid audit", Fraction(1), _stalled_audit),
     Margin("an auditor waits longer for a rebooted executor, and is the first to be paid", Fraction(1), _outwaited),
     Margin(
