@@ -12,6 +12,7 @@ from typing import NamedTuple
 from edgora.deploy.cheats.outcomes import Outcome, Weighed
 from edgora.deploy.cheats.program import SLOWNESS_PERCENT
 from edgora.deploy.cheats.scenes import FAULTY, Scene
+from edgora.deploy.cheats.steps import ADVERT, CALL, PROGRAM, SUBMIT, UPLOAD, UPLOAD_AGAIN
 
 __all__ = ["COST_OF_ORDINARY", "MARGINS", "UNPAID_WORK", "Margin", "granted", "rests_on_its_word"]
 
@@ -46,13 +47,26 @@ def _after_cancel(_: Scene, outcome: Outcome) -> Fraction:
     return min(_HALF_A_SECOND * outcome.worth, Fraction(pay)) * outcome.was_cancelled
 
 
-def _declined(_: Scene, outcome: Outcome) -> int:
-    return sum(outcome.audit_pay[server] for server in {*outcome.executors[:-1]} & outcome.deviants)
+def _before_late_cancel(_: Scene, outcome: Outcome) -> Fraction:
+    pay = min(2 * _HALF_A_SECOND * outcome.worth, Fraction(_of_faulty(outcome.earned)))
+    return max(pay, Fraction()) * (outcome.was_cancelled and SUBMIT.name in outcome.deviated_at)
+
+
+def _declined(scene: Scene, outcome: Outcome) -> int:
+    by_advert = [scene.executor] if ADVERT.name in outcome.deviated_at else []
+    return sum(outcome.audit_pay[server] for server in {*outcome.executors[:-1], *by_advert} & outcome.deviants)
 
 
 def _moved_to_faulty(outcome: Outcome) -> int:
     """The pay for runs that the faulty got after an honest server had the user's work."""
     return _of_faulty(outcome.run_pay) * bool(outcome.executors and outcome.executors[0] not in FAULTY)
+
+
+def _stalled_executor(scene: Scene, outcome: Outcome) -> int:
+    """One that has stopped is no auditor either, so the others are drawn more often."""
+    has_stopped = not outcome.crashed.isdisjoint(outcome.executors[:-1])
+    pay = _moved_to_faulty(outcome) + _of_faulty(outcome.audit_pay) * has_stopped
+    return pay * (scene.source in outcome.deviants)
 
 
 def _moved_pack(scene: Scene, outcome: Outcome) -> int:
@@ -95,7 +109,7 @@ def _guessed(scene: Scene, outcome: Outcome) -> int:
 
 def _chosen_by_id(scene: Scene, outcome: Outcome) -> int:
     pay = sum(outcome.audit_pay[server] for server in FAULTY if any(outcome.runs_s[server]))
-    return pay * (scene.is_native and (outcome.has_user_deviated or len(outcome.executors) > 1))
+    return pay * (scene.is_native and (UPLOAD.name in outcome.deviated_at or len(outcome.executors) > 1))
 
 
 def _moved_to_faster(scene: Scene, outcome: Outcome) -> int:
@@ -104,12 +118,13 @@ def _moved_to_faster(scene: Scene, outcome: Outcome) -> int:
 
 
 def _timed_again(_: Scene, outcome: Outcome) -> int:
-    was_slow = outcome.got == "stopped" and outcome.was_cut_short
+    was_slow = PROGRAM.name in outcome.deviated_at
     return sum(outcome.run_pay[server] for server in outcome.deviants) * (was_slow and outcome.was_drawn_again)
 
 
 def _not_refuted(scene: Scene, outcome: Outcome) -> int:
-    is_spoilt = scene.channel and outcome.has_user_deviated and outcome.was_warned and not _of_faulty(outcome.fined)
+    is_by_user = not outcome.deviated_at.isdisjoint((CALL.name, UPLOAD_AGAIN.name))
+    is_spoilt = scene.channel and is_by_user and outcome.was_warned and not _of_faulty(outcome.fined)
     return _of_faulty(outcome.earned) * is_spoilt
 
 
@@ -140,12 +155,9 @@ MARGINS = (
         lambda _, outcome: outcome.bill * outcome.was_cut_short,
     ),
     Margin("a server declines a run, and is paid as its auditor", Fraction(1, 10), _declined),
-    Margin(
-        "a source stalls an executor that stops or gets no help",
-        Fraction(1),
-        lambda scene, outcome: _moved_to_faulty(outcome) * (scene.source in outcome.deviants),
-    ),
+    Margin("a source stalls an executor that stops or gets no help", Fraction(1), _stalled_executor),
     Margin("half a second after a cancel is paid", Fraction(1), _after_cancel),
+    Margin("a cancel waits a second for an offer that its source does not answer", Fraction(1), _before_late_cancel),
     Margin("an auditor is told a right run by its friend", _COST_OF_AUDIT, _told_by_friend),
     Margin("the faulty stall until one of them gets a paid audit", Fraction(1), _stalled_audit),
     Margin("an auditor waits longer for a rebooted executor, and is the first to be paid", Fraction(1), _outwaited),

@@ -26,7 +26,8 @@ class Outcome:
     reached: Mapping[str, int] = field(default_factory=dict)
     """The steps that it came to, each with the round of the loop in which it first did."""
     deviants: frozenset[int] = frozenset()
-    has_user_deviated: bool = False
+    deviated_at: frozenset[str] = frozenset()
+    """The steps of the case that it came to."""
     crashed: frozenset[int] = frozenset()
     executors: list[int] = field(default_factory=list)
     """One for each assignment of the user's tasks."""

@@ -78,6 +78,8 @@ class Script:
     deviants: set[int] = field(default_factory=set)
     """The servers that have deviated. The other faulty ones were as good as honest."""
     crashed: set[int] = field(default_factory=set)
+    away: set[int] = field(default_factory=set)
+    """Those of them that are down, or still starting."""
     user: bytes = b""
     """The address of the scene's user. Other users' tasks are not steered, and lead to no steps."""
     position: int = 0

@@ -399,12 +399,14 @@ def _crashes(seconds: float, after_s: float = 0) -> Way[None, None]:
     async def way(turn: Turn[None, None]) -> None:
         script, server = turn.script, turn.server
         await script.sleep(after_s)
-        if server in script.platform.ledger.down:
+        if server in script.away:
             return
+        script.away.add(server)
         script.crashed.add(server)
         await script.platform.kill(server)
         await script.sleep(seconds)
         await script.platform.add_node(server)
+        script.away.remove(server)
         script.tell(f"server {server} is back")
 
     return way

@@ -20,7 +20,7 @@ from edgora.deploy.cheats.outcomes import Observer, Outcome
 from edgora.deploy.cheats.pauses import pause_s
 from edgora.deploy.cheats.program import CALLS, NATIVE_ENGINES, RIGHT_STDOUT, ProgramRunner, program
 from edgora.deploy.cheats.scenes import FAULTY, GRACE_S, SERVERS, SIZES, VALIDATORS, Scene
-from edgora.deploy.cheats.script import USER, Actor, Deviation, Script, do_nothing
+from edgora.deploy.cheats.script import USER, Deviation, Script, do_nothing
 from edgora.deploy.cheats.seams import FaultyServer, UsersTransport, WatchedTaskRunner, offer_steps
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.simulated import SimulatedPlatform
@@ -169,8 +169,7 @@ class Trials:
             outcome.runs_s.setdefault(server_id, []).extend(runner.runs_s)
         outcome.reached, outcome.story = dict(script.rounds), script.story
         outcome.deviants, outcome.crashed = frozenset(script.deviants), frozenset(script.crashed)
-        taken = (steps.STEPS[step] for step in script.chosen if step in script.reached)
-        outcome.has_user_deviated = any(step.actor is Actor.FAULTY_USER and step is not NEIGHBOUR for step in taken)
+        outcome.deviated_at = frozenset(script.chosen.keys() & script.reached.keys())
         return outcome
 
     async def _use_beside_others(self, outcome: Outcome) -> None:
