@@ -109,7 +109,8 @@ def test_native_code_gets_nobody_fined_and_a_verified_result_is_right() -> None:
 
 @pytest.mark.timeout(300)
 def test_a_channel_that_a_contradiction_ends_still_gets_its_server_fined() -> None:
-    assert not replay(*parse_case("validator-channel/program:slow,signed:otherwise"), 0, NEWEST_VERSION)[0].findings
+    cases = "program:slow,signed:otherwise", "executor:stopped,signed:otherwise", "calls:forged,delivery:never"
+    assert not search([Plan("validator-channel", list(map(case_of, cases)))]).findings
 
 
 def test_a_fine_that_is_too_low_is_found(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -117,7 +117,7 @@ def test_behind_a_proxy_that_takes_one_chunk_an_upload_sends_one_at_a_time(user:
 
     user.path.write_bytes(bytes(24 * MIB))
     assert user.upload(proxy := Proxy()).sent == 24 * MIB
-    assert proxy.refused <= 4
+    assert 0 < proxy.refused <= 4
 
 
 def test_a_file_that_changed_after_an_interruption_shares_nothing_with_its_first_version(user: User) -> None:
