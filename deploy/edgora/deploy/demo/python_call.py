@@ -9,7 +9,7 @@ from statistics import median
 
 from rich.console import Console
 
-from edgora.client import AsyncClient
+from edgora.client import AsyncClient, Wallet
 from edgora.client.account.sellers import advertisers
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.reports.run import CallLine
@@ -24,6 +24,7 @@ __all__ = ["await_python", "call_function", "collatz"]
 _PLAIN_CALLS, _CHANNEL_CALLS = 5, 51
 _COLLATZ_START = 27
 _ADVERTISED_S = 120.0
+_DEPOSIT_WEI = 10**17
 
 
 async def await_python(cluster: Cluster, installed: Future[None], progress: Console) -> None:
@@ -62,9 +63,12 @@ async def _median_ms(call: Callable[[int], Awaitable[int]], count: int) -> float
     return round(1000 * median(times_s), 1)
 
 
-async def call_function(cluster: Cluster) -> CallLine | None:
-    """Call a function as a user does, and wait until it is paid. Return None if the servers have no Python."""
-    async with AsyncClient(list(cluster.urls.values()), genesis_id="0x" + cluster.setup.genesis.id.hex()) as edge:
+async def call_function(cluster: Cluster, wallet: Wallet, is_due: Callable[[], Awaitable[object]]) -> CallLine | None:
+    """Deposit at once, call a function after `is_due`, and wait until it is paid. None: the servers have no Python."""
+    genesis_id = "0x" + cluster.setup.genesis.id.hex()
+    async with AsyncClient(list(cluster.urls.values()), wallet, genesis_id=genesis_id) as edge:
+        await edge.fund(_DEPOSIT_WEI)
+        await is_due()
         if not any(seller.terms.engine(PYTHON) for seller in advertisers(await edge.servers())):
             return None
         value = await edge.call(collatz, _COLLATZ_START)

@@ -20,7 +20,7 @@ from rich.console import Console
 
 from edgora.allocator.registry import PolicyError
 from edgora.board.settings import Rival
-from edgora.client import AsyncClient
+from edgora.client import AsyncClient, Wallet
 from edgora.deploy.demo.all_papers import SERVED_SETTINGS, grants_policy, paper_settings, with_few_slots
 from edgora.deploy.demo.pricing import with_pricing
 from edgora.deploy.demo.progress import TaskProgress
@@ -32,7 +32,7 @@ from edgora.deploy.launch.play_gateway import describe_gateway, play_gateway
 from edgora.deploy.load import Load
 from edgora.deploy.reports.ledger_events import read_events
 from edgora.deploy.reports.outcome import outcome_of
-from edgora.deploy.reports.run import CallLine, Report, report_run
+from edgora.deploy.reports.run import Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.environments import await_environments, science_offered
 from edgora.deploy.setup.runtimes import install_offered, runtimes_offered
@@ -103,7 +103,13 @@ async def _announce_when_live(cluster: Cluster, progress: Console, *, with_urls:
             progress.print(f"node {index}: {url}  (API: {url}/docs)", highlight=False)
 
 
-async def _run_load(cluster: Cluster, tasks: Load, on_change: Callable[[TaskRecord], None]) -> FleetRun:
+async def _new_wallets(count: int) -> list[Wallet]:
+    return [await asyncio.to_thread(Wallet.generate) for _ in range(count)]
+
+
+async def _run_load(
+    cluster: Cluster, tasks: Load, on_change: Callable[[TaskRecord], None], wallets: Sequence[Wallet] = ()
+) -> FleetRun:
     """Send the tasks. Raises PolicyError as soon as the scenario's sole policy or a pricing policy fails."""
     if cluster.policy is not None:
         cluster.policy.survey = tasks.survey
@@ -118,6 +124,7 @@ async def _run_load(cluster: Cluster, tasks: Load, on_change: Callable[[TaskReco
         cluster.places,
         genesis_id="0x" + cluster.setup.genesis.id.hex(),
         on_change=on_change,
+        wallets=wallets,
         planner=cluster.planner,
         on_done=cluster.on_done,
         roaming=tasks.roaming,
@@ -150,21 +157,23 @@ async def run_scenario(
     if tasks.roaming is not None:
         tasks.roaming.is_measured = bool(scenario.workloads)
     async with Cluster(scenario, keep) as cluster:
-        await _announce_when_live(cluster, progress, with_urls=verbose)
+        _, wallets = await asyncio.gather(  # RSA keys take seconds, in which the nodes wait for the chain
+            _announce_when_live(cluster, progress, with_urls=verbose), _new_wallets(tasks.fleet.ues + with_call)
+        )
+        caller = wallets.pop() if with_call else None
         if scenario.workloads:  # else the tasks of the first second would wait for it
             await within(asyncio.gather(*(node.api.see_chain() for node in cluster.nodes)), _LIVE_S)
         display = TaskProgress(progress, len(tasks.arrivals), verbose=verbose)
 
-        async def call_when_idle() -> CallLine | None:
+        async def until_idle() -> None:
             if python is not None:
                 await await_python(cluster, python, progress)
             await display.all_answered.wait()  # so that no task slows the calls that are timed
-            return await call_function(cluster) if with_call else None
 
-        calling = asyncio.create_task(call_when_idle())
+        calling = asyncio.create_task(until_idle() if caller is None else call_function(cluster, caller, until_idle))
         try:
             with display.status, short_gc_pauses():
-                run = await _run_load(cluster, tasks, display.update)
+                run = await _run_load(cluster, tasks, display.update, wallets)
             display.all_answered.set()
             call = await calling
         finally:
@@ -183,11 +192,13 @@ async def run_scenario(
             paces=cluster.paces(),
             mining=scenario.fleet.mining,
             call=call,
+            other_accounts=[caller.address] if caller else [],
             is_study=scenario.is_study if is_study is None else is_study,
         )
         report.outcome = outcome_of(tasks, report, read_events(cluster.nodes[0].consensus.store), cluster.paces())
         report.failures = cluster.failures.sentences
         report.wall_s = round(time.monotonic() - began, 1)
+        await asyncio.gather(*(node.stop() for node in cluster.nodes))  # each waits for its web server's next tick
         return report
 
 

@@ -231,17 +231,19 @@ async def report_run(
     mining: Mining,
     call: CallLine | None = None,
     is_study: bool = False,
+    other_accounts: Sequence[bytes] = (),
 ) -> Report:
     """Assemble the report of a finished run.
 
     `settle_gas` returns the gas that settlements used, as the relayers saw it. `skipped` lists, by round, the
     allocators that made no proposal. `paces` gives, by offer id, the speed to which the executor throttled the task.
-    `mining` holds the fleet's mining settings.
+    `mining` holds the fleet's mining settings. `other_accounts` have deposited too, and count in the sums of money.
     """
     events = read_events(store)
     rounds = round_lines(events, count_late_proposals(store), skipped, genesis.market.prefer)
     addresses = [*run.addresses, *([call.address] if call else [])]
-    money = await reconcile_money(genesis, events, chain, [bytes.fromhex(a[2:]) for a in addresses])
+    accounts = dict.fromkeys([*(bytes.fromhex(a[2:]) for a in addresses), *other_accounts])
+    money = await reconcile_money(genesis, events, chain, list(accounts))
     records = sorted(run.records, key=lambda r: r.number)
     settled = len(of_kind(events, TaskSettled))
     frozen_batches = len({batch.batch_id for _, batch in of_kind(events, BatchFrozen)})  # one may be replaced
