@@ -36,7 +36,7 @@ def main() -> int:
     for source, name in (("README.md", "index.md"), ("CHANGELOG.md", "CHANGELOG.md")):
         (pages / name).write_text(re.sub(r'(\]\(|src=")docs/', r"\1", (ROOT / source).read_text()))
     for page in pages.rglob("*.md"):
-        text = page.read_text().replace("](../README.md", "](index.md").replace("](../CHANGELOG.md", "](CHANGELOG.md")
+        text = page.read_text().replace("](../README.md", "](index.md").replace("../CHANGELOG.md", "CHANGELOG.md")
         text = text.replace("](../allocator/experiments/results/", "](results/")
         page.write_text(CODE_OR_FORMULA.sub(render_formula, text))
     result = subprocess.run([Path(sys.executable).with_name("zensical"), "build", "--strict"], cwd=BUILD, check=False)

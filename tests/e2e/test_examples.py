@@ -64,6 +64,5 @@ def test_a_search_finds_the_best_candidate_and_a_video_outlives_its_server(demo,
     assert last != killed
 
 
-@pytest.mark.virtual
 def test_a_device_policy_is_compared_with_its_baselines(tmp_path):
     assert run("device_policy/split.py", tmp_path) == shown("split.py")

@@ -281,7 +281,7 @@ def test_money_that_is_not_there_is_refused_by_the_ledger(
         dear = spin(price=4_000_000, fuel_limit=100_000_000)
         with pytest.raises(RuleRefused) as poor:
             ue.submit(dear)
-        assert poor.value.rule in {"DEPOSIT_SHORT", "ESCROW_SHORT", "BALANCE_SHORT", "VOUCHER_SHORT"}
+        assert poor.value.rule == "DEPOSIT_SHORT"
         assert poor.value.field
         assert ue.compute(spin()).code.name == "OK", "and the lane goes on"
 

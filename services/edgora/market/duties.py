@@ -47,7 +47,6 @@ __all__ = [
     "may_serve_result",
     "proposal_for",
     "refundable_locks",
-    "reseals_owed",
     "runs_owed",
     "settlement_duty",
 ]
@@ -224,17 +223,6 @@ def _audit_duty(market: Market, task: Task, server: int, by_ms: int) -> AuditDut
         stop_ms=min(stop_ms, budget_ms),
         code=task.code,
     )
-
-
-def reseals_owed(market: Market, server: int) -> list[tuple[bytes, int]]:
-    """Return (offer id, auditor) for each open audit for which this server, the executor, must seal the input's key."""
-    return [
-        (task.offer_id, auditor.server)
-        for task in market.tasks(TaskState.DONE)
-        if task.executor == server and task.audit is not None
-        for auditor in task.audit.auditors
-        if not auditor.closed
-    ]
 
 
 def draw_due(market: Market, server: int) -> list[Task]:

@@ -1,4 +1,4 @@
-"""Explains from the market's state why a task waits, why a plan won its round, and why a server gets no work.
+"""Explains from the market's state why a task waits, and why a plan won its round.
 
 Reasons are values (market.md 7). `wire.reasons` turns them into sentences.
 """
@@ -7,11 +7,10 @@ from collections import Counter
 from collections.abc import Iterator
 
 from edgora.market.machine import Market
-from edgora.market.model.records import Server, Task
+from edgora.market.model.records import Task
 from edgora.market.model.rules import exclusion, pair_value, room_of
 from edgora.market.payments.settlement import freeze_at_ms
 from edgora.market.tasks import debts
-from edgora.wire.codes import Code, refusal_sentence
 from edgora.wire.encoding.codec import from_u128
 from edgora.wire.market import events
 from edgora.wire.market.transactions import Reason, TaskState
@@ -19,14 +18,7 @@ from edgora.wire.reasons import NODE_REASON_CODES, reason_sentence, skipped_sent
 from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import FINE_PER_WHOLE
 
-__all__ = [
-    "NODE_REASON_CODES",
-    "explain_task",
-    "explain_winner",
-    "reason_sentence",
-    "server_reason",
-    "skipped_sentence",
-]
+__all__ = ["NODE_REASON_CODES", "explain_task", "explain_winner", "reason_sentence", "skipped_sentence"]
 
 
 def explain_winner(closed: events.RoundClosed, late: int, prefer: str) -> Reason:
@@ -182,18 +174,3 @@ def _explain_final(market: Market, task: Task, subject: str) -> Iterator[Reason]
 
 
 # ---- why does a server get no work -----------------------------------------------------------------------------------
-
-
-def server_reason(market: Market, server: Server) -> str:
-    """Explain in words why a server gets no new work. Return "" if the server is live."""
-    if market.is_live(server):
-        return ""
-    if not server.registered:
-        return refusal_sentence(Code.SERVER_UNREGISTERED, (server.id,))
-    if server.leaving:
-        return refusal_sentence(Code.SERVER_UNBONDING, (server.id,))
-    if server.advert is None or server.advert.until_ms <= market.now_ms:
-        return "it has no live advert"
-    if debts.owes(market.execution, server.id):
-        return reason_sentence(Reason("OWES"))
-    return "it has withdrawn" if not server.advert.capacity else "it must file a new advert after a fault"

@@ -232,6 +232,8 @@ def test_a_copy_with_dropout_resumes_after_ctrl_c(script: Any, monkeypatch: pyte
 def test_a_copy_of_a_released_script_still_opens_its_run(algo: str, monkeypatch, capsys) -> None:
     folders = ["contracts", "services", "allocator", "clients"]
     archive = ["git", "-C", Path(__file__).parents[3], "archive", "adb6d4e1", *(f"{name}/edgora" for name in folders)]
+    if subprocess.run([*archive[:3], "cat-file", "-e", "adb6d4e1"], capture_output=True, check=False).returncode:
+        pytest.skip("this checkout lacks the history with release 0.4.0")
     subprocess.run(["tar", "-x"], input=subprocess.check_output(archive), check=True)
     Path("mine.py").write_text(Path("allocator", *PROGRAMS[algo].split(".")).with_suffix(".py").read_text())
     command = ["mine.py", *(f"--set={k}={v}" for k, v in SHORT[problem_of(algo)].items() if k not in FORMER_DRLO)]

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 from edgora.compat.patches import adds, after, converts
 
 if TYPE_CHECKING:
+    from edgora.market.machine import Market
     from edgora.market.model.execution import Execution
-    from edgora.market.model.records import Task
+    from edgora.market.model.records import Server, Task
     from edgora.market.tasks.rounds import PlacementCache
     from edgora.wire.consortium.genesis import GenesisServer
     from edgora.wire.encoding.eip712 import Domain
@@ -67,3 +68,38 @@ def _from_parts_of_genesis(
 def _audit_without_proof(duties: ModuleType) -> None:
     constructor = duties.AuditDuty.__new__
     constructor.__defaults__ = (False, *constructor.__defaults__)  # `needs_proof`
+
+
+@adds("edgora.market.duties:reseals_owed")
+def _reseals_owed(market: Market, server: int) -> list[tuple[bytes, int]]:
+    """Return (offer id, auditor) for each open audit for which this server, the executor, must seal the input's key."""
+    from edgora.wire.market.transactions import TaskState
+
+    return [
+        (task.offer_id, auditor.server)
+        for task in market.tasks(TaskState.DONE)
+        if task.executor == server and task.audit is not None
+        for auditor in task.audit.auditors
+        if not auditor.closed
+    ]
+
+
+@adds("edgora.market.reasons:server_reason")
+def _server_reason(market: Market, server: Server) -> str:
+    """Explain in words why a server gets no new work. Return "" if the server is live."""
+    from edgora.market.tasks import debts
+    from edgora.wire.codes import Code, refusal_sentence
+    from edgora.wire.market.transactions import Reason
+    from edgora.wire.reasons import reason_sentence
+
+    if market.is_live(server):
+        return ""
+    if not server.registered:
+        return refusal_sentence(Code.SERVER_UNREGISTERED, (server.id,))
+    if server.leaving:
+        return refusal_sentence(Code.SERVER_UNBONDING, (server.id,))
+    if server.advert is None or server.advert.until_ms <= market.now_ms:
+        return "it has no live advert"
+    if debts.owes(market.execution, server.id):
+        return reason_sentence(Reason("OWES"))
+    return "it has withdrawn" if not server.advert.capacity else "it must file a new advert after a fault"

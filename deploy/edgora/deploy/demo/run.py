@@ -198,7 +198,6 @@ async def run_scenario(
         report.outcome = outcome_of(tasks, report, read_events(cluster.nodes[0].consensus.store), cluster.paces())
         report.failures = cluster.failures.sentences
         report.wall_s = round(time.monotonic() - began, 1)
-        await asyncio.gather(*(node.stop() for node in cluster.nodes))  # each waits for its web server's next tick
         return report
 
 

@@ -417,8 +417,10 @@ class Cluster:
         await self._cleanup.aclose()
 
     async def _stop_nodes(self) -> None:
-        for node in reversed(self.nodes):
-            await node.stop()
+        """All at once, because each waits for its web server's next tick."""
+        for error in await asyncio.gather(*(node.stop() for node in self.nodes), return_exceptions=True):
+            if error is not None:
+                raise error
 
     async def __aenter__(self) -> Self:
         try:

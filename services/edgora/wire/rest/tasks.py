@@ -73,7 +73,7 @@ class StoredInput:
     account: Account | None = None
     """The server's current view of the device's account, for building the next voucher and transaction.
 
-    Null if the node runs release 398c6e2.
+    Null if the node runs the first release.
     """
 
 

@@ -1,9 +1,6 @@
 """BaaS policies in rounds of the market: `baas:SOLVER` through the registry, like any other policy."""
 
 import asyncio
-import json
-import subprocess
-import sys
 import textwrap
 from pathlib import Path
 
@@ -197,17 +194,3 @@ def test_the_scenarios_policies_are_there() -> None:
     for name in policies:
         answer = propose(a_round(), policy("mta", name), 20.0, floor_bps=scenario.market_params().floor_bps)
         assert isinstance(answer, Allocation), answer
-
-
-@pytest.mark.realtime
-@pytest.mark.timeout(300)
-def test_the_scenario_runs_and_a_round_is_won_by_baas() -> None:
-    # On a busy machine, plans take longer than the scenario's rounds wait for them.
-    demo = ["demo", "--scenario", str(SCENARIO), "--set", "market.proposal_ms=10000", "--json"]
-    done = subprocess.run(
-        [sys.executable, "-c", "from edgora.cli import main; main()", *demo], capture_output=True, check=False
-    )
-    report = json.loads(done.stdout)
-    assert (report["problems"], done.returncode) == ([], 0)
-    assert report["policies"]["baas:pair-q"] >= 1
-    assert [line["policy"] for line in report["privacy"]] == ["myopic", "NO", "EO", "myopic"]

@@ -55,12 +55,19 @@ def test_operators(name):
 
 
 def test_functions_of_one_number():
-    for function in (
-        *(abs, bool, int, float, str, repr, round, math.floor, math.sqrt, json.dumps),
-        *(operator.neg, operator.invert, operator.index, "{:.2f}".format, "{}".format),
-        *(lambda x: round(x, 2), lambda x: sum([x, x, x]), lambda x: isinstance(x, int | float), lambda x: x in {0, 3}),
-    ):
-        assert compare(function, [(value,) for value in values()]) < 0.9
+    def to_cents(x):
+        return round(x, 2)
+
+    always = (
+        *(abs, bool, int, float, math.floor, math.sqrt, json.dumps, operator.invert, operator.index, "{:.2f}".format),
+        *(lambda x: sum([x, x, x]), lambda x: isinstance(x, int | float), lambda x: x in {0, 3}),
+    )
+    for value in values():
+        is_short, is_bool = isinstance(value, np.float16 | np.float32), isinstance(value, np.bool_)
+        refused = dict.fromkeys(always, False) | dict.fromkeys((str, repr, "{}".format), is_short)
+        refused |= {round: is_bool, operator.neg: is_bool, to_cents: is_short or is_bool or not np.isfinite(value)}
+        for function, is_refused in refused.items():
+            assert compare(function, [(value,)]) == is_refused, (function, value)
 
 
 def test_the_elements_of_an_array_are_numpys_there_and_back():

@@ -3,9 +3,11 @@
 import random
 from collections import Counter
 from dataclasses import replace
+from unittest.mock import Mock, patch
 
 import pytest
 
+from edgora.client.functions.guest import packs as guest
 from edgora.client.maps.schedule import Ending, Schedule, Seen
 from edgora.client.maps.sizing import Declared, Measured, Place, Unit
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Needs
@@ -25,8 +27,28 @@ UNEVEN = {
 }
 
 
+def run_pack(units, stop):
+    """Return the units that the guest begins, on a clock that counts their fuel."""
+    begun, state = [], Mock(has_changed=lambda **_: False)
+    with (
+        patch.object(guest.Pack, "_mark"),
+        patch.multiple(
+            guest,
+            time=Mock(monotonic_ns=lambda: sum(unit.payload for unit in begun)),
+            answer=lambda _, unit: begun.append(unit) or [0],
+            part=lambda _: Mock(State=lambda *_: state),
+            parts={"science": None},
+            loaded=[None],
+            load_function=lambda: None,
+            finish=lambda _: None,
+        ),
+    ):
+        guest.Pack(stop, 0).run(units, writes=False)
+    return begun
+
+
 def run_map(items, *, dawdles=False, ladder=LADDER):
-    """Return the fuel of each task, and how often each item began. A task begins no item after an eighth of its limit."""
+    """Return the fuel of each task, and how often each item began."""
     schedule, bills, starts, now_ms = Schedule(lambda: Measured(ladder), window=8, repeats=False), [], Counter(), 0
     for index, fuel in enumerate(items):
         schedule.add(Unit(Place(index), fuel, 1, b""))
@@ -35,11 +57,10 @@ def run_map(items, *, dawdles=False, ladder=LADDER):
         if actions := schedule.actions(now_ms := now_ms + 1_000):
             schedule.accepted(actions[0].attempt, now_ms, 0, actions[0].attempt.rung)
         elif not schedule.take():
-            attempt, used, done = schedule.live[0], SECOND // 50, 0
-            for unit in attempt.units:
-                if ladder.margin * used < attempt.rung.fuel:
-                    used, done = used + unit.payload, done + 1
-                    starts[unit.place] += 1
+            attempt = schedule.live[0]
+            begun = run_pack(attempt.units, attempt.rung.fuel // ladder.margin)
+            used, done = SECOND // 50 + sum(unit.payload for unit in begun), len(begun)
+            starts.update(unit.place for unit in begun)
             bills.append(attempt.rung.fuel if dawdles or ladder.pays_limit else min(used, attempt.rung.fuel))
             ending = Ending([None] * done) if used <= attempt.rung.fuel else Ending(failure=TimeoutError(), met="fuel")
             told = bills[-1] if dawdles else min(used, attempt.rung.fuel)

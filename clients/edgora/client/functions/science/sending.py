@@ -20,8 +20,8 @@ def is_generator(value: object) -> bool:
 def reduce_native(value: Any) -> Any:
     """Return None unless the value's own way would need more than its library, or would copy what is the task's own."""
     kind = type(value)
-    if is_generator(value) and value is vars(module := sys.modules["numpy.random.mtrand"])["_rand"]:
-        return getattr, (module, "_rand")
+    if is_generator(value) and value is private("numpy.random.mtrand", "_rand"):
+        return getattr, (sys.modules["numpy.random.mtrand"], "_rand")
     if kind.__name__ == "memmap" and kind.__module__ == "numpy":
         return sys.modules["numpy"].asarray, (sys.modules["numpy"].asarray(value),)
     if (pandas := sys.modules.get("pandas")) is None:
@@ -52,9 +52,9 @@ def library_settings(libraries: Collection[str]) -> Iterator[tuple[str, Call]]:
         if changed := {name: value for name, value in sklearn.get_config().items() if value != usual[name]}:
             yield "scikit-learn's configuration", Call(partial(sklearn.set_config, **changed), ())
     if pandas := loaded.get("pandas"):
-        options = vars(sys.modules["pandas._config.config"])
-        for name, option in options["_registered_options"].items():
-            if name not in options["_deprecated_options"] and (value := pandas.get_option(name)) != option.defval:
+        deprecated = private("pandas._config.config", "_deprecated_options")
+        for name, option in private("pandas._config.config", "_registered_options").items():
+            if name not in deprecated and (value := pandas.get_option(name)) != option.defval:
                 yield f"the option {name} of pandas", Call(pandas.set_option, (name, value))
     if torch := loaded.get("torch"):
         yield "torch's default type", Call(torch.set_default_dtype, (torch.get_default_dtype(),))

@@ -1,0 +1,23 @@
+"""The shipped scenario in which a policy of baas competes for the market's rounds."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+SCENARIO = Path(__file__).parents[2] / "deploy" / "scenarios" / "baas.toml"
+
+
+@pytest.mark.timeout(300)
+def test_the_scenario_runs_and_a_round_is_won_by_baas() -> None:
+    # On a busy machine, plans take longer than the scenario's rounds wait for them.
+    demo = ["demo", "--scenario", str(SCENARIO), "--set", "market.proposal_ms=10000", "--json"]
+    done = subprocess.run(
+        [sys.executable, "-c", "from edgora.cli import main; main()", *demo], capture_output=True, check=False
+    )
+    report = json.loads(done.stdout)
+    assert (report["problems"], done.returncode) == ([], 0)
+    assert report["policies"]["baas:pair-q"] >= 1
+    assert [line["policy"] for line in report["privacy"]] == ["myopic", "NO", "EO", "myopic"]
