@@ -21,6 +21,7 @@ PYTEST  = OMP_NUM_THREADS=1 $(BIN)/pytest -q
 WORKERS = --max-worker-restart 0 --dist loadfile --no-loadscope-reorder --ignore tests/browser -n
 # `make test-full` empties this.
 IN_CI   = and not needs
+QUICK   = -m 'not realtime and not slow $(IN_CI)'
 HARDHAT = run/hardhat/node_modules/hardhat/dist/src/cli.js
 
 # The linters see all folders of the package as one.
@@ -47,7 +48,7 @@ ifeq ($(wildcard $(BIN)/uv),)
 endif
 
 .PHONY: help redis test-oldest test-integration test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart realtime-ray after-platforms left-out check layers house \
-	compile-kernels compile-tests compile-runtime quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
+	compile-tests compile-runtime test-compiled quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 14
@@ -67,14 +68,15 @@ $(VENV)/.dev: pyproject.toml constraints.txt | $(BIN)/uv
 
 # Processes of pytest that begin at the same time would each compile all of this, or wait for the one that does.
 $(VENV)/.collected: $(VENV)/.dev | node_modules/.ready
-	@MAKEFLAGS= $(MAKE) --no-print-directory -j3 VENV=$(VENV) compile-kernels compile-tests compile-runtime
+	@MAKEFLAGS= $(MAKE) --no-print-directory -j2 VENV=$(VENV) compile-tests compile-runtime
 	@touch $@
 
-compile-kernels:
+$(VENV)/.kernels: $(VENV)/.dev
 	$(BIN)/python -c 'from edgora.allocator import registry; [registry.policy("mta", n) for n in ("priced", "exact", "qlearning")]'
+	@touch $@
 
 compile-tests:
-	@$(BIN)/pytest -q --collect-only --ignore tests/browser >/dev/null
+	@$(BIN)/pytest -q --collect-only $(QUICK) >/dev/null
 
 compile-runtime:
 	$(BIN)/edgora runtime install python
@@ -104,7 +106,11 @@ redis:
 	  || echo "redis-server is not installed: the tests that need it will be skipped" >&2
 
 test: $(VENV)/.collected node_modules/.ready redis ## the units, and platforms in virtual time, without what is marked slow
-	@$(PYTEST) $(WORKERS) 3 -m 'not realtime and not slow $(IN_CI)'
+	@# Compiling the solvers takes far longer than these tests use them.
+	@NUMBA_DISABLE_JIT=1 $(PYTEST) $(WORKERS) 3 $(QUICK)
+
+test-compiled: $(VENV)/.kernels ## the quick tests of the solvers again, compiled by numba
+	$(PYTEST) $(QUICK) tests/unit/allocator/mta tests/unit/allocator/dpe
 
 test-integration: $(VENV)/.dev node_modules/.ready redis ## tasks across real processes of nodes, chain, Redis, allocator and gateway, with a lie and failures
 	@command -v redis-server >/dev/null || { echo "these tests need Redis: apt install redis-server, or brew install redis" >&2; exit 1; }
@@ -124,7 +130,7 @@ $(VENV)/.generator: $(VENV)/.dev
 	  --target $(VENV)/generator openapi-python-client==0.29.1 ruamel-yaml==0.19.1
 	@touch $@
 
-$(VENV)/.tools: $(VENV)/.generator $(VENV)/.references $(VENV)/.ray $(VENV)/.collected $(HARDHAT)
+$(VENV)/.tools: $(VENV)/.generator $(VENV)/.references $(VENV)/.ray $(VENV)/.collected $(VENV)/.kernels $(HARDHAT)
 	$(BIN)/python -c 'from edgora.adapters.chain.ganache_chain import ensure_ganache; ensure_ganache(print)'
 	$(BIN)/edgora runtime install onnx
 	-$(BIN)/edgora runtime install science
@@ -161,7 +167,7 @@ test-browser: $(VENV)/.references node_modules/.ready ## of those, only the boar
 	$(PYTEST) -m 'browser $(IN_CI)' --timeout 900 tests/browser
 
 test-full: $(VENV)/.tools run/kubernetes/bin/kube-apiserver ## all tiers with what CI leaves out, all seeds, and new examples: hours
-	TEST_SIZE=full PYTEST_ADDOPTS=--hypothesis-profile=random $(MAKE) -j1 -k test test-slow test-realtime IN_CI=
+	TEST_SIZE=full PYTEST_ADDOPTS=--hypothesis-profile=random $(MAKE) -j1 -k test test-compiled test-slow test-realtime IN_CI=
 
 left-out: $(VENV)/.dev node_modules/.ready ## the tests that CI leaves out, and what each needs
 	@$(PYTEST) -qq --collect-only -m needs $$(grep -rl --include='test_*.py' mark.needs tests) | grep ' needs '

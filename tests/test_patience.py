@@ -21,6 +21,7 @@ def test_starves():
 
 
 @pytest.mark.skipif(not Path("/proc/self/schedstat").exists(), reason="only Linux says how long a thread waited")
+@pytest.mark.slow
 def test_a_test_that_hangs_fails_and_one_that_waits_for_a_processor_does_not(tmp_path):
     (tmp_path / "test_both.py").write_text(TESTS)
     (tmp_path / "conftest.py").write_text("import patience\npatience.LOOK_S = 0.2\n")

@@ -28,6 +28,7 @@ def test_of_the_contract() -> None:
         assert mutate(edit, sources) != sources
 
 
+@pytest.mark.slow
 def test_some_are_caught() -> None:
     found = {
         **hunt_all(["tip_not_reported", "send_before_sync"], hunt, str, jobs=1),

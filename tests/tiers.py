@@ -1,27 +1,36 @@
-"""Every test has the marker of exactly one tier: its own, its module's, or else that of its folder."""
+"""Every test has the marker of exactly one tier: that of its folder. Only those that start Ray are always `realtime`."""
 
+import re
 from pathlib import Path
 
 import pytest
 
-TIERS = ("unit", "virtual", "realtime")
 _OF_FOLDER = {
     "api": "virtual",
     "virtual": "virtual",
     **dict.fromkeys(("integration", "e2e", "browser", "helm"), "realtime"),
 }
 _TESTS = Path(__file__).parent
+_ALL_SLOW = re.compile(rb"^pytestmark = .*\bpytest\.mark\.slow\b", re.MULTILINE)
+
+
+def _tier_of(path: Path) -> str:
+    return _OF_FOLDER.get(next((each.name for each in (path, *path.parents) if each.parent == _TESTS), ""), "unit")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """A module is not imported if `-m` leaves all of it out. Its libraries would cost each worker seconds."""
+    wanted = config.option.markexpr
+    terms = [] if " or " in wanted or "(" in wanted else wanted.strip().split(" and ")
+    if "not realtime" in terms and _tier_of(collection_path) == "realtime":
+        return True
+    if "not slow" in terms and collection_path.suffix == ".py" and _ALL_SLOW.search(collection_path.read_bytes()):
+        return True
+    return None
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    if item.get_closest_marker("ray"):
-        item.add_marker("realtime")
-    named = {mark.name for mark in item.iter_markers() if mark.name in TIERS}
-    if len(named) > 1:
-        raise pytest.UsageError(f"{item.nodeid} is in several tiers: {', '.join(sorted(named))}")
-    if not named:
-        folder = next((parent.name for parent in item.path.parents if parent.parent == _TESTS), "")
-        item.add_marker(_OF_FOLDER.get(folder, "unit"))
+    item.add_marker("realtime" if item.get_closest_marker("ray") else _tier_of(item.path))
 
 
 def pytest_report_collectionfinish(config: pytest.Config, items: list[pytest.Item]) -> list[str]:

@@ -72,6 +72,7 @@ async def test_equal_runs_that_were_interrupted_together_each_go_on(platform, tm
     assert (len(set(again)), len(edge.journal.tasks())) == (3, 4)
 
 
+@pytest.mark.slow
 async def test_an_ended_map_takes_nothing_of_the_budget_of_another(platform, tmp_path: Path) -> None:
     edge = platform.user(journal=Journal(tmp_path / "home/journal"))
 

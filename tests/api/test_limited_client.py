@@ -23,6 +23,7 @@ async def platform() -> AsyncIterator[SimulatedPlatform]:
         yield running
 
 
+@pytest.mark.slow
 async def test_the_tighter_limit_holds_and_the_originals_keep_theirs(platform) -> None:
     edge, program = platform.user(), Program(MODULE, seconds=0.5, memory="64MiB")
     limited = edge.limited(seconds=9, memory="32MiB", verify=True).limited(memory="1GB", verify=False, price=3)
@@ -35,6 +36,7 @@ async def test_the_tighter_limit_holds_and_the_originals_keep_theirs(platform) -
     assert (result.ticket.offer.memory_pages, result.delivery.confirmed_by) == (1_024, ())
 
 
+@pytest.mark.slow
 async def test_an_order_has_the_limits_whoever_made_its_quote(platform) -> None:
     edge = platform.user()
     limited = edge.limited(deadline=25, verify=True, max_cost="1 ether")

@@ -212,6 +212,7 @@ async def test_a_false_result_of_a_verified_task_is_never_served(platform: Platf
     assert (await faults(platform))[executor][1] == 1
 
 
+@pytest.mark.slow
 async def test_servers_move_to_another_engine_one_by_one_and_say_where_they_stand() -> None:
     async with selling() as platform:
         ue = await platform.funded_ue()

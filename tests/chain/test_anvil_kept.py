@@ -41,6 +41,7 @@ async def emit_a_log(chain: RpcChain) -> None:
 
 
 @pytest.mark.parametrize("kills", [1, pytest.param(sized(4, 50), marks=[pytest.mark.slow, pytest.mark.timeout(600)])])
+@pytest.mark.slow
 async def test_a_chain_that_is_killed_while_it_writes_loses_nothing(tmp_path: Path, kills: int) -> None:
     state = tmp_path / "state.json"
     for life in range(kills + 1):
@@ -59,6 +60,7 @@ async def test_a_chain_that_is_killed_while_it_writes_loses_nothing(tmp_path: Pa
             await chain.close()
 
 
+@pytest.mark.slow
 async def test_an_idle_chain_writes_nothing_and_its_time_goes_on(tmp_path: Path) -> None:
     state, long_ago = tmp_path / "state.json", 1_700_000_000
     with await asyncio.to_thread(start_anvil, state=state, timestamp_s=long_ago) as anvil:
@@ -80,6 +82,7 @@ async def test_an_idle_chain_writes_nothing_and_its_time_goes_on(tmp_path: Path)
         await chain.close()
 
 
+@pytest.mark.slow
 async def test_a_busy_chain_ends_and_comes_back_without_its_old_blocks(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

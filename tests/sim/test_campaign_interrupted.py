@@ -11,6 +11,7 @@ import pytest
 @pytest.mark.parametrize(
     ("whom", "interrupt"), [("group", "default_int_handler"), ("verb", "default_int_handler"), ("verb", "SIG_IGN")]
 )
+@pytest.mark.slow
 def test_a_stopped_campaign_ends_without_a_traceback(whom, interrupt):
     """Ctrl-C reaches the verb and its workers; SIGTERM reaches the verb alone, which then ends its workers.
 

@@ -35,6 +35,7 @@ def test_a_validator_restored_from_its_keys_alone_contradicts_nothing_that_it_si
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.slow
 def test_new_validators_vote_also_those_that_start_late_or_are_killed_as_they_start(seed: int) -> None:
     world = schedule(seed, n=4, upgrade_ms=3_000)
     for host in world.hosts:

@@ -26,6 +26,7 @@ def until_all_have(platform: Virtual, generation: int) -> None:
 
 
 @pytest.mark.timeout(INSTALL_S)
+@pytest.mark.slow
 def test_operators_move_a_consortium_from_the_first_generation() -> None:
     with python_offered(), Virtual(settings={"engine_generation": FIRST}) as platform:
         rich = platform.funded(10**17)

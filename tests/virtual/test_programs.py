@@ -126,6 +126,7 @@ def test_a_program_that_gave_up_is_not_ok_when_the_log_is_empty(platform: Virtua
         assert ue.run(Program(command(MALLOC.format(status=0)))).check().stdout == b"answer\n"
 
 
+@pytest.mark.slow
 def test_a_log_that_hides_the_memory_used_is_not_paid_for_again(platform: Virtual, rich: Wallet) -> None:
     program = Program(command(MALLOC.format(status=1)))
     with platform.client(rich) as ue, with_log(lambda log: structs.replace(log, peak_memory=1, cpu_ms=10**9)):

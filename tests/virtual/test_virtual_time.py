@@ -30,6 +30,7 @@ def test_no_time_passes_while_a_thread_computes(platform):
     assert platform.loop.time() == pytest.approx(before_s + 5)
 
 
+@pytest.mark.slow
 def test_time_passes_during_a_long_run(platform):
     with platform.client() as edge, ThreadPoolExecutor() as threads:
         endless = threads.submit(edge.run, Program(binary(ENDLESS), fuel_limit=10**12))

@@ -30,13 +30,13 @@ try:
 except ModuleNotFoundError:
     _numba = None
 
-COMPILED = _numba is not None
-"""Whether numba is installed, so that `@compiled` functions run as machine code."""
+COMPILED = _numba is not None and not _numba.config.DISABLE_JIT
+"""Whether `@compiled` functions run as machine code: numba is installed, and NUMBA_DISABLE_JIT is not set."""
 
 
 def compiled(kernel: Callable[P, T]) -> Callable[P, T]:
     """Return the function `kernel` wrapped so that its first call compiles it. Without numba, return it unchanged."""
-    if _numba is None:
+    if not COMPILED:
         return kernel
     dispatcher: Callable[P, T]
     try:

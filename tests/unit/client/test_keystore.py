@@ -19,6 +19,7 @@ def cast(*arguments: str) -> str:
     return subprocess.run([program, "wallet", *arguments], capture_output=True, text=True, check=True).stdout
 
 
+@pytest.mark.slow
 def test_cast_opens_our_file_and_we_open_its(tmp_path: Path) -> None:
     own, ours = wallet(), tmp_path / "ours.json"
     export_wallet(own, ours, PASSPHRASE)

@@ -169,6 +169,7 @@ def test_bad_input_is_named(plain, request_line, field):
     assert (answer.status_code, answer.json()["field"]) == (400, field)
 
 
+@pytest.mark.slow
 def test_without_a_platform_it_says_so(plain):
     answer = plain.post("/v1/run/spin?rounds=1")
     assert (answer.status_code, answer.json()["field"]) == (503, "node")

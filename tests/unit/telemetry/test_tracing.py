@@ -227,6 +227,7 @@ def test_otlp_is_posted_to_the_collector(collector: tuple[str, list[tuple[str, b
     assert (run.start_time_unix_nano, run.end_time_unix_nano) == (1_500_000_000, 2_500_000_000)
 
 
+@pytest.mark.slow
 def test_a_collector_that_is_away_costs_no_task() -> None:
     with socket.socket() as held:
         held.bind(("127.0.0.1", 0))  # bound and not listening: every connection is refused

@@ -400,6 +400,7 @@ async def test_ingress_over_the_limit_is_slowed_and_votes_are_not(world: World) 
     ],
     ids=["too long", "far too long", "unknown kind", "other traffic", "request out of the sync traffic"],
 )
+@pytest.mark.slow
 async def test_a_frame_out_of_bounds_ends_the_connection_before_it_is_read(world: World, raw: bytes) -> None:
     a, ear_a, b, _ = await world.pair()
     b._peers[0].connections[TrafficClass.CONSENSUS].stream.write(raw)

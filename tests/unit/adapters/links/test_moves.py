@@ -21,6 +21,7 @@ def is_linked(links: Links, peer: int) -> bool:
     return any(view.peer == peer and view.connected for view in links.links())
 
 
+@pytest.mark.slow
 async def test_all_find_a_member_that_moved_even_if_it_cannot_dial_them(tmp_path: Path) -> None:
     wires = Wires(consortium := Consortium(4), "tls")
     await wires.reserve()

@@ -127,6 +127,7 @@ async def test_a_child_gives_the_plan_that_a_thread_gives() -> None:
     assert msgspec.structs.replace(child, wall_s=0.0) == msgspec.structs.replace(solve_plan(asked), wall_s=0.0)
 
 
+@pytest.mark.slow
 async def test_a_policy_that_overruns_is_ended(workplace: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(planner, "GRACE_S", 0.9)
     plan = await solve_in_child(request("tcr:own_plans:Sleeps", budget_s=0.1))

@@ -38,6 +38,7 @@ def tightened(anytime: Anytime) -> None:
 
 
 @pytest.mark.parametrize("kind", ["integer", "real"])
+@pytest.mark.slow
 def test_programs_of_all_pairs_and_of_few_prove_the_same(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
     instance = draw(2, {"n": 8, "m": 20, "draw": kind})
     found = [solve("mta", "exact", instance, seed=2)]

@@ -82,6 +82,7 @@ def test_with_more_weights_no_two_of_one_weight_should_change_places(seed, n, m)
             assert table.worth(swapped) <= table.worth(plan) + 1e-6
 
 
+@pytest.mark.slow
 def test_a_plan_of_a_wide_table_gains_and_keeps_to_its_rooms():
     table = draw(3, {"n": 20, "m": 800, "cap_scale": 20.0}).table
     found = compute_prices(table)

@@ -59,6 +59,7 @@ def test_reals_are_solved_exactly_and_quick_plans_are_allowed(count: int, seed: 
 
 
 @given(st.lists(st.integers(30, 99), min_size=30, max_size=60), st.floats(0.2, 0.8), st.integers(0, 2))
+@pytest.mark.slow
 def test_what_takes_too_long_to_search_is_exact_in_whole_numbers_and_bounded_in_others(
     weight: list[int], share: float, kind: int
 ) -> None:

@@ -30,6 +30,7 @@ def dantzig_wolfe(table: Table) -> float:
 
 
 @given(st.integers(1, 4), st.integers(1, 8), st.booleans(), st.integers(0, 2**32 - 1))
+@pytest.mark.slow
 def test_the_descent_ends_at_the_bound_of_column_generation(n: int, m: int, real: bool, seed: int) -> None:
     table = small(n, m, seed, real=real)
     lagrangian = Lagrangian(core_of(table, np.arange(m)), np.zeros(n), 0.0, np.inf)
@@ -57,6 +58,7 @@ def test_without_some_pairs_the_bound_is_that_of_the_others(n: int, m: int, real
     assert lagrangian.bound == pytest.approx(dantzig_wolfe(others), rel=1e-7, abs=1e-7)
 
 
+@pytest.mark.slow
 def test_where_servers_hold_few_tasks_a_dive_leaves_less_than_half_of_the_gap() -> None:
     n, m, first, dived = 30, 120, 0.0, 0.0
     for seed in range(8):
@@ -74,6 +76,7 @@ def test_where_servers_hold_few_tasks_a_dive_leaves_less_than_half_of_the_gap() 
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.slow
 def test_a_dive_that_has_no_time_left_still_gives_servers_their_sets(seed: int) -> None:
     rng = np.random.default_rng(seed)
     n, m = 30, 120

@@ -22,6 +22,7 @@ def mean_utility(instances: list[Instance], **settings: object) -> float:
     return float(np.mean([s.objective for s in found]))
 
 
+@pytest.mark.slow
 def test_the_printed_learner_reaches_what_the_page_says(instances: list[Instance]) -> None:
     """Random numbers are normative, so the means of mta.md 6 come out again."""
     found = [solve("mta", "qlearning-paper", e, seed=seed) for seed, e in enumerate(instances)]
@@ -32,6 +33,7 @@ def test_the_printed_learner_reaches_what_the_page_says(instances: list[Instance
     assert all(s.reward_sum < best for s, best in zip(found, naive, strict=True)), "24 of 24 below naive greedy"
 
 
+@pytest.mark.slow
 def test_the_repaired_learner_reaches_what_the_page_says(instances: list[Instance]) -> None:
     assert round(mean_utility(instances)) == 19_086
     assert mean_utility(instances, epsilon=0) == pytest.approx(21_425, abs=1)
@@ -40,6 +42,7 @@ def test_the_repaired_learner_reaches_what_the_page_says(instances: list[Instanc
     assert greedy < swapped == pytest.approx(23_600, rel=0.01)
 
 
+@pytest.mark.slow
 def test_with_the_authors_rates_it_beats_greedy_on_all_instances_but_one(instances: list[Instance]) -> None:
     rates = {"rate": 0.9, "discount": 0.01}
     wins = [
@@ -49,6 +52,7 @@ def test_with_the_authors_rates_it_beats_greedy_on_all_instances_but_one(instanc
     assert (sum(wins), len(wins)) == (23, 24)
 
 
+@pytest.mark.slow
 def test_with_the_printed_parameters_it_does_not_learn(instances: list[Instance]) -> None:
     """The curve is flat from episode 50 on, and the result is the best of many nearly random plans."""
     curves = np.array([solve("mta", "qlearning", e, seed=s).info["curve"] for s, e in enumerate(instances[:8])])

@@ -57,11 +57,13 @@ def test_bounds_hold_and_plans_are_allowed_at_every_step(table: Table) -> None:
 
 
 @given(tables())
+@pytest.mark.slow
 def test_small_tables_are_solved_to_the_optimum(table: Table) -> None:
     found = Priced(rounds=3_000).on_table(table, Search(1))
     assert table.worth(found.plan) == pytest.approx(optimum(table), rel=1e-9, abs=1e-12)
 
 
+@pytest.mark.slow
 def test_the_lagrangian_bound_is_tighter_than_the_lps() -> None:
     """mta.md 4: column generation's bound is 0.02-0.25 % above the optimum, the LP's 0.1-2 %."""
     for seed, best in ((2, 27_027.565961), (19, 27_755.789636)):  # proven by HiGHS on the printed model
@@ -74,6 +76,7 @@ def test_the_lagrangian_bound_is_tighter_than_the_lps() -> None:
         assert anytime.bound - best < 0.3 * (linear - best)
 
 
+@pytest.mark.slow
 def test_rounds_repeat_digit_for_digit_and_a_seed_matters() -> None:
     instance = draw(6)
     first, second = (solve("mta", "priced", instance, seed=4, settings={"rounds": 1_500}) for _ in range(2))
@@ -91,6 +94,7 @@ def test_rounds_are_a_positive_whole_number(rounds: object) -> None:
 
 
 @pytest.mark.parametrize("options", [{}, {"draw": "real"}, {"n": 10, "m": 120, "cap_scale": 3}], ids=str)
+@pytest.mark.slow
 def test_own_solver_is_never_below_the_papers_and_the_greedy_ones(options: dict[str, object]) -> None:
     for seed in range(3):
         instance = draw(seed, options)
@@ -100,6 +104,7 @@ def test_own_solver_is_never_below_the_papers_and_the_greedy_ones(options: dict[
             assert solve("mta", name, instance, seed=seed).objective <= ours.objective
 
 
+@pytest.mark.slow
 def test_more_time_is_never_worse_and_the_first_plan_is_near() -> None:
     instance = draw(3)
     heard: list[tuple[float, float | None]] = []
@@ -113,6 +118,7 @@ def test_more_time_is_never_worse_and_the_first_plan_is_near() -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.slow
 def test_where_rooms_are_wide_plans_from_colder_prices_leave_less_of_the_gap(seed: int) -> None:
     table = draw(seed, {"n": 20, "m": 2_000, "cap_scale": 40.0}).table
     search = Anytime(table, Search(), 10)
@@ -147,6 +153,7 @@ def test_it_stops_when_told_and_at_its_limit() -> None:
         assert cut.bound >= found.objective * (1 - 1e-9)
 
 
+@pytest.mark.slow
 def test_scaling_values_scales_the_result() -> None:
     table = draw(8, {"n": 6, "m": 25}).table
     scaled = Table(table.value * 2.0**-30, table.weight, table.room, table.feasible)
@@ -169,6 +176,7 @@ def test_the_order_of_servers_and_tasks_does_not_matter_to_the_best_plan() -> No
     assert moved.worth(other.plan) == pytest.approx(table.worth(one.plan), rel=1e-9)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not COMPILED, reason="numba is not installed: there is one path only")
 def test_kernels_compute_the_same_uncompiled(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every step of the search and both learners, digit for digit."""

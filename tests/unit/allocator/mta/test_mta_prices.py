@@ -87,6 +87,7 @@ def test_the_first_plan_of_a_large_table_is_good_where_a_poor_guess_of_the_price
         assert anytime.worth >= 0.998 * anytime.bound
 
 
+@pytest.mark.slow
 def test_a_large_table_keeps_a_core_and_its_bound_is_of_the_whole_table() -> None:
     table = draw(2, {"n": 60, "m": 12_000}).table
     found = compute_prices(table)

@@ -75,6 +75,7 @@ def by_the_printed_constraints(instance: Instance) -> float:
 @pytest.mark.parametrize(
     "seed", [23, *(pytest.param(seed, marks=pytest.mark.slow) for seed in sized((2,), (2, 17, 19, 20)))]
 )
+@pytest.mark.slow
 def test_default_instances_are_proven_at_the_printed_models_optimum(seed: int) -> None:
     found = solve("mta", "exact", draw(seed), time_limit_s=250)
     assert found.proven
@@ -254,6 +255,7 @@ def test_exact_ends_at_its_limit_with_a_plan_and_a_bound() -> None:
         assert cut.info["status"] in {"time_limit", "optimal"}
 
 
+@pytest.mark.slow
 def test_exact_stops_when_told_and_keeps_the_best() -> None:
     instance, asked = draw(1, {"n": 40, "m": 300}), itertools.count()
     found = solve("mta", "exact", instance, time_limit_s=60, stopped=lambda: next(asked) > 20)

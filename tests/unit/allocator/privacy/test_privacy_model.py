@@ -137,6 +137,7 @@ def test_the_chains_frequencies() -> None:
 @given(
     N=st.integers(1, 4), M=st.integers(1, 3), seed=st.integers(0, 10**6), beta=st.floats(0, 1), level=st.integers(0, 2)
 )
+@pytest.mark.slow
 def test_what_holds_in_any_slot(N: int, M: int, seed: int, beta: float, level: int) -> None:
     instance = make(N=N, M=M, beta=beta)
     c, rng = instance.constants, np.random.default_rng(seed)

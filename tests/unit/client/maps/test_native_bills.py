@@ -70,6 +70,7 @@ def run_map(items, *, dawdles=False, ladder=LADDER):
 
 @pytest.mark.parametrize("kind", UNEVEN)
 @pytest.mark.parametrize("count", [6, 15, 60, 200])
+@pytest.mark.slow
 def test_new_items_that_differ_a_hundredfold_cost_little_more_than_they_use(kind, count):
     for seed in range(5):
         chance = random.Random(seed)

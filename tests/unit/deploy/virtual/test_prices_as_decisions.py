@@ -41,6 +41,7 @@ def test_the_platform_sends_tasks_to_whoever_is_cheapest_now(platform):
 
 
 @pytest.mark.parametrize(("cost", "top"), [(0.5, 9.5), (1.5, 12)])
+@pytest.mark.slow
 def test_the_leader_finds_the_price_of_the_closed_form(cost, top, monkeypatch):
     monkeypatch.syspath_prepend(EXAMPLE)
     settings = [f"servers.0.ask={cost}", f"workloads.0.price=[{cost}, {top}]"]

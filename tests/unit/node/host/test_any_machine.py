@@ -1,5 +1,6 @@
 """With default settings, a machine of any size files an advert that the ledger takes, and fills its cores."""
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -54,6 +55,7 @@ def offer_to_first_server(world, count, fuel):
 @example(cores=10, gib=32, speed=8_300_000_000)
 @example(cores=512, gib=4_096, speed=10**10)
 @example(cores=512, gib=2, speed=10**12)
+@pytest.mark.slow
 def test_every_machine_sells_with_a_seat_for_each_core(cores, gib, speed):
     world = selling(Machine(1_000 * cores, gib * GIB), speed)
     seller = world.market.execution.sellers()[0]

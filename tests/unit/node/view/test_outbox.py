@@ -133,6 +133,7 @@ async def test_a_used_number_is_replaced_by_the_next_free_one() -> None:
     running.cancel()
 
 
+@pytest.mark.slow
 async def test_a_gap_is_signed_anew_and_lost_bytes_are_offered_again() -> None:
     ledger = Ledger()
     outbox = outbox_over(ledger)
