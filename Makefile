@@ -22,10 +22,16 @@ WORKERS = --max-worker-restart 0 --dist loadfile --no-loadscope-reorder --ignore
 # `make test-full` empties this.
 IN_CI   = and not needs
 QUICK   = -m 'not realtime and not slow $(IN_CI)'
+HALF_OF_TESTS = $(addprefix tests/unit/,allocator client market ledger)
 HARDHAT = run/hardhat/node_modules/hardhat/dist/src/cli.js
 
 # The linters see all folders of the package as one.
 HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
+
+# npm and uv install side by side.
+ifeq ($(MAKECMDGOALS),test)
+  MAKEFLAGS += -j2
+endif
 
 # What is lacking is said in one line, before anything is installed.
 goal = $(filter $(1),$(MAKECMDGOALS))
@@ -48,7 +54,7 @@ ifeq ($(wildcard $(BIN)/uv),)
 endif
 
 .PHONY: help redis test-oldest test-integration test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart realtime-ray after-platforms left-out check layers house \
-	compile-tests compile-runtime test-compiled quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
+	compile-units compile-tests compile-runtime test-compiled quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 14
@@ -68,15 +74,18 @@ $(VENV)/.dev: pyproject.toml constraints.txt | $(BIN)/uv
 
 # Processes of pytest that begin at the same time would each compile all of this, or wait for the one that does.
 $(VENV)/.collected: $(VENV)/.dev | node_modules/.ready
-	@MAKEFLAGS= $(MAKE) --no-print-directory -j2 VENV=$(VENV) compile-tests compile-runtime
+	@MAKEFLAGS= $(MAKE) --no-print-directory -j3 VENV=$(VENV) compile-units compile-tests compile-runtime
 	@touch $@
 
 $(VENV)/.kernels: $(VENV)/.dev
 	$(BIN)/python -c 'from edgora.allocator import registry; [registry.policy("mta", n) for n in ("priced", "exact", "qlearning")]'
 	@touch $@
 
+compile-units:
+	@$(PYTEST) --collect-only $(QUICK) $(HALF_OF_TESTS) >/dev/null
+
 compile-tests:
-	@$(BIN)/pytest -q --collect-only $(QUICK) >/dev/null
+	@$(PYTEST) --collect-only $(QUICK) $(addprefix --ignore=,$(HALF_OF_TESTS)) >/dev/null
 
 compile-runtime:
 	$(BIN)/edgora runtime install python

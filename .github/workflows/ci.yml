@@ -22,7 +22,7 @@ jobs:
       fail-fast: false
       matrix:
         python: ["3.11"]
-        targets: [check docs, demo test-oldest, test, test-integration, test-slow, quick]
+        targets: [check docs, demo test-oldest, test test-compiled, test-integration, test-slow, quick]
         include:
           - python: "3.14"
             targets: demo test-python

@@ -11,6 +11,7 @@ from released.consortia import STORED
 
 
 @pytest.mark.parametrize("stored", STORED, ids=lambda stored: stored.release)
+@pytest.mark.slow
 def test_a_stored_ledger_replays_to_the_same_roots(stored, tmp_path):
     folder = stored.unpack(tmp_path)
     genesis = Genesis.from_bytes((folder / "genesis.bin").read_bytes())
