@@ -168,6 +168,11 @@ MARGINS = (
     ),
     Margin("a user ends a pack, and signs a lower price at another server", Fraction(1, 20), _moved_pack),
     Margin("other users fill a server, and a run or an audit goes to a faulty one", Fraction(1), _crowded_out),
+    Margin(
+        "an auditor's pay is rounded to whole wei",
+        Fraction(1),
+        lambda _, outcome: outcome.paid_tasks * len(outcome.audit_pay),
+    ),
 )
 
 
