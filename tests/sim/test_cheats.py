@@ -63,6 +63,12 @@ def test_every_regression_can_still_be_planted() -> None:
         check_places([mutant.edit])
 
 
+def test_draws_are_arranged_though_a_standstill_changes_the_witness() -> None:
+    report, outcomes = replay("honest-channel", case_of("executor:stopped,ledger:still"), 0, NEWEST_VERSION)
+    assert not report.findings
+    assert {bool(outcome.audited) for _, outcome in outcomes} == {False, True}
+
+
 def test_to_skip_a_sampled_audit_gains_nothing_even_on_a_dear_processor() -> None:
     gains = [
         search([Plan("honest", [case_of("audit:never")], version=version)]).margins[UNPAID_WORK] for version in (4, 5)

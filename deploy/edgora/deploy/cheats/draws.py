@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from itertools import count
 from typing import NamedTuple
 
+from edgora.deploy.cheats.forks import in_fork
 from edgora.deploy.cheats.scenes import FAULTY
 from edgora.deploy.cheats.script import Script
 from edgora.deploy.simulated.platform import SimulatedPlatform
@@ -19,6 +20,7 @@ from edgora.wire.encoding.codec import decode
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
 from edgora.wire.market import times
+from edgora.wire.market.events import ResultFiled
 from edgora.wire.market.transactions import STOPPED_CODES, OfferFlag, ResultCode, ResultHash, TaskState
 
 __all__ = ["ROTATIONS", "Branch", "DrawKind", "compose_block", "kinds_of_draws"]
@@ -26,6 +28,7 @@ __all__ = ["ROTATIONS", "Branch", "DrawKind", "compose_block", "kinds_of_draws"]
 ROTATIONS = 12
 """A draw starts at one of the 2, 3, 4 or 6 servers that may audit. Among this many, each start is equally frequent."""
 _NOOP_LANE = 200
+_STANDSTILL_MS = 60_000
 
 
 class Branch(NamedTuple):
@@ -88,7 +91,7 @@ def _condition(script: Script, branch: Branch, task: Task, txs: Sequence[SignedT
     filing = next((filing for filing in filings if filing.offer_id == task.offer_id), None)
     if filing is None:
         return None
-    witness = witness_of(platform.ledger.market.execution, task)
+    witness = _coming_witness(platform, task, txs)
     if witness is None or _is_audited_at_once(task, filing):
         return draws_at_once
     server = platform.ledger.market.server(witness)
@@ -110,6 +113,21 @@ def _condition(script: Script, branch: Branch, task: Task, txs: Sequence[SignedT
         return all(seed % BASIS_POINTS >= BASIS_POINTS * 9 // 10 for seed in seeds)
 
     return is_drawn
+
+
+def _coming_witness(platform: SimulatedPlatform, task: Task, txs: Sequence[SignedTx]) -> int | None:
+    """Return the witness of a result among these transactions. The same block may end or renew adverts, which changes it."""
+    ledger = platform.ledger
+
+    def after_block() -> int | None:
+        hashes = [signed.tx.digest(ledger.domain) for signed in txs]
+        header = ledger.next_header(txs, hashes)
+        told = ledger.executor.execute(header, header.hash, txs, hashes).events
+        return next((e.witness for e in told if isinstance(e, ResultFiled) and e.offer_id == task.offer_id), None)
+
+    if platform.clock.now_ms() - ledger.head.time_ms > _STANDSTILL_MS:
+        return in_fork(after_block)
+    return witness_of(ledger.market.execution, task)
 
 
 def _is_audited_at_once(task: Task, filing: ResultHash) -> bool:
