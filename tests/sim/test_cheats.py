@@ -63,10 +63,12 @@ def test_every_regression_can_still_be_planted() -> None:
         check_places([mutant.edit])
 
 
-def test_draws_are_arranged_though_a_standstill_changes_the_witness() -> None:
-    report, outcomes = replay("honest-channel", case_of("executor:stopped,ledger:still"), 0, NEWEST_VERSION)
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("case", ["executor:stopped,ledger:still", "call:wrong,draw:late"])
+def test_draws_are_arranged_though_the_witness_changes_or_is_late(case: str) -> None:
+    report, outcomes = replay("honest-channel", case_of(case), 0, NEWEST_VERSION)
     assert not report.findings
-    assert {bool(outcome.audited) for _, outcome in outcomes} == {False, True}
+    assert {drawn for _, outcome in outcomes for drawn in outcome.by_witness[0]} == {False, True}
 
 
 def test_to_skip_a_sampled_audit_gains_nothing_even_on_a_dear_processor() -> None:

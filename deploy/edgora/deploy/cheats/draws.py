@@ -11,6 +11,7 @@ from typing import NamedTuple
 from edgora.deploy.cheats.forks import in_fork
 from edgora.deploy.cheats.scenes import FAULTY
 from edgora.deploy.cheats.script import Script
+from edgora.deploy.cheats.steps import DRAW
 from edgora.deploy.simulated.platform import SimulatedPlatform
 from edgora.market.audits.auditors import eligible_auditors, hash_to_int, witness_of
 from edgora.market.model.records import Task
@@ -99,9 +100,10 @@ def _condition(script: Script, branch: Branch, task: Task, txs: Sequence[SignedT
     assert server.tip is not None
     position, chain = script.positions[task.offer_id], platform.audit_chains[witness]
     numbers = [chain.preimage(server.tip) or b""]
-    # A number that is still on its way for the user's earlier task may leave this one to the next number.
+    # A number that is still on its way for the user's earlier task or pack may leave this one to the next number.
     waiting = tasks_awaiting_draw(platform.ledger.market.execution, witness)
-    if any(script.positions.get(other.offer_id, position) < position for other in waiting):
+    is_late = witness in script.deviants and script.chosen.get(DRAW.name) == "late" and DRAW.name in script.reached
+    if is_late or any(script.positions.get(other.offer_id, position) < position for other in waiting):
         numbers.append(chain.preimage(numbers[0]) or b"")
 
     def is_drawn(block_hash: bytes) -> bool:

@@ -10,7 +10,7 @@ from math import ceil
 from typing import NamedTuple
 
 from edgora.deploy.cheats.outcomes import Outcome, Weighed
-from edgora.deploy.cheats.program import SLOWNESS_PERCENT
+from edgora.deploy.cheats.program import CALLS, SLOWNESS_PERCENT
 from edgora.deploy.cheats.scenes import FAULTY, Scene
 from edgora.deploy.cheats.steps import ADVERT, CALL, PROGRAM, SUBMIT, UPLOAD, UPLOAD_AGAIN
 
@@ -71,7 +71,12 @@ def _stalled_executor(scene: Scene, outcome: Outcome) -> int:
 
 def _moved_pack(scene: Scene, outcome: Outcome) -> int:
     moved = sum(pay for server, pay in outcome.run_pay.items() if server != outcome.executors[0])
-    return moved * (scene.channel and outcome.signed_less)
+    return (moved or outcome.run_pay.total() // CALLS) * (scene.channel and outcome.signed_less)
+
+
+def _audited_apart(scene: Scene, outcome: Outcome) -> int:
+    is_split = scene.channel and CALL.name in outcome.deviated_at and outcome.paid_tasks > 1
+    return _of_faulty(outcome.audit_pay) * (is_split and bool(outcome.crashed))
 
 
 def _told_by_friend(_: Scene, outcome: Outcome) -> int:
@@ -166,7 +171,8 @@ MARGINS = (
         Fraction(1),
         lambda scene, outcome: _moved_to_faulty(outcome) * scene.channel,
     ),
-    Margin("a user ends a pack, and signs a lower price at another server", Fraction(1, 20), _moved_pack),
+    Margin("a user ends a pack, and signs a lower price for the next", Fraction(1, 20), _moved_pack),
+    Margin("a user ends a pack, and the next is audited while an honest server is down", Fraction(1), _audited_apart),
     Margin("other users fill a server, and a run or an audit goes to a faulty one", Fraction(1), _crowded_out),
     Margin(
         "an auditor's pay is rounded to whole wei",

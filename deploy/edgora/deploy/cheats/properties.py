@@ -45,9 +45,10 @@ def gain_of(case: Case, outcomes_of: Callable[[Case], Weighed], *, beyond_unpaid
         return Fraction()
     comparisons = [(outcomes_of(_without(case, Actor.FAULTY_SERVER)), False)]
     with_honest_user = outcomes_of(_without(case, Actor.FAULTY_SERVER, Actor.FAULTY_USER))
-    # A user also saves money by ordering nothing, or if its friend computes for less. Neither takes from anybody.
+    # A user also saves money by ordering less, or if its friend computes for less. Neither takes from anybody.
     # Nor does an audit of fewer calls, which follows from a shorter last pack.
     buys_alike = all(each.got == "right" and each.executor not in FAULTY for _, each in (*outcomes, *with_honest_user))
+    buys_alike &= len({len(each.results) for _, each in (*outcomes, *with_honest_user)}) == 1
     has_same_packs = _assignments(outcomes) == _assignments(with_honest_user)
     if buys_alike and (DOUBT.name not in ways or has_same_packs):
         comparisons.append((with_honest_user, True))
