@@ -121,6 +121,13 @@ def test_a_channel_that_a_contradiction_ends_still_gets_its_server_fined() -> No
     assert not search([Plan("validator-channel", list(map(case_of, cases)))]).findings
 
 
+@pytest.mark.timeout(300)
+def test_a_friend_that_lies_in_the_repeat_of_a_pack_is_fined_with_the_liar() -> None:
+    report, outcomes = replay("stranger-channel", case_of("executor:rebooted,signed:otherwise"), 0, NEWEST_VERSION)
+    assert not report.findings
+    assert {frozenset(+outcome.fined) for _, outcome in outcomes} == {frozenset((1, 4))}
+
+
 def test_a_fine_that_is_too_low_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("edgora.market.payments.stakes.split_fine", lambda *_, **__: ())
     (finding,) = search([Plan("validator", [case_of("run:made-up"), case_of("run:made-up,result:late")])]).findings

@@ -14,7 +14,8 @@ from edgora.client.tasks.delivery import Delivery, NoResult
 from edgora.client.tasks.losses import confirm_loss
 from edgora.client.tasks.transactions import post_task_action
 from edgora.client.tasks.watch import has_ended_empty
-from edgora.wire.errors import EdgoraError, Refused, Unavailable
+from edgora.wire.encoding.codec import decode
+from edgora.wire.errors import EdgoraError, Refused, Unavailable, WireError
 from edgora.wire.ledger.blocks import Kind, max_faulty
 from edgora.wire.market.channels import MAX_CALLS, ChannelOutput
 from edgora.wire.market.transactions import Dispute, LongOffer, Refute, ResultCode
@@ -56,18 +57,42 @@ async def repeat(
         quote, _ = await packs.quote(terms.order, terms.files, tried)
         again = await packs.submit(terms, quote)
         delivery = await packs.result(again, is_lost=not await _send_again(packs, again, pack, count))
-        if not isinstance(delivery, NoResult):
-            filed = Filed(again, delivery, again.take_filed(delivery))
-            is_whole = len(again.transcript.answers) == count or again.transcript.is_full
-            if is_whole or (pack.kind.is_repeatable and filed.contradicts(pack)):
-                return filed
-            break  # another try would pay for some of them a third time
         tried.append(again.server)
+        if isinstance(delivery, NoResult):
+            continue
+        try:
+            filed = Filed(again, delivery, again.take_filed(delivery))
+        except Untrusted:  # if this ended the audit, a liar's friend could save both by lying too
+            if not pack.kind.is_repeatable:
+                raise
+            packs.avoid(again.server)
+            if not verify:
+                return await audit(packs, pack, again)
+            await _refute_by_filing(packs, pack, again, delivery)
+            continue
+        is_whole = len(again.transcript.answers) == count or again.transcript.is_full
+        if is_whole or (pack.kind.is_repeatable and filed.contradicts(pack)):
+            return filed
+        break  # another try would pay for some of them a third time
     raise Unavailable(
         f"no other server has repeated {count:,} calls of server {pack.server}",
         field="result",
         fix="their answers rest on its word",
     )
+
+
+async def _refute_by_filing(packs: Packs, pack: Pack, again: Pack, delivery: Delivery) -> None:
+    """Use a verified repeat whose server has signed other answers than it filed. Raises Untrusted if `pack` was wrong."""
+    try:
+        output = decode(delivery.output, ChannelOutput)
+    except WireError:
+        return
+    right, count, transcript = Filed(again, delivery, output), output.received, pack.transcript
+    if output.rest or not 0 < count <= len(pack.signatures) or output.calls != transcript.call_digests[count]:
+        return
+    await _refute(packs, again, right)
+    if output.answers != transcript.answer_digests[count]:
+        raise wrong_answers(pack, await _refute(packs, pack, right))
 
 
 async def _send_again(packs: Packs, again: Pack, pack: Pack, count: int) -> bool:
