@@ -128,6 +128,11 @@ def test_a_friend_that_lies_in_the_repeat_of_a_pack_is_fined_with_the_liar() -> 
     assert {frozenset(+outcome.fined) for _, outcome in outcomes} == {frozenset((1, 4))}
 
 
+@pytest.mark.timeout(300)
+def test_a_stranger_cannot_stall_the_repeat_that_would_convict_its_friend() -> None:
+    assert not search([Plan("stranger-channel", [case_of("input:slow,signed:otherwise")])]).findings
+
+
 def test_a_fine_that_is_too_low_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("edgora.market.payments.stakes.split_fine", lambda *_, **__: ())
     (finding,) = search([Plan("validator", [case_of("run:made-up"), case_of("run:made-up,result:late")])]).findings

@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
+from edgora.client.account.sellers import auditors_among
 from edgora.client.account.session import task as task_state
 from edgora.client.channels.pack import Pack
 from edgora.client.channels.packs import Packs
@@ -53,11 +54,15 @@ async def repeat(
         fuel = max(terms.order.fuel_limit, 4 * pack.transcript.fuel)
         terms = terms._replace(order=replace(terms.order, fuel_limit=fuel, run_ms=signed_ms(fuel)))
     count, tried = min(len(pack.signatures), most), [pack.server, *without]
+    if verify:  # a source can stall its executor, and any number of strangers may be the liar's friends
+        sellers = await packs.sellers()
+        counted = auditors_among(sellers, packs.client.session.known()[0].validators)
+        tried += {seller.id for seller in sellers} - {seller.id for seller in counted}
     for _ in range(_TRIES):
         quote, _ = await packs.quote(terms.order, terms.files, tried)
         again = await packs.submit(terms, quote)
         delivery = await packs.result(again, is_lost=not await _send_again(packs, again, pack, count))
-        tried.append(again.server)
+        tried += again.server, again.ticket.offer.source
         if isinstance(delivery, NoResult):
             continue
         try:
