@@ -54,7 +54,9 @@ def _before_late_cancel(_: Scene, outcome: Outcome) -> Fraction:
 
 def _declined(scene: Scene, outcome: Outcome) -> int:
     by_advert = [scene.executor] if ADVERT.name in outcome.deviated_at else []
-    return sum(outcome.audit_pay[server] for server in {*outcome.executors[:-1], *by_advert} & outcome.deviants)
+    declining = {*outcome.executors[:-1], *by_advert} & outcome.deviants
+    is_timed = bool(declining) and PROGRAM.name in outcome.deviated_at
+    return sum(outcome.audit_pay[server] for server in (FAULTY if is_timed else declining))
 
 
 def _moved_to_faulty(outcome: Outcome) -> int:
@@ -173,6 +175,11 @@ MARGINS = (
     ),
     Margin("a user ends a pack, and signs a lower price for the next", Fraction(1, 20), _moved_pack),
     Margin("a user ends a pack, and the next is audited while an honest server is down", Fraction(1), _audited_apart),
+    Margin(
+        "a user uploads only to a faulty source, which so gets the next pack's fee",
+        Fraction(1),
+        lambda scene, outcome: _of_faulty(outcome.fees) * (scene.channel and UPLOAD_AGAIN.name in outcome.deviated_at),
+    ),
     Margin("other users fill a server, and a run or an audit goes to a faulty one", Fraction(1), _crowded_out),
     Margin(
         "an auditor's pay is rounded to whole wei",
