@@ -119,9 +119,9 @@ test: $(VENV)/.collected node_modules/.ready redis ## the units, and platforms i
 	@NUMBA_DISABLE_JIT=1 $(PYTEST) $(WORKERS) 3 $(QUICK)
 
 test-compiled: $(VENV)/.kernels ## the quick tests of the solvers again, compiled by numba
-	$(PYTEST) $(QUICK) tests/unit/allocator/mta tests/unit/allocator/dpe
+	$(PYTEST) $(QUICK) tests/unit/allocator/mta
 
-test-integration: $(VENV)/.dev node_modules/.ready redis ## tasks across real processes of nodes, chain, Redis, allocator and gateway, with a lie and failures
+test-integration: $(VENV)/.kernels node_modules/.ready redis ## tasks across real processes of nodes, chain, Redis, allocator and gateway, with a lie and failures
 	@command -v redis-server >/dev/null || { echo "these tests need Redis: apt install redis-server, or brew install redis" >&2; exit 1; }
 	@$(BIN)/edgora runtime install python >/dev/null
 	@$(PYTEST) -vv --no-header $(addprefix tests/e2e/test_,journeys.py trust_live.py gateway_kills.py)

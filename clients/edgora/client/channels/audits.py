@@ -1,12 +1,13 @@
 """Has the calls of a pack repeated by other servers, and gets a server fined that has signed other answers."""
 
 import asyncio
+import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
-from edgora.client.account.sellers import auditors_among
+from edgora.client.account.sellers import validators_among
 from edgora.client.account.session import task as task_state
 from edgora.client.channels.pack import Pack
 from edgora.client.channels.packs import Packs
@@ -24,6 +25,7 @@ from edgora.wire.tasks.environments import signed_ms
 
 __all__ = ["Filed", "audit", "compare", "dispute", "is_overturned", "not_repeatable", "repeat", "wrong_answers"]
 
+_log = logging.getLogger("edgora.channel")
 _TRIES = 3
 _LANE = 2
 _LOOK_S = 4.0
@@ -46,9 +48,19 @@ class Filed(NamedTuple):
 
 
 async def repeat(
-    packs: Packs, pack: Pack, *, verify: bool, without: Sequence[int] = (), most: int = MAX_CALLS
+    packs: Packs,
+    pack: Pack,
+    *,
+    verify: bool,
+    without: Sequence[int] = (),
+    most: int = MAX_CALLS,
+    suspects: list[Pack] | None = None,
 ) -> Filed:
-    """Send the calls whose answers were signed to another server, and return what is certified. Raises EdgoraError."""
+    """Send the calls whose answers were signed to another server, and return what is certified. Raises EdgoraError.
+
+    `suspects` are earlier repeats that may be wrong. One whose answers contradict its filing is added.
+    """
+    suspects = [] if suspects is None else suspects
     terms = pack.terms._replace(order=replace(pack.terms.order, verify=verify, source=None))
     if pack.kind.is_paid_by_time:  # calls begin only in the first half of its time, and another server may be slower
         fuel = max(terms.order.fuel_limit, 4 * pack.transcript.fuel)
@@ -56,7 +68,7 @@ async def repeat(
     count, tried = min(len(pack.signatures), most), [pack.server, *without]
     if verify:  # a source can stall its executor, and any number of strangers may be the liar's friends
         sellers = await packs.sellers()
-        counted = auditors_among(sellers, packs.client.session.known()[0].validators)
+        counted = validators_among(sellers, packs.client.session.known()[0].validators)
         tried += {seller.id for seller in sellers} - {seller.id for seller in counted}
     for _ in range(_TRIES):
         quote, _ = await packs.quote(terms.order, terms.files, tried)
@@ -67,13 +79,16 @@ async def repeat(
             continue
         try:
             filed = Filed(again, delivery, again.take_filed(delivery))
-        except Untrusted:  # if this ended the audit, a liar's friend could save both by lying too
+        except Untrusted as contradiction:  # if this ended the audit, a liar's friend could save both by lying too
             if not pack.kind.is_repeatable:
                 raise
             packs.avoid(again.server)
+            _log.warning("edgora: in a repeat, %s", contradiction.detail)
             if not verify:
+                await dispute(packs, again)
                 return await audit(packs, pack, again)
-            await _refute_by_filing(packs, pack, again, delivery)
+            suspects.append(again)
+            await _refute_by_filing(packs, pack, suspects, delivery)
             continue
         is_whole = len(again.transcript.answers) == count or again.transcript.is_full
         if is_whole or (pack.kind.is_repeatable and filed.contradicts(pack)):
@@ -86,16 +101,18 @@ async def repeat(
     )
 
 
-async def _refute_by_filing(packs: Packs, pack: Pack, again: Pack, delivery: Delivery) -> None:
-    """Use a verified repeat whose server has signed other answers than it filed. Raises Untrusted if `pack` was wrong."""
+async def _refute_by_filing(packs: Packs, pack: Pack, suspects: list[Pack], delivery: Delivery) -> None:
+    """Use the verified filing of the last suspect, whose server has signed other answers. Raises Untrusted if `pack` was wrong."""
     try:
         output = decode(delivery.output, ChannelOutput)
     except WireError:
         return
-    right, count, transcript = Filed(again, delivery, output), output.received, pack.transcript
+    right, count, transcript = Filed(suspects[-1], delivery, output), output.received, pack.transcript
     if output.rest or not 0 < count <= len(pack.signatures) or output.calls != transcript.call_digests[count]:
         return
-    await _refute(packs, again, right)
+    for suspect in suspects:
+        if suspect.transcript.answer_digests[count : count + 1] != [output.answers]:
+            await _refute(packs, suspect, right)
     if output.answers != transcript.answer_digests[count]:
         raise wrong_answers(pack, await _refute(packs, pack, right))
 
@@ -118,12 +135,15 @@ async def _send_again(packs: Packs, again: Pack, pack: Pack, count: int) -> bool
 
 async def audit(packs: Packs, pack: Pack, *others: Pack) -> Filed:
     """Have f + 1 servers repeat a pack, and refute what differs in it or its repeats. Raises Untrusted if it was wrong."""
-    right, tried = await repeat(packs, pack, verify=True), [pack.server]
+    suspects = list(others)
+    right, tried = await repeat(packs, pack, verify=True, suspects=suspects), [pack.server]
     # A refutation needs a pack that ends with all its answers received. Its executor can file it as it was before.
     while right.output.rest and not right.confirms(pack) and len(tried) < _TRIES:
         tried.append(right.pack.server)
-        right = await repeat(packs, pack, verify=True, without=tried, most=len(right.pack.transcript.answers))
-    for other in others:
+        right = await repeat(
+            packs, pack, verify=True, without=tried, most=len(right.pack.transcript.answers), suspects=suspects
+        )
+    for other in suspects:
         if right.contradicts(other):
             await _refute(packs, other, right)
     if not right.confirms(pack):

@@ -1,7 +1,7 @@
 """Puts a channel's packs on the ledger within its budget, connects to their servers, and follows them to their end."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -84,16 +84,17 @@ class Packs:
         return advertisers(listing.servers)
 
     async def quote(
-        self, order: Order, files: Sequence[LocalFile], without: Collection[int] = ()
+        self, order: Order, files: Sequence[LocalFile], without: Sequence[int] = ()
     ) -> tuple[Quote, Sequence[Uploaded]]:
-        """Choose the source, and upload what it lacks."""
+        """Choose the source, and upload what it lacks. If only those in `without` are left, its first comes last."""
         session, now_s, source = self.client.session, asyncio.get_running_loop().time(), self.near
         if avoided := {*without, *(server for server, until_s in self._avoided_until.items() if until_s > now_s)}:
             places = {url.rstrip("/"): place for place, url in enumerate(session.nodes)}
 
-            def rank(seller: Seller) -> tuple[bool, bool, bool, int]:
+            def rank(seller: Seller) -> tuple[bool, bool, bool, bool, int]:
                 url = server_url(session, seller.server) or ""
                 return (
+                    seller.id in without[:1],
                     seller.id in avoided,
                     url in session.demoted,
                     seller.id != self.near,
