@@ -171,6 +171,3 @@ def _explain_final(market: Market, task: Task, subject: str) -> Iterator[Reason]
         waiting = len(market.execution.state.queue)
         freeze_ms = freeze_at_ms(market.execution) or 0
         yield Reason("BATCH_WAITS", subject, (waiting, freeze_ms))
-
-
-# ---- why does a server get no work -----------------------------------------------------------------------------------
