@@ -8,6 +8,8 @@ from collections.abc import Callable, Sequence
 from itertools import count
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from edgora.deploy.cheats.forks import in_fork
 from edgora.deploy.cheats.scenes import FAULTY
 from edgora.deploy.cheats.script import Script
@@ -18,8 +20,8 @@ from edgora.market.model.records import Task
 from edgora.market.model.rules import BASIS_POINTS
 from edgora.market.tasks.checks import tasks_awaiting_draw
 from edgora.wire.encoding.codec import decode
-from edgora.wire.encoding.hashing import keccak
-from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
+from edgora.wire.encoding.hashing import keccak, merkle_root
+from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, tx_leaves
 from edgora.wire.market import times
 from edgora.wire.market.events import ResultFiled
 from edgora.wire.market.transactions import STOPPED_CODES, OfferFlag, ResultCode, ResultHash, TaskState
@@ -67,11 +69,13 @@ def compose_block(
     if not conditions:
         return txs, hashes
     seq = ledger.executor.next_seq((key.address, _NOOP_LANE))
-    for salt in count(1):
-        noop = Tx(Kind.NOOP, key.address, _NOOP_LANE, seq, ledger.head.height + salt, b"")
-        digest = noop.digest(ledger.domain)
-        block = [*txs, SignedTx(noop, key.sign(digest))], [*hashes, digest]
-        block_hash = ledger.next_header(*block).hash
+    noop = Tx(Kind.NOOP, key.address, _NOOP_LANE, seq, ledger.head.height + 1, b"")
+    digest = noop.digest(ledger.domain)
+    header = replace(ledger.next_header(txs, hashes), tx_count=len(txs) + 1)
+    for salt in count():
+        # Only the admission checks a signature, and signing each try would be a tenth of a search's time.
+        block = [*txs, SignedTx(noop, salt.to_bytes(65))], [*hashes, digest]
+        block_hash = replace(header, tx_root=merkle_root(tx_leaves(*block))).hash
         if all(suits(block_hash) for suits in conditions):
             return block
     raise AssertionError
