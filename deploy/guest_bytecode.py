@@ -13,10 +13,21 @@ from edgora.wire.tasks.inputs import ProgramOutput
 from edgora.wire.units import Fuel, Millis, Octets
 
 COMPILER = b"""
-import importlib.util, marshal, sys, zlib, __future__
-code = compile(sys.stdin.read(), sys.argv[1], "exec", __future__.annotations.compiler_flag, optimize=2)
+import ast, importlib.util, marshal, sys, zlib
+
+class Untyped(ast.NodeTransformer):
+    def visit_AnnAssign(self, node):
+        return ast.copy_location(ast.Assign([node.target], node.value) if node.value else ast.Pass(), node)
+
+tree = Untyped().visit(ast.parse(sys.stdin.read()))
+for node in ast.walk(tree):
+    node.annotation = node.returns = None
+    node.col_offset = node.end_col_offset = -1
+    node.end_lineno = getattr(node, "lineno", None)
+code = compile(tree, sys.argv[1], "exec", optimize=2)
 sys.stdout.buffer.write(importlib.util.MAGIC_NUMBER + zlib.compress(marshal.dumps(code), 9))
 """
+"""It leaves out annotations and columns, which every task would carry and load."""
 
 
 def bytecode() -> bytes:
