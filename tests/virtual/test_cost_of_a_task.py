@@ -26,11 +26,11 @@ CALLS = 64
 AROUND_THE_LEDGER = {
     "alone": {
         "requests": 4.5,
-        "transactions": 4.5,
+        "transactions": 3,
         "messages": 5.5,
         "signatures": 13.5,
         "flushes": 3.3,
-        "bytes": 48_000,
+        "bytes": 40_000,
         "RSA": 0.2,
     },
     "at once": {

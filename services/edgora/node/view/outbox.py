@@ -66,6 +66,8 @@ class _Order:
     """-1 until `Outbox._assign_seq` numbers the order."""
     txs: dict[bytes, SignedTx] = field(default_factory=dict)
     """The transactions signed for this order, by hash, newest last. At most one of them is executed."""
+    is_submitted: bool = False
+    """Whether the newest of them has gone to the replica."""
 
     @property
     def newest(self) -> tuple[bytes, SignedTx]:
@@ -88,7 +90,7 @@ class Outbox:
         self.key, self._domain, self._ledger, self._consensus = key, domain, ledger, consensus
         self._valid_blocks = valid_blocks
         self.orders: list[_Order] = []
-        self._newly_signed = asyncio.Event()
+        self._signed_again = asyncio.Event()
 
     async def send(self, kind: Kind, payload: bytes, *, offer_id: bytes = b"") -> Receipt:
         """Submit a payload and wait for its receipt. There is no timeout; cancel the call to stop waiting."""
@@ -112,10 +114,13 @@ class Outbox:
         tx = Tx(int(order.kind), self.key.address, order.lane, order.seq, valid_until, order.payload)
         digest = tx.digest(self._domain)
         order.txs[digest] = SignedTx(tx, self.key.sign(digest))
-        self._newly_signed.set()
+        order.is_submitted = False
+        if len(order.txs) > 1:
+            self._signed_again.set()
 
     async def _submit(self, order: _Order) -> None:
         digest, signed = order.newest
+        order.is_submitted = True
         with contextlib.suppress(Unavailable):  # `run` retries if the node's consensus process is unreachable
             await self._consensus.submit(signed, digest)
 
@@ -140,17 +145,14 @@ class Outbox:
 
     async def run(self) -> None:
         """Resend pending orders: immediately after they are signed again, and otherwise every second."""
-        submitted: set[bytes] = set()
         while True:
-            submitted &= {digest for order in self.orders for digest in order.txs}  # forget the completed orders
-            for order in list(self.orders):
-                digest, _ = order.newest
-                if digest not in submitted:
-                    submitted.add(digest)
-                    await self._submit(order)
             try:
                 async with asyncio.timeout(RESEND_S):
-                    await self._newly_signed.wait()
+                    await self._signed_again.wait()
             except TimeoutError:
-                submitted.clear()
-            self._newly_signed.clear()
+                for order in self.orders:
+                    order.is_submitted = False
+            self._signed_again.clear()
+            for order in list(self.orders):
+                if not order.is_submitted:
+                    await self._submit(order)

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from edgora.crypto.sign import SigningKey, recover
+from edgora.deploy.simulated.idle_time import run_in_virtual_time
 from edgora.node.view.outbox import Outbox, lane_of
 from edgora.ports.consensus import Admission
 from edgora.wire.encoding.eip712 import Domain
@@ -178,3 +179,18 @@ async def test_a_number_that_was_used_without_a_receipt_for_us_is_replaced() -> 
     assert new.tx.seq == 3
     outbox.process_receipts(12, [receipt(new, 12)])
     assert (await task).code == 0
+
+
+def test_a_transaction_is_submitted_once_and_again_each_second() -> None:
+    async def counts() -> list[int]:
+        ledger, found = Ledger(), []
+        outbox = outbox_over(ledger)
+        tasks = [asyncio.create_task(outbox.run()), *await started(outbox, b"a")]
+        for seconds in (0.5, 1, 1):
+            await asyncio.sleep(seconds)
+            found.append(len(ledger.given))
+        for task in tasks:
+            task.cancel()
+        return found
+
+    assert run_in_virtual_time(counts()) == [1, 2, 3]
