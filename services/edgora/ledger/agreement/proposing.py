@@ -5,11 +5,15 @@ it is longer, because many small blocks waste CPU time.
 
 Without transactions, the primary proposes an empty block to certify results (a "seal"), to advance ledger time to the
 application's next deadline (`wake_at`), or to reach the height of a decided validator change. A seal waits even
-under light load: a task's next transaction mostly comes by then, and its block does the same.
+under light load: a task's next transaction mostly comes by then, and its block does the same. A DRAW waits for that
+block too, because no user waits for it.
 
 The head is the last block committed and executed here. A header certifies the execution results of all blocks up to its
 `exec_height`.
 """
+
+from collections.abc import Iterable
+from itertools import islice
 
 from edgora.ledger.agreement import chain, normal_case
 from edgora.ledger.effects import ALL
@@ -19,7 +23,7 @@ from edgora.ledger.model.state import ReplicaState
 from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import merkle_root
 from edgora.wire.ledger import pbft
-from edgora.wire.ledger.blocks import Block, Header, Phase, SignedTx, Vote, tx_leaves
+from edgora.wire.ledger.blocks import Block, Header, Kind, Phase, SignedTx, Vote, tx_leaves
 
 __all__ = ["advance_propose", "build_pre_prepare", "seal_due"]
 
@@ -27,6 +31,8 @@ _LATENCY_FACTOR = 4
 """The gap between two blocks, as a multiple of the last commit latency. Under heavy load it is twice that."""
 _MAX_GAP_FACTOR = 4
 """The next block waits at most this many times `block_gap_ms`, even if validators far apart take long to commit."""
+_DRAW_GAPS = 2
+"""A DRAW waits for another transaction for this many times `block_gap_ms`. A busy ledger may delay it twice as long."""
 _BUSY_TXS, _BUSY_GAPS = 5, 20
 """After a block with so many transactions, the load counts as heavy for so many times `block_gap_ms`.
 
@@ -107,19 +113,25 @@ def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header)
     # Between distant validators, some block is nearly always in flight, however little there is to do.
     is_distant = replica.chain.commit_latency_ms > _MAX_GAP_FACTOR * params.block_gap_ms
     is_calm = view.last_batch_size <= 1 and replica.now >= view.busy_until_ms
-    light_load = is_calm and (none_in_flight or (is_distant and len(selection.batch) <= 1))
+    awaited = _count_awaited(entry.signed for entry in selection.batch)
+    light_load = is_calm and (none_in_flight or (is_distant and awaited <= 1))
     due_times: list[int] = []
     if view.batch_since is not None:
-        batch_due = view.batch_since + params.batch_delay_ms
+        batch_due = view.batch_since + max(params.batch_delay_ms, 0 if awaited else _DRAW_GAPS * params.block_gap_ms)
         gap_end = view.last_batch_ms + _min_gap_ms(replica)
         due_times.append(batch_due if light_load else max(batch_due, gap_end))
-    elif (seal_ms := seal_due(replica, parent)) is not None:
+    if not awaited and (seal_ms := seal_due(replica, parent)) is not None:
         due_times.append(seal_ms if light_load else max(seal_ms, earliest_ms))
     wake_at = replica.chain.wake_at
     if wake_at is not None and parent.time_ms < wake_at:  # the application needs a block at that time
         wake_ms = wake_at + replica.shift  # from the wall clock to the clock of `replica.now`
         due_times.append(max(wake_ms, earliest_ms))
     return min(due_times, default=None)
+
+
+def _count_awaited(txs: Iterable[SignedTx]) -> int:
+    """Count the transactions that a user may wait for, up to two: more make no difference, and a batch can be long."""
+    return sum(islice((1 for signed in txs if signed.tx.kind != Kind.DRAW), 2))
 
 
 def _min_gap_ms(replica: ReplicaState) -> int:
@@ -186,6 +198,6 @@ def _propose(replica: ReplicaState, known: KnownBlock) -> None:
     replica.send(ALL, message)
     view.proposed_ms = replica.timers.heartbeat_ms = replica.now  # a proposal also serves as a heartbeat
     if known.hashes:
-        view.last_batch_size, view.last_batch_ms = len(known.hashes), replica.now
+        view.last_batch_size, view.last_batch_ms = _count_awaited(known.block.txs), replica.now
     if len(known.hashes) >= _BUSY_TXS:
         view.busy_until_ms = replica.now + _BUSY_GAPS * replica.params.block_gap_ms

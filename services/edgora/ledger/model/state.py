@@ -119,7 +119,7 @@ class ViewState:
     proposed_ms: int = 0
     """When we last proposed a block."""
     last_batch_size: int = 0
-    """The number of transactions in the last non-empty block that we proposed."""
+    """The number of transactions other than DRAWs in the last non-empty block that we proposed, up to two."""
     last_batch_ms: int = 0
     """When we last proposed a non-empty block."""
     busy_until_ms: int = 0

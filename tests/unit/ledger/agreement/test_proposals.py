@@ -340,3 +340,35 @@ def test_a_key_that_is_not_the_validators_is_refused():
         type(solo.replica)(solo.world.config(0), CLIENTS[0], solo.app)
     assert isinstance(solo.world.config(0), LedgerConfig)
     assert Kind.NOOP == 9
+
+
+def proposed_kinds(cluster):
+    blocks = {message.header.height: message.txs for *_, message in cluster.sent if isinstance(message, PrePrepare)}
+    return [[signed.tx.kind for signed in txs] for txs in blocks.values() if txs]
+
+
+def test_a_draw_shares_the_next_block_and_does_not_delay_the_one_after():
+    cluster = Cluster(block_gap_ms=200, batch_delay_ms=0)
+    cluster.submit(0, cluster.tx(1, b"r=1", kind=Kind.DRAW))
+    cluster.run(100)
+    began_ms = cluster.now
+    cluster.order_all(1)
+    cluster.order_all(1)
+    assert proposed_kinds(cluster) == [[Kind.DRAW, Kind.TASK], [Kind.TASK]]
+    assert cluster.now - began_ms < 200
+
+
+def test_a_draw_goes_alone_after_two_gaps():
+    cluster = Cluster(block_gap_ms=25)
+    cluster.run(100)
+    cluster.submit(0, cluster.tx(1, b"r=1", kind=Kind.DRAW))
+    cluster.run(51)
+    assert proposed_kinds(cluster) == [[Kind.DRAW]]
+
+
+def test_a_draw_does_not_delay_a_seal():
+    cluster = Cluster(block_gap_ms=200, seal_delay_ms=50)
+    cluster.order_all(1)
+    cluster.submit(0, cluster.tx(1, b"r=1", kind=Kind.DRAW))
+    cluster.run(51)
+    assert proposed_kinds(cluster) == [[Kind.TASK], [Kind.DRAW]]
