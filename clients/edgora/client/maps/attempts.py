@@ -43,6 +43,7 @@ from edgora.client.network.steps import (
 from edgora.client.programs.history import believed, needs_fields
 from edgora.client.programs.ladder import AttemptLimits, Needs, native_margin
 from edgora.client.programs.plans import affordable_fuel
+from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, needs_of, result_of
 from edgora.client.tasks.delivery import (
     Delivery,
@@ -291,7 +292,9 @@ class Attempts:
             draft = self.work.draft(attempt.units, rung, self.map_id)
             return draft, replace(draft.order(None), **changes)
 
-        draft, order = yield InThread(drafted)
+        # A thread costs more than a lone program's order, which its plan has built without one already.
+        is_quick = self.is_single and isinstance(lone := attempt.units[0].payload, Program) and not lone.files
+        draft, order = drafted() if is_quick else (yield InThread(drafted))
         self.is_source_fixed, self.is_native = order.source is not None, kind_of(order.runtime).is_paid_by_time
         if avoid := self._avoided(attempt, order) if is_choosy else set():
             order, changes["spread"] = replace(order, spread=True), True
@@ -318,7 +321,8 @@ class Attempts:
             quote, uploaded = yield from bring_files(session, self.source, draft.files, order, patience_ms)
             self.uploaded += sum(file.sent for file in uploaded)
             self._require(allowance, quote)  # another source has other fees
-            order = replace((yield InThread(partial(draft.order, uploaded))), **changes)
+            order = draft.order(uploaded) if is_quick else (yield InThread(partial(draft.order, uploaded)))
+            order = replace(order, **changes)
             remark = {
                 **self.remark,
                 **draft.remark,
@@ -527,7 +531,8 @@ class Attempts:
         elif delivery.code is ResultCode.CANCELLED and attempt.is_given_up:  # its server came back just too late
             ending = ending._replace(is_lost=True, failure=ProgramFailed(result_of(ticket, delivery)))
         elif attempt.is_wanted:
-            ending = yield InThread(partial(self._read, attempt, ticket, delivery, ending))
+            read = partial(self._read, attempt, ticket, delivery, ending)
+            ending = read() if is_last and item_bytes <= _LARGE_ITEM_BYTES else (yield InThread(read))
         if ticket.offer.runtime_kind.is_paid_by_time:
             yield from self._note_time(ticket, delivery, ending)
         return Ended(attempt, (yield Now()), ending, ticket, delivery)

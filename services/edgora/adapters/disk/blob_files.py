@@ -6,6 +6,7 @@ After a crash, a blob is either complete or absent.
 
 import threading
 import time
+from collections import OrderedDict
 from collections.abc import Iterable, Mapping
 from contextlib import closing, suppress
 from pathlib import Path
@@ -29,6 +30,7 @@ DEFAULT_QUOTA: Mapping[StorageArea, int] = {
 """The disk quota for each kind of blob, in bytes. A node divides its own disk limit in these proportions."""
 MAX_ROW_OCTETS = 64 * 1024
 """Blobs of up to this many bytes are stored as rows. Stores from earlier releases hold them as files."""
+_RECENT_ROWS = 128
 _SCHEMA = (
     "CREATE TABLE IF NOT EXISTS small (room TEXT, key BLOB, stored_ms INTEGER, data BLOB, PRIMARY KEY (key, room))"
 )
@@ -90,6 +92,8 @@ class BlobFiles:
         # With two connections, a read never waits for a write's fsync.
         self._writer = _Connection(path, guard)
         self._reader = _Connection(path, guard)
+        self._recent = OrderedDict[tuple[StorageArea, bytes], bytes]()
+        """The newest rows. A task asks for its own ten times, and each write empties SQLite's cache for the reader."""
 
     def _path(self, area: StorageArea, key: bytes) -> Path:
         return self._folder / area / key.hex()
@@ -97,10 +101,14 @@ class BlobFiles:
     def put(self, area: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
         # The key may exist in the other form, as a file or as a row. Each branch deletes that copy last.
         path = self._path(area, key)
+        self._recent.pop((area, key), None)
         if len(data) <= MAX_ROW_OCTETS:
             row = (area, key, time.time_ns() // 1_000_000, data)
             self._writer.write("INSERT OR REPLACE INTO small VALUES (?, ?, ?, ?)", *row, durable=durable)
             path.unlink(missing_ok=True)
+            self._recent[area, key] = bytes(data)
+            if len(self._recent) > _RECENT_ROWS:
+                self._recent.popitem(last=False)
             return
         if durable:
             write_file(path, data)
@@ -111,6 +119,8 @@ class BlobFiles:
         self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, area)
 
     def get(self, area: StorageArea, key: bytes) -> bytes | None:
+        if (recent := self._recent.get((area, key))) is not None:
+            return recent
         for (data,) in self._reader.read("SELECT data FROM small WHERE key = ? AND room = ?", key, area):
             return bytes(data)
         try:
@@ -131,6 +141,8 @@ class BlobFiles:
         return self.size_of(area, key) is not None
 
     def size_of(self, area: StorageArea, key: bytes) -> int | None:
+        if (recent := self._recent.get((area, key))) is not None:
+            return len(recent)
         for (octets,) in self._reader.read("SELECT length(data) FROM small WHERE key = ? AND room = ?", key, area):
             return int(octets)
         try:
@@ -140,6 +152,7 @@ class BlobFiles:
 
     def delete(self, area: StorageArea, key: bytes) -> None:
         self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, area)
+        self._recent.pop((area, key), None)
         self._path(area, key).unlink(missing_ok=True)
 
     def all(self, area: StorageArea) -> Iterable[Stored]:
