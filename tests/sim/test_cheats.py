@@ -86,6 +86,13 @@ def test_each_of_two_tasks_is_audited_by_a_draw_of_its_own() -> None:
     assert (report.findings, both) == ([], Fraction(5, 100) ** 2)
 
 
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize(("version", "broken"), [(5, ["audit"]), (6, [])])
+def test_an_executor_that_keeps_auditors_waiting_pays_its_next_audit_in_full(version: int, broken: list[str]) -> None:
+    report, _ = replay(*parse_case("honest-shared/audited-executor:rebooted,audit-advert:other-engine"), 0, version)
+    assert [finding.property for finding in report.findings] == broken
+
+
 def test_auditors_that_take_any_result_key_let_a_liar_escape(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("edgora.node.data.bulk.misfit", lambda *_: "")
     cases = [case_of(f"run:made-up,audit-input:{way}") for way in ("never", "rubbish-result-key")]
@@ -160,7 +167,7 @@ def test_pauses_forks_and_implied_outcomes_change_nobodys_money() -> None:
         assert forked == {each: trials.run((*trunk, each), branches[-1]) for each in further}
 
 
-PAID = Outcome(worth=100, signed=200, bill=50, paid_tasks=1, paid={0}, got="right")
+PAID = Outcome(worth=100, signed=200, bill=50, paid_tasks=1, paid={0}, got="right", got_for={0: "right"})
 
 
 @pytest.mark.parametrize(
@@ -185,6 +192,9 @@ PAID = Outcome(worth=100, signed=200, bill=50, paid_tasks=1, paid={0}, got="righ
         ("validator-verified", "run:made-up", {"got": "false", "bill": 0}, ["user"]),
         ("honest", "", {"is_resolved": False}, ["end"]),
         ("honest-shared", "", {"paid_tasks": 2}, []),
+        ("honest-shared", "", {"got": "stopped", "got_for": {0: "right", 1: "stopped"}}, []),
+        ("honest-shared", "", {"got": "stopped", "got_for": {0: "stopped", 1: "right"}}, ["user"]),
+        ("honest-shared", "", {"got_for": {1: "right"}}, ["user"]),
         ("honest-shared", "neighbour:idle", {"longest_wait_ms": 11_000}, ["turn"]),
         ("honest-shared", "neighbour:idle", {"bill": 201}, ["user"]),
         ("honest-shared", "neighbour:busy", {"unpaid_packs": [ServedPack(2, 1)]}, ["pay"]),

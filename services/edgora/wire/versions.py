@@ -119,6 +119,8 @@ class RuleSet:
     """Scarce room goes to the account that holds least, and a full table drops a task of the one that has most."""
     measured_time: bool = False
     """Native work is paid by the time that it took, and a shared task ends before a call that would make it slow."""
+    owing_pays_in_full: bool = False
+    """All results of an executor that owes its auditors something are audited, and that does not lower their pay."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -221,7 +223,9 @@ _SIXTH = replace(
     _FIFTH,
     changes="Every block looks for tasks that can be placed. A verified task shows the chain only a confirmed result. "
     "When room is scarce, accounts take turns. Native work pays for its measured time. "
-    "A slow call does not stop the others in its shared task.",
+    "A slow call does not stop the others in its shared task. "
+    "An executor that keeps auditors waiting pays its other audits in full.",
+    owing_pays_in_full=True,
     accounts_take_turns=True,
     measured_time=True,
     searches_every_block=True,

@@ -18,6 +18,7 @@ from edgora.deploy.simulated.platform import SimulatedPlatform
 from edgora.market.audits.auditors import eligible_auditors, hash_to_int, witness_of
 from edgora.market.model.records import Task
 from edgora.market.model.rules import BASIS_POINTS
+from edgora.market.tasks import debts
 from edgora.market.tasks.checks import tasks_awaiting_draw
 from edgora.wire.encoding.codec import decode
 from edgora.wire.encoding.hashing import keccak, merkle_root
@@ -110,11 +111,15 @@ def _condition(script: Script, branch: Branch, task: Task, txs: Sequence[SignedT
     if is_late or any(script.positions.get(other.offer_id, position) < position for other in waiting):
         numbers.append(chain.preimage(numbers[0]) or b"")
 
+    assert task.executor is not None
+    has_auditors = branch.audited[position] or debts.owes(platform.ledger.market.execution, task.executor)
+
     def is_drawn(block_hash: bytes) -> bool:
-        seeds = (hash_to_int(keccak(number + block_hash + task.offer_id)) for number in numbers)
+        seeds = [hash_to_int(keccak(number + block_hash + task.offer_id)) for number in numbers]
+        if has_auditors and any(seed % ROTATIONS != branch.rotation for seed in seeds):
+            return False
         if branch.audited[position]:
-            rate_bps = platform.genesis.market.audit_bps
-            return all(seed % BASIS_POINTS < rate_bps and seed % ROTATIONS == branch.rotation for seed in seeds)
+            return all(seed % BASIS_POINTS < platform.genesis.market.audit_bps for seed in seeds)
         # Far above the rate, which a small stake raises.
         return all(seed % BASIS_POINTS >= BASIS_POINTS * 9 // 10 for seed in seeds)
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from edgora.deploy.cheats.outcomes import Outcome, Weighed
 from edgora.deploy.cheats.program import CALLS, SLOWNESS_PERCENT
 from edgora.deploy.cheats.scenes import FAULTY, Scene
-from edgora.deploy.cheats.steps import ADVERT, CALL, PROGRAM, SUBMIT, UPLOAD, UPLOAD_AGAIN
+from edgora.deploy.cheats.steps import ADVERT, CALL, DELIVERY, FILING, HOLD, PROGRAM, SUBMIT, UPLOAD, UPLOAD_AGAIN
 
 __all__ = ["COST_OF_ORDINARY", "MARGINS", "UNPAID_WORK", "Margin", "granted", "rests_on_its_word"]
 
@@ -108,6 +108,14 @@ def _outwaited(_: Scene, outcome: Outcome) -> int:
     return _of_faulty(outcome.audit_pay) * (outcome.executor in outcome.crashed)
 
 
+def _audited_another(_: Scene, outcome: Outcome) -> int:
+    """Who audits a second task depends on who is still busy with the first, or is down."""
+    has_shifted = not outcome.deviated_at.isdisjoint((ADVERT.name, DELIVERY.name, FILING.name, HOLD.name))
+    is_scarce = PROGRAM.name in outcome.deviated_at or bool(outcome.crashed)
+    pay = sum(outcome.audit_pay[server] for server in FAULTY if any(outcome.runs_s[server]))
+    return pay * (has_shifted and is_scarce and len(outcome.audited) > 1)
+
+
 def _guessed(scene: Scene, outcome: Outcome) -> int:
     idle = (server for server in outcome.deviants if not any(outcome.runs_s[server]))
     pay = sum(outcome.run_pay[server] + outcome.audit_pay[server] for server in idle)
@@ -167,6 +175,7 @@ MARGINS = (
     Margin("a cancel waits a second for an offer that its source does not answer", Fraction(1), _before_late_cancel),
     Margin("an auditor is told a right run by its friend", _COST_OF_AUDIT, _told_by_friend),
     Margin("the faulty stall until one of them gets a paid audit", Fraction(1), _stalled_audit),
+    Margin("a delay or an advert lets a faulty server audit one more of a user's tasks", Fraction(1), _audited_another),
     Margin("an auditor waits longer for a rebooted executor, and is the first to be paid", Fraction(1), _outwaited),
     Margin(
         "a user ends a pack, and the next goes to a faulty server",

@@ -10,6 +10,7 @@ from edgora.deploy.cheats.draws import DrawKind, kinds_of_draws
 from edgora.deploy.cheats.program import FUEL_LIMIT
 from edgora.deploy.cheats.scenes import SERVERS, Scene
 from edgora.deploy.cheats.script import Deviation, Script, ServedPack
+from edgora.market.tasks import debts
 from edgora.wire.chain.settlement import BURN, decode_payload, line_amount, split
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.market import events
@@ -60,6 +61,8 @@ class Outcome:
     results: list[Literal["right", "false", "stopped"]] = field(default_factory=list)
     got: Literal["right", "false", "stopped", "nothing"] = "nothing"
     """The worst of the `results`."""
+    got_for: dict[int, str] = field(default_factory=dict)
+    """The result of each task that gave one, by position. A channel has none."""
     is_resolved: bool = True
     was_warned: bool = False
     """Whether a channel has told its user that answers were wrong."""
@@ -162,7 +165,9 @@ class Observer:
         outcome, market = self.outcome, self._platform.ledger.market
         match event:
             case events.AuditDrawn(witness=witness, audited=audited, auditors=auditors):
-                if witness is not None:
+                executor = market.execution.state.tasks[event.offer_id].executor
+                assert executor is not None
+                if witness is not None and not debts.owes(market.execution, executor):  # then every number selects it
                     outcome.by_witness.setdefault(self._script.positions[event.offer_id], set()).add(audited)
                 if audited:
                     outcome.audited.add(self._script.positions[event.offer_id])

@@ -140,7 +140,8 @@ def _wrong_to_user(scene: Scene, case: Case, outcome: Outcome) -> str | None:
         return f"the user pays {bill} for a false result that was audited"
     if rests_on_its_word(scene, outcome):
         return None
-    if outcome.bill and (outcome.got == "nothing" or (outcome.got == "stopped" and not _may_be_stopped(case))):
+    bought = {outcome.got_for.get(task, "nothing") for task in outcome.paid if scene.tasks > 1} or {outcome.got}
+    if outcome.bill and ("nothing" in bought or ("stopped" in bought and not _may_be_stopped(case))):
         return f"the user pays {bill} and gets no result"
     return None
 

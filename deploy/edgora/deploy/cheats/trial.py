@@ -205,6 +205,7 @@ class Trials:
             script.tell(f"the user gets an error: {error.detail}")
         else:
             outcome.results.append(_judge(result))
+            outcome.got_for[script.position] = _judge(result)
             if _judge(result) == "false":
                 outcome.false.add(script.position)
             script.tell(f"the user's result is {_judge(result)}, from the servers {list(result.servers)}")

@@ -44,7 +44,7 @@ from edgora.market.model.execution import BAN_MS, Execution
 from edgora.market.model.records import LAST_DRAW, Audit, DisputeRecord, Filing, Result, RunProof, Server, Task
 from edgora.market.model.rules import BASIS_POINTS
 from edgora.market.payments import stakes
-from edgora.market.tasks import audit_pay, checks, lifecycle, standstills
+from edgora.market.tasks import audit_pay, checks, debts, lifecycle, standstills
 from edgora.market.tasks.checks import ExecutorFiling
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
@@ -230,6 +230,8 @@ def draw(execution: Execution, witness: Server, payload: Draw) -> None:
             seed = keccak(payload.preimage + result.block_hash + task.offer_id)
             rate = BASIS_POINTS if is_beyond_fines(execution, task) else rates[task.executor]
             if hash_to_int(seed) % BASIS_POINTS < rate:
+                if execution.rules.owing_pays_in_full and debts.owes(execution, task.executor):
+                    rate = execution.params.audit_bps  # or a server could halve its auditors' pay by stalling
                 audit_pay.note_sample(execution, task, task.executor, rate)
                 draw_auditors(execution, task, number=1, seed=seed, witness=witness.id)
             elif may_spare:
