@@ -112,8 +112,8 @@ def _audited_another(_: Scene, outcome: Outcome) -> int:
     """Who audits a second task depends on who is still busy with the first, or is down."""
     has_shifted = not outcome.deviated_at.isdisjoint((ADVERT.name, DELIVERY.name, FILING.name, HOLD.name))
     is_scarce = PROGRAM.name in outcome.deviated_at or bool(outcome.crashed)
-    pay = sum(outcome.audit_pay[server] for server in FAULTY if any(outcome.runs_s[server]))
-    return pay * (has_shifted and is_scarce and len(outcome.audited) > 1)
+    has_audited = any(outcome.audit_pay[server] and any(outcome.runs_s[server]) for server in FAULTY)
+    return outcome.run_pay.total() // 2 * (has_shifted and is_scarce and has_audited and len(outcome.audited) == 2)
 
 
 def _guessed(scene: Scene, outcome: Outcome) -> int:

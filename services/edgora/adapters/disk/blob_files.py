@@ -94,6 +94,8 @@ class BlobFiles:
         self._reader = _Connection(path, guard)
         self._recent = OrderedDict[tuple[StorageArea, bytes], bytes]()
         """The newest rows. A task asks for its own ten times, and each write empties SQLite's cache for the reader."""
+        self._changing = threading.Lock()
+        """Keeps those in step with the table."""
 
     def _path(self, area: StorageArea, key: bytes) -> Path:
         return self._folder / area / key.hex()
@@ -101,14 +103,14 @@ class BlobFiles:
     def put(self, area: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
         # The key may exist in the other form, as a file or as a row. Each branch deletes that copy last.
         path = self._path(area, key)
-        self._recent.pop((area, key), None)
         if len(data) <= MAX_ROW_OCTETS:
             row = (area, key, time.time_ns() // 1_000_000, data)
-            self._writer.write("INSERT OR REPLACE INTO small VALUES (?, ?, ?, ?)", *row, durable=durable)
+            with self._changing:
+                self._writer.write("INSERT OR REPLACE INTO small VALUES (?, ?, ?, ?)", *row, durable=durable)
+                self._recent[area, key] = bytes(data)
+                if len(self._recent) > _RECENT_ROWS:
+                    self._recent.popitem(last=False)
             path.unlink(missing_ok=True)
-            self._recent[area, key] = bytes(data)
-            if len(self._recent) > _RECENT_ROWS:
-                self._recent.popitem(last=False)
             return
         if durable:
             write_file(path, data)
@@ -116,7 +118,7 @@ class BlobFiles:
             temporary = path.with_name(path.name + ".new")
             temporary.write_bytes(data)
             temporary.replace(path)
-        self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, area)
+        self._delete_row(area, key)
 
     def get(self, area: StorageArea, key: bytes) -> bytes | None:
         if (recent := self._recent.get((area, key))) is not None:
@@ -151,9 +153,13 @@ class BlobFiles:
             return None
 
     def delete(self, area: StorageArea, key: bytes) -> None:
-        self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, area)
-        self._recent.pop((area, key), None)
+        self._delete_row(area, key)
         self._path(area, key).unlink(missing_ok=True)
+
+    def _delete_row(self, area: StorageArea, key: bytes) -> None:
+        with self._changing:
+            self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, area)
+            self._recent.pop((area, key), None)
 
     def all(self, area: StorageArea) -> Iterable[Stored]:
         for row in self._reader.read("SELECT key, length(data), stored_ms FROM small WHERE room = ?", area):

@@ -31,8 +31,8 @@ _LATENCY_FACTOR = 4
 """The gap between two blocks, as a multiple of the last commit latency. Under heavy load it is twice that."""
 _MAX_GAP_FACTOR = 4
 """The next block waits at most this many times `block_gap_ms`, even if validators far apart take long to commit."""
-_DRAW_GAPS = 2
-"""A DRAW waits for another transaction for this many times `block_gap_ms`. A busy ledger may delay it twice as long."""
+_DRAW_WAIT_MS = 50
+"""A DRAW waits for another transaction as long as a seal does, but at most this long, because it has a deadline."""
 _BUSY_TXS, _BUSY_GAPS = 5, 20
 """After a block with so many transactions, the load counts as heavy for so many times `block_gap_ms`.
 
@@ -117,7 +117,8 @@ def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header)
     light_load = is_calm and (none_in_flight or (is_distant and awaited <= 1))
     due_times: list[int] = []
     if view.batch_since is not None:
-        batch_due = view.batch_since + max(params.batch_delay_ms, 0 if awaited else _DRAW_GAPS * params.block_gap_ms)
+        draw_wait_ms = 0 if awaited else min(params.seal_delay_ms, _DRAW_WAIT_MS)
+        batch_due = view.batch_since + max(params.batch_delay_ms, draw_wait_ms)
         gap_end = view.last_batch_ms + _min_gap_ms(replica)
         due_times.append(batch_due if light_load else max(batch_due, gap_end))
     if not awaited and (seal_ms := seal_due(replica, parent)) is not None:

@@ -349,8 +349,9 @@ def proposed_kinds(cluster):
 
 def test_a_draw_shares_the_next_block_and_does_not_delay_the_one_after():
     cluster = Cluster(block_gap_ms=200, batch_delay_ms=0)
-    cluster.submit(0, cluster.tx(1, b"r=1", kind=Kind.DRAW))
     cluster.run(100)
+    cluster.submit(0, cluster.tx(1, b"r=1", kind=Kind.DRAW))
+    cluster.run(20)
     began_ms = cluster.now
     cluster.order_all(1)
     cluster.order_all(1)
@@ -358,8 +359,9 @@ def test_a_draw_shares_the_next_block_and_does_not_delay_the_one_after():
     assert cluster.now - began_ms < 200
 
 
-def test_a_draw_goes_alone_after_two_gaps():
-    cluster = Cluster(block_gap_ms=25)
+@pytest.mark.parametrize("params", [{}, {"block_gap_ms": 1_000, "seal_delay_ms": 1_000}])
+def test_a_draw_goes_alone_after_50_ms(params):
+    cluster = Cluster(**params)
     cluster.run(100)
     cluster.submit(0, cluster.tx(1, b"r=1", kind=Kind.DRAW))
     cluster.run(51)
@@ -369,6 +371,7 @@ def test_a_draw_goes_alone_after_two_gaps():
 def test_a_draw_does_not_delay_a_seal():
     cluster = Cluster(block_gap_ms=200, seal_delay_ms=50)
     cluster.order_all(1)
+    cluster.run(30)
     cluster.submit(0, cluster.tx(1, b"r=1", kind=Kind.DRAW))
-    cluster.run(51)
+    cluster.run(21)
     assert proposed_kinds(cluster) == [[Kind.TASK], [Kind.DRAW]]

@@ -69,6 +69,19 @@ def test_a_thing_that_changes_its_size_is_there_once(tmp_path: Path, sizes: tupl
     assert blobs.get(StorageArea.INPUTS, KEY_A) is None
 
 
+def test_old_and_new_blobs_are_read_as_they_are_on_disk(tmp_path: Path) -> None:
+    blobs, keys = BlobFiles(tmp_path), [number.to_bytes(32) for number in range(300)]
+    for key in keys:
+        blobs.put(StorageArea.INPUTS, key, b"first", durable=False)
+    for replaced, deleted in zip(keys[1::3], keys[2::3], strict=True):
+        blobs.put(StorageArea.INPUTS, replaced, b"second", durable=False)
+        blobs.delete(StorageArea.INPUTS, deleted)
+    for store in (blobs, BlobFiles(tmp_path)):
+        found = [(store.get(StorageArea.INPUTS, key), store.size_of(StorageArea.INPUTS, key)) for key in keys]
+        assert found == [(b"first", 5), (b"second", 6), (None, None)] * 100
+        assert not store.has(StorageArea.RESULTS, keys[-2])
+
+
 def test_small_files_of_earlier_releases_are_still_there(tmp_path: Path) -> None:
     (tmp_path / "results").mkdir()
     (tmp_path / "results" / KEY_B.hex()).write_bytes(b"old")
