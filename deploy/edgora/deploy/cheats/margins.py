@@ -111,9 +111,12 @@ def _outwaited(_: Scene, outcome: Outcome) -> int:
 def _audited_another(_: Scene, outcome: Outcome) -> int:
     """Who audits a second task depends on who is still busy with the first, or is down."""
     has_shifted = not outcome.deviated_at.isdisjoint((ADVERT.name, DELIVERY.name, FILING.name, HOLD.name))
-    is_scarce = PROGRAM.name in outcome.deviated_at or bool(outcome.crashed)
-    has_audited = any(outcome.audit_pay[server] and any(outcome.runs_s[server]) for server in FAULTY)
-    return outcome.run_pay.total() // 2 * (has_shifted and is_scarce and has_audited and len(outcome.audited) == 2)
+    pay = sum(outcome.audit_pay[server] for server in FAULTY if any(outcome.runs_s[server]))
+    if not (has_shifted and pay and len(outcome.audited) == 2):
+        return 0
+    if outcome.crashed:  # the other auditors race, and one with a single core wins both audits only if they come apart
+        return pay
+    return outcome.run_pay.total() // 2 * (PROGRAM.name in outcome.deviated_at)
 
 
 def _guessed(scene: Scene, outcome: Outcome) -> int:
@@ -175,7 +178,7 @@ MARGINS = (
     Margin("a cancel waits a second for an offer that its source does not answer", Fraction(1), _before_late_cancel),
     Margin("an auditor is told a right run by its friend", _COST_OF_AUDIT, _told_by_friend),
     Margin("the faulty stall until one of them gets a paid audit", Fraction(1), _stalled_audit),
-    Margin("a delay or an advert lets a faulty server audit one more of a user's tasks", Fraction(1), _audited_another),
+    Margin("a delay or an advert lets a faulty server audit more of a user's tasks", Fraction(1), _audited_another),
     Margin("an auditor waits longer for a rebooted executor, and is the first to be paid", Fraction(1), _outwaited),
     Margin(
         "a user ends a pack, and the next goes to a faulty server",
