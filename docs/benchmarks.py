@@ -73,6 +73,12 @@ def crowds(found: Any) -> Iterator[str]:
     )
 
 
+def paired(found: Any) -> Iterator[str]:
+    rows = columns(found["paired"], "what edgora release ratio error")
+    cells = ([*medians, f"{ratio:.2f} ± {error:.2f}"] for *medians, ratio, error in rows)
+    yield table("median of 20 turns | Edgora | 0.4.0 | mean ratio, with two standard errors", cells)
+
+
 def solvers(found: Any) -> Iterator[str]:
     rows = found["solvers"]
     cells = [[f"`{row['solver']}`", round(row["gap_percent"], 2) or 0, row["cpu_s"]] for row in rows]
@@ -183,6 +189,7 @@ TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
     each.__name__: each
     for each in (
         crowds,
+        paired,
         limits,
         solvers,
         calls,

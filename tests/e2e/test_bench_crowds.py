@@ -21,3 +21,15 @@ def test_every_row_is_measured_with_the_processor_time_of_the_nodes():
     assert all(row["edgora"] > 0 and row["release"] is None for row in rows.values())
     assert rows["concurrent"]["dask"] > 0
     assert all(rows["lone"]["cpu_ms"][kind] > 0 for kind in ("client", "api", "consensus"))
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(INSTALL_S)
+def test_two_platforms_take_turns():
+    words = Path(sys.executable).with_name("edgora"), "bench", "calls", "--part", "paired", "--quick", "--json"
+    with python_offered():
+        done = subprocess.run([*words, "--release", sys.executable], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    rows = json.loads(done.stdout)["paired"]
+    assert [row["what"] for row in rows] == ["a lone call, ms", "tasks a second from 2 clients"]
+    assert all(row[key] > 0 for row in rows for key in ("edgora", "release", "ratio", "error"))

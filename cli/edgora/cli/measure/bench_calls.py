@@ -19,9 +19,10 @@ def bench_calls(
     item_seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Time of each of those, in the sandbox.")] = 1.0,
     quick: Annotated[bool, typer.Option("--quick", help="5 calls, 500 items, 0.1 s, and 4 items of 0.1 s.")] = False,
     part: Annotated[
-        Literal["all", "plain", "packages", "crowds", "limits", "data"],
+        Literal["all", "plain", "packages", "crowds", "paired", "limits", "data"],
         typer.Option(
             help="Plain Python, numpy and sympy, or both. `crowds` is many calls at once, in three runs. "
+            "`paired` alternates with another release every few seconds. "
             "`limits` is what native work is billed, and how users take turns. `data` is large values, and a search."
         ),
     ] = "all",
@@ -31,7 +32,7 @@ def bench_calls(
             exists=True,
             dir_okay=False,
             metavar="PYTHON",
-            help="For `crowds`, `limits` and `data`: also measure the Edgora that this Python has.",
+            help="For `crowds`, `paired`, `limits` and `data`: also measure the Edgora that this Python has.",
         ),
     ] = None,
 ) -> CommandResult:
@@ -43,6 +44,10 @@ def bench_calls(
 
     if part == "crowds":
         return _crowds(calls, release, quick=quick)
+    if part == "paired":
+        if release is None:
+            raise Refused("this part compares two releases", field="release", fix="add --release PYTHON")
+        return _paired(release, quick=quick)
     if part == "limits":
         return _limits(release)
     if part == "data":
@@ -108,6 +113,16 @@ def _crowds(calls: int, release: Path | None, *, quick: bool) -> CommandResult:
         build_table("many calls", "median | Edgora | release | Dask | Ray", figures),
         build_table("Edgora's processor time for each call, in ms", ["row", *kinds], causes),
     )
+
+
+def _paired(release: Path, *, quick: bool) -> CommandResult:
+    from edgora.deploy.benchmarks.work.crowds_run import CrowdSizes
+    from edgora.deploy.benchmarks.work.paired import bench_paired
+
+    sizes = CrowdSizes(lone_calls=3, clients=2, seconds=0.5) if quick else CrowdSizes(lone_calls=15, seconds=3)
+    rows = bench_paired(sizes, 2 if quick else 20, release, progress)
+    cells = [(r.what, f"{r.edgora:.1f}", f"{r.release:.1f}", f"{r.ratio:.2f} ± {r.error:.2f}") for r in rows]
+    return CommandResult({"paired": rows}, build_table("in turns", "median | Edgora | release | ratio", cells))
 
 
 def _limits(release: Path | None) -> CommandResult:

@@ -11,8 +11,8 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import AsyncExitStack, contextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from statistics import median
@@ -32,6 +32,8 @@ __all__ = ["DELAY_MS", "Apart", "CrowdSizes", "trivial_in"]
 
 DELAY_MS = 50
 _DEPOSIT_WEI = 10**18
+_DRAWS_S = 0.4
+"""The draws for a turn's last results must not fall into the other release's turn."""
 _COMMAND = sys.executable, "-c", "from edgora.cli import main; main()"
 _Call = Callable[[int], Awaitable[object]]
 
@@ -141,7 +143,8 @@ async def _one_user(urls: list[str], folder: Path, sizes: CrowdSizes) -> dict[st
     return rows
 
 
-async def _many_users(urls: list[str], folder: Path, sizes: CrowdSizes) -> dict[str, Any]:
+@asynccontextmanager
+async def _crowd(urls: list[str], folder: Path, sizes: CrowdSizes) -> AsyncIterator[Sequence[_Call]]:
     """Each user has its own key, and is near one of the servers."""
     async with AsyncExitStack() as users:
         edges = [
@@ -152,7 +155,25 @@ async def _many_users(urls: list[str], folder: Path, sizes: CrowdSizes) -> dict[
         trivial = trivial_in(folder)
         callers = [partial(edge.call, trivial) for edge in edges]
         await asyncio.gather(*(call(0) for call in callers))
+        yield callers
+
+
+async def _many_users(urls: list[str], folder: Path, sizes: CrowdSizes) -> dict[str, Any]:
+    async with _crowd(urls, folder, sizes) as callers:
         return {"clients": await _measured(_rate(callers, sizes.seconds))}
+
+
+async def _in_turns(urls: list[str], folder: Path, sizes: CrowdSizes) -> None:
+    """For `paired`: answer each line of the input, which names a load, with its figure."""
+    journal = Journal(folder / "journal")
+    async with AsyncClient(urls, new_wallets(1)[0], journal=journal) as edge, _crowd(urls, folder, sizes) as callers:
+        await edge.fund(_DEPOSIT_WEI)
+        call = partial(edge.call, trivial_in(folder))
+        while load := (await asyncio.to_thread(sys.stdin.readline)).strip():
+            figure, _ = await (_one_by_one(call, sizes.lone_calls) if load == "lone" else _rate(callers, sizes.seconds))
+            await asyncio.sleep(_DRAWS_S)
+            sys.stdout.write(f"{figure}\n")
+            sys.stdout.flush()
 
 
 async def _far_apart(folder: Path, sizes: CrowdSizes) -> dict[str, Any]:
@@ -182,5 +203,10 @@ def _main(sizes: CrowdSizes) -> None:
     json.dump(rows, sys.stdout)
 
 
+def _main_in_turns(sizes: CrowdSizes) -> None:
+    with tempfile.TemporaryDirectory(prefix="edgora-bench-") as name, _platform(Path(name)) as urls:
+        asyncio.run(_in_turns(urls, Path(name), sizes))
+
+
 if __name__ == "__main__":
-    _main(CrowdSizes(*json.loads(sys.argv[1])))
+    (_main_in_turns if sys.argv[2:] else _main)(CrowdSizes(*json.loads(sys.argv[1])))
