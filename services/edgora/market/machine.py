@@ -171,6 +171,11 @@ class Market(MarketView):
         wake_ms = self.execution.state.meta.wake_ms
         return Millis(wake_ms) if wake_ms else None
 
+    @property
+    def is_wake_urgent(self) -> bool:
+        """Whether a task waits for a round. Most other timers only make a result final, or close a batch."""
+        return bool(self.execution.state.open)
+
     def snapshot(self) -> Mapping[bytes, bytes]:
         return self.execution.state.snapshot()
 

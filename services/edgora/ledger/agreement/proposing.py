@@ -6,7 +6,7 @@ it is longer, because many small blocks waste CPU time.
 Without transactions, the primary proposes an empty block to certify results (a "seal"), to advance ledger time to the
 application's next deadline (`wake_at`), or to reach the height of a decided validator change. A seal waits even
 under light load: a task's next transaction mostly comes by then, and its block does the same. A DRAW waits for that
-block too, because no user waits for it.
+block too, because no user waits for it. So does a deadline that the application does not call urgent.
 
 The head is the last block committed and executed here. A header certifies the execution results of all blocks up to its
 `exec_height`.
@@ -30,7 +30,10 @@ __all__ = ["advance_propose", "build_pre_prepare", "seal_due"]
 _LATENCY_FACTOR = 4
 """The gap between two blocks, as a multiple of the last commit latency. Under heavy load it is twice that."""
 _MAX_GAP_FACTOR = 4
-"""The next block waits at most this many times `block_gap_ms`, even if validators far apart take long to commit."""
+"""The next block waits at most this many times `block_gap_ms`, even if validators far apart take long to commit.
+
+It waits up to twice that if validators are overloaded.
+"""
 _DRAW_WAIT_MS = 50
 """A DRAW waits for another transaction as long as a seal does, but at most this long, because it has a deadline."""
 _BUSY_TXS, _BUSY_GAPS = 5, 20
@@ -126,8 +129,19 @@ def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header)
     wake_at = replica.chain.wake_at
     if wake_at is not None and parent.time_ms < wake_at:  # the application needs a block at that time
         wake_ms = wake_at + replica.shift  # from the wall clock to the clock of `replica.now`
-        due_times.append(max(wake_ms, earliest_ms))
+        due_times.append(max(wake_ms + _wake_delay_ms(replica), earliest_ms))
     return min(due_times, default=None)
+
+
+def _wake_delay_ms(replica: ReplicaState) -> int:
+    """Return how long the application's deadline may wait for a block that is made anyway. A busy ledger is as late."""
+    is_urgent = getattr(replica.application, "is_wake_urgent", True)
+    return 0 if is_urgent else _harmless_ms(replica, _MAX_GAP_FACTOR)
+
+
+def _harmless_ms(replica: ReplicaState, gaps: int) -> int:
+    """Return so many times `block_gap_ms`, but far less than the wait after which backups suspect the primary."""
+    return min(gaps * replica.params.block_gap_ms, replica.params.timeout_ms // 4)
 
 
 def _count_awaited(txs: Iterable[SignedTx]) -> int:
@@ -141,9 +155,12 @@ def _min_gap_ms(replica: ReplicaState) -> int:
     The gap grows with the last commit latency, within limits. A high latency means that the CPUs are busy, and then
     fewer, larger blocks give more throughput.
     """
-    gap = replica.params.block_gap_ms
-    factor = _LATENCY_FACTOR * (2 if replica.now < replica.view.busy_until_ms else 1)
-    return min(max(factor * replica.chain.commit_latency_ms, gap), _MAX_GAP_FACTOR * gap)
+    gap_ms, latency_ms = replica.params.block_gap_ms, replica.chain.commit_latency_ms
+    is_busy, max_gap_ms = replica.now < replica.view.busy_until_ms, _MAX_GAP_FACTOR * gap_ms
+    # Distance slows every commit alike. What one takes beyond the quickest, it has spent in queues.
+    if is_busy and latency_ms > 2 * min(replica.chain.recent_latencies_ms, default=latency_ms):
+        max_gap_ms = max(max_gap_ms, _harmless_ms(replica, 2 * _MAX_GAP_FACTOR))
+    return min(max(_LATENCY_FACTOR * (1 + is_busy) * latency_ms, gap_ms), max_gap_ms)
 
 
 def _build_block(replica: ReplicaState, selection: Selection, parent: Header) -> KnownBlock:

@@ -1,5 +1,6 @@
 """The blocks that a replica holds, and their certificates."""
 
+from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
@@ -63,6 +64,8 @@ class ChainState:
     """When we accepted the latest committed block with space left. A transaction ready by then was left out."""
     commit_latency_ms: int = 0
     """The commit latency of the last block that we accepted: the time from acceptance to commit."""
+    recent_latencies_ms: deque[int] = field(default_factory=lambda: deque(maxlen=256))
+    """The commit latencies of the latest such blocks."""
     retained_octets: int = 0
     """Size of the committed blocks in memory."""
 

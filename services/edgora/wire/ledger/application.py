@@ -51,7 +51,10 @@ class Application(Protocol):
         ...
 
     def wake_at(self) -> Millis | None:
-        """Return the header time at which the next timer is due, or None if no timer is pending."""
+        """Return the header time at which the next timer is due, or None if no timer is pending.
+
+        If the application has an attribute `is_wake_urgent` that is False, the block may come a little later.
+        """
         ...
 
     def snapshot(self) -> Mapping[bytes, bytes]:

@@ -1,5 +1,7 @@
 """What a proposal must be before anybody votes for it, and how a primary makes one (ledger.md 3, 6, 7)."""
 
+from itertools import pairwise
+
 import pytest
 
 from edgora.crypto.sign import SigningKey
@@ -375,3 +377,49 @@ def test_a_draw_does_not_delay_a_seal():
     cluster.submit(0, cluster.tx(1, b"r=1", kind=Kind.DRAW))
     cluster.run(21)
     assert proposed_kinds(cluster) == [[Kind.TASK], [Kind.DRAW]]
+
+
+def woken_cluster(*, is_urgent, **params):
+    cluster = Cluster(**params)
+    for node in cluster.nodes.values():
+        node.app.is_wake_urgent = is_urgent
+    cluster.submit(1, cluster.tx(0, b"wake %d" % (START + 2_000)))
+    cluster.run(2_000)
+    return cluster
+
+
+def waking_header(cluster):
+    node = cluster.nodes[0]
+    return next(e.block.header for e in node.executed if e.block.header.height == int(node.app.state[b"woken"]))
+
+
+@pytest.mark.parametrize(("is_urgent", "txs"), [(True, 0), (False, 1)])
+def test_only_an_urgent_wake_up_gets_a_block_of_its_own_when_a_transaction_follows(is_urgent, txs):
+    cluster = woken_cluster(is_urgent=is_urgent)
+    cluster.run(60)
+    cluster.order_all(1)
+    assert waking_header(cluster).tx_count == txs
+
+
+@pytest.mark.parametrize(("gap_ms", "late_ms"), [(25, 100), (400, 250)])
+def test_a_wake_up_that_is_not_urgent_comes_before_anybody_suspects_the_primary(gap_ms, late_ms):
+    cluster = woken_cluster(is_urgent=False, block_gap_ms=gap_ms)
+    cluster.run(3_000)
+    assert waking_header(cluster).time_ms == START + 2_000 + late_ms
+    assert {node.status().view for node in cluster.nodes.values()} == {0}
+
+
+@pytest.mark.parametrize(
+    ("idle_delay_ms", "params", "gap_ms"),
+    [(15, {}, 100), (1, {}, 200), (1, {"timeout_ms": 600}, 150)],
+    ids=["far apart", "overloaded", "overloaded, with a short timeout"],
+)
+def test_busy_validators_wait_longer_between_blocks_only_if_their_commits_have_slowed(idle_delay_ms, params, gap_ms):
+    cluster = Cluster(delay=idle_delay_ms, **params)
+    cluster.order_all(2)
+    cluster.delay = 15
+    for number in range(150):
+        cluster.submit(0, cluster.tx(number % 8, b"r=1"))
+        cluster.run(10)
+    times = [executed.block.header.time_ms for executed in cluster.nodes[0].executed]
+    assert [later - earlier for earlier, later in pairwise(times[-4:])] == [gap_ms] * 3

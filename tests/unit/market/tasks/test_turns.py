@@ -41,6 +41,15 @@ def test_among_equals_the_higher_price_then_the_older_task_and_a_packs_bid_count
     assert w.running(pack, flood[4]) == [True, False]
 
 
+def test_only_a_task_that_waits_for_its_turn_makes_the_markets_timers_urgent():
+    w, flood = crowded()
+    for task in flood[:4]:
+        assert w.market.is_wake_urgent
+        w.file(task, fuel_used=M)
+    assert w.market.wake_at() is not None
+    assert not w.market.is_wake_urgent
+
+
 def test_the_first_in_line_reserves_its_room():
     w, flood = crowded()
     large = w.submit(w.funded_ue(), memory_pages=HALF)

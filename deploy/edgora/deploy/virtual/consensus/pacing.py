@@ -22,6 +22,7 @@ class Pacing:
         self._batch_since_ms = self._latency_ms = 0.0
         self._proposed_ms = self._last_batch_ms = self._busy_until_ms = -math.inf
         self._seal_ms = self.wake_ms = math.inf
+        self._recent_latencies_ms = deque[float](maxlen=256)
         self._uncertified: list[Block] = []
         self._fill_bytes = max(0, params.block_octets - params.tx_octets)
         """A block with more is full, because the largest transaction might not fit."""
@@ -40,9 +41,12 @@ class Pacing:
         if len(pool) >= params.block_txs or (pool and self._pool_bytes - pool[-1].size > self._fill_bytes):
             return now_ms
         is_busy, max_gap_ms = now_ms < self._busy_until_ms, _MAX_GAP_FACTOR * params.block_gap_ms
+        is_distant = self._latency_ms > max_gap_ms
+        if is_busy and self._latency_ms > 2 * min(self._recent_latencies_ms, default=math.inf):
+            max_gap_ms = max(max_gap_ms, min(2 * max_gap_ms, params.timeout_ms // 4))
         gap_ms = min(max(_LATENCY_FACTOR * (1 + is_busy) * self._latency_ms, params.block_gap_ms), max_gap_ms)
         is_calm = self._last_batch_size <= 1 and not is_busy
-        is_light = is_calm and (not self._in_flight or (self._latency_ms > max_gap_ms and len(pool) <= 1))
+        is_light = is_calm and (not self._in_flight or (is_distant and len(pool) <= 1))
         due_ms = self._batch_since_ms + params.batch_delay_ms if pool else self._seal_ms
         if not is_light:
             due_ms = max(due_ms, (self._last_batch_ms if pool else self._proposed_ms) + gap_ms)
@@ -71,6 +75,7 @@ class Pacing:
     def commit(self, block: Block, now_ms: float) -> None:
         self._in_flight -= 1
         self._latency_ms, self.wake_ms = now_ms - block.proposed_ms, block.wake_ms
+        self._recent_latencies_ms.append(self._latency_ms)
         if block.has_results:
             self._uncertified.append(block)
             self._seal_ms = min(self._seal_ms, now_ms + self._params.seal_delay_ms)
