@@ -4,12 +4,16 @@ import os
 import signal
 import threading
 from contextlib import suppress
+from types import SimpleNamespace
+from unittest import mock
 
 import psutil
 import pytest
 
 from edgora.compute.limits import Progress
 from edgora.compute.runtimes.children.process import ChildProcess
+from edgora.compute.runtimes.wasi import runtime
+from edgora.compute.runtimes.wasi.worker import _IDLE
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import Extent, ProgramOutput
@@ -168,3 +172,17 @@ def test_a_run_takes_no_more_than_is_set_aside_for_it(launch, pages, output):
     assert result.code is ResultCode.OK
     assert ProgramOutput.unpack(result.output).stdout.count(7) == written
     assert pages * PAGE < max(peaks) <= host_bytes(pages, output, WASI)
+
+
+@pytest.mark.parametrize("has_worker", [False, True])
+def test_a_short_run_on_a_busy_host_moves_only_to_a_worker_that_exists(launch, monkeypatch, has_worker):
+    module = command(f"(loop $l {COUNT} (br_if $l (i64.lt_u (i64.load (i32.const 32)) (i64.const 2_000_000))))")
+    launch(module, env=PADDING)
+    if not has_worker:
+        _IDLE.end_all()
+    before, clock = workers(), [0.0]
+    monkeypatch.setattr(runtime, "time", SimpleNamespace(monotonic=lambda: clock[0]))
+    progress = Watched(0, lambda: clock.append(clock.pop() + 0.5))
+    with mock.patch.object(runtime, "run_in_worker", wraps=runtime.run_in_worker) as moved:
+        assert launch(module, progress=progress).code is ResultCode.OK
+    assert (moved.called, workers()) == (has_worker, before)

@@ -17,7 +17,7 @@ from edgora.compute.runtimes.wasi.code_cache import CodeCache
 from edgora.compute.runtimes.wasi.compiler import compile_here, compile_in_child
 from edgora.compute.runtimes.wasi.engine import validate
 from edgora.compute.runtimes.wasi.execution import Code, execute
-from edgora.compute.runtimes.wasi.worker import open_in_worker, run_in_worker
+from edgora.compute.runtimes.wasi.worker import has_idle_worker, open_in_worker, run_in_worker
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule, ModuleInfo, inspect, module_digest
@@ -29,6 +29,11 @@ __all__ = ["WasiRuntime"]
 _SHORT_CPU_MS: Final = 30
 _SHORT_WALL_MS: Final = 200
 """A run that is slow for its processor time is waiting for the GIL."""
+_STARTING_FACTOR: Final = 8
+"""Both times are so many times as long if a worker must first be started, which costs about that much.
+
+On a busy host even a trivial run can take the shorter times. Starting a worker for it would make the host busier still.
+"""
 _SHORT_FUEL: Final = 2 * 10**8
 """A host call is charged before it is performed, so one that would copy hundreds of megabytes is left to a worker."""
 _SHORT_PLAINTEXT_BYTES: Final = 2**20
@@ -106,7 +111,9 @@ class WasiRuntime:
             progress.advance(fuel, cpu_ms)
             if stop.asked and not stop.wants_result:
                 raise Stopped
-            if not stop.asked and (fuel > _SHORT_FUEL or cpu_ms > _SHORT_CPU_MS or elapsed_ms() > _SHORT_WALL_MS):
+            factor = 1 if has_idle_worker() else _STARTING_FACTOR
+            has_lasted = cpu_ms > factor * _SHORT_CPU_MS or elapsed_ms() > factor * _SHORT_WALL_MS
+            if not stop.asked and (fuel > _SHORT_FUEL or has_lasted):
                 raise _NotShort
             return stop.asked
 

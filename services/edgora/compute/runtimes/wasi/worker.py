@@ -36,7 +36,7 @@ from edgora.compute.runtimes.wasi.resident import ResidentRun
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.errors import Unavailable
 
-__all__ = ["Entry", "open_in_worker", "run_in_worker"]
+__all__ = ["Entry", "has_idle_worker", "open_in_worker", "run_in_worker"]
 
 _REPORT_S: Final = 0.05
 _GRACE_S: Final = 20
@@ -129,6 +129,9 @@ class _IdleWorkers:
         self._lock = threading.Lock()
         self._timer: threading.Timer | None = None
 
+    def __bool__(self) -> bool:
+        return bool(self._workers)
+
     def take(self) -> _Worker:
         with self._lock:
             while self._workers:
@@ -164,6 +167,10 @@ class _IdleWorkers:
 
 _IDLE: Final = _IdleWorkers()
 atexit.register(_IDLE.end_all)
+
+
+def has_idle_worker() -> bool:
+    return bool(_IDLE)
 
 
 class _ReadAhead:
