@@ -76,7 +76,7 @@ def crowds(found: Any) -> Iterator[str]:
 def paired(found: Any) -> Iterator[str]:
     rows = columns(found["paired"], "what edgora release ratio error")
     cells = ([*medians, f"{ratio:.2f} ± {error:.2f}"] for *medians, ratio, error in rows)
-    yield table("median of 20 turns | Edgora | 0.4.0 | mean ratio, with two standard errors", cells)
+    yield table("median of the turns | Edgora | 0.4.0 | mean ratio, with two standard errors", cells)
 
 
 def solvers(found: Any) -> Iterator[str]:

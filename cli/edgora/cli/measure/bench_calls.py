@@ -9,9 +9,13 @@ from edgora.cli.output import CommandResult, build_table, cli_command, progress
 
 __all__ = ["bench_calls"]
 
+_SIZES = {"calls", "items", "seconds", "long_items", "item_seconds"}
+_UNUSED_OPTIONS = {"paired": _SIZES, "limits": {*_SIZES, "turns", "quick"}, "data": {*_SIZES, "turns"}}
+
 
 @cli_command(needs_extra="dev")
 def bench_calls(
+    context: typer.Context,
     calls: Annotated[int, typer.Option(min=1, help="Number of trivial calls, one after another.")] = 50,
     items: Annotated[int, typer.Option(min=1, help="Number of trivial items in the first map.")] = 20_000,
     seconds: Annotated[float, typer.Option(min=0.01, max=60, help="CPython's time for the long call.")] = 3.0,
@@ -35,6 +39,7 @@ def bench_calls(
             help="For `crowds`, `paired`, `limits` and `data`: also measure the Edgora that this Python has.",
         ),
     ] = None,
+    turns: Annotated[int, typer.Option(min=2, help="For `paired`: the turns of each release at each load.")] = 20,
 ) -> CommandResult:
     """Measure Python calls, maps and channels on a platform with default settings, beside Dask and joblib."""
     from edgora.deploy.benchmarks.work.calls import Sizes
@@ -42,12 +47,16 @@ def bench_calls(
     from edgora.deploy.benchmarks.work.packages import bench_packages
     from edgora.wire.errors import NoRuntime, Refused
 
+    for name in sorted(_UNUSED_OPTIONS.get(part, {"turns"}) | ({"turns"} if quick else set())):
+        if (source := context.get_parameter_source(name)) is not None and source.name != "DEFAULT":
+            option, run = name.replace("_", "-"), "--quick" if quick and name == "turns" else f"--part {part}"
+            raise Refused(f"--{option} has no effect with {run}", field=option, fix="leave it out")
     if part == "crowds":
         return _crowds(calls, release, quick=quick)
     if part == "paired":
         if release is None:
             raise Refused("this part compares two releases", field="release", fix="add --release PYTHON")
-        return _paired(release, quick=quick)
+        return _paired(release, turns, quick=quick)
     if part == "limits":
         return _limits(release)
     if part == "data":
@@ -115,12 +124,12 @@ def _crowds(calls: int, release: Path | None, *, quick: bool) -> CommandResult:
     )
 
 
-def _paired(release: Path, *, quick: bool) -> CommandResult:
+def _paired(release: Path, turns: int, *, quick: bool) -> CommandResult:
     from edgora.deploy.benchmarks.work.crowds_run import CrowdSizes
     from edgora.deploy.benchmarks.work.paired import bench_paired
 
     sizes = CrowdSizes(lone_calls=3, clients=2, seconds=0.5) if quick else CrowdSizes(lone_calls=15, seconds=3)
-    rows = bench_paired(sizes, 2 if quick else 20, release, progress)
+    rows = bench_paired(sizes, 2 if quick else turns, release, progress)
     cells = [(r.what, f"{r.edgora:.1f}", f"{r.release:.1f}", f"{r.ratio:.2f} ± {r.error:.2f}") for r in rows]
     return CommandResult({"paired": rows}, build_table("in turns", "median | Edgora | release | ratio", cells))
 

@@ -29,6 +29,23 @@ def test_a_missing_program(arguments: list[str], fix: str, tmp_path: Path, monke
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("words", "option"),
+    [
+        ("--part paired --seconds 3", "--seconds"),
+        ("--part paired --quick --turns 5", "--turns"),
+        ("--part limits --quick", "--quick"),
+        ("--part data --long-items 2", "--long-items"),
+        ("--part crowds --turns 5", "--turns"),
+    ],
+)
+def test_an_option_that_a_part_would_ignore_is_refused(words: str, option: str) -> None:
+    said = CliRunner().invoke(app, ["bench", "calls", *words.split(), "--json"])
+    assert said.exit_code == 2
+    assert f"{option} has no effect" in said.stdout
+
+
+@pytest.mark.slow
 def test_the_gaps_of_solvers_are_measured_against_a_proven_bound() -> None:
     words = Path(sys.executable).with_name("edgora"), "bench", "solvers", "--only", "mta", "--seeds", "2", "--json"
     theirs, ours = json.loads(subprocess.check_output(words))["solvers"]
