@@ -19,6 +19,7 @@ from edgora.deploy.scenario import Scenario
 from edgora.deploy.simulated import network
 from edgora.deploy.simulated.instant_ledger import FakeConsensus, InstantLedger
 from edgora.wire.ledger.pbft import encode_message
+from embedded import spin
 from python_runtime import INSTALL_S, python_offered
 from unit.ledger.harness import Cluster
 from unit.ledger.machine import KEYS
@@ -144,3 +145,18 @@ def test_in_the_ledger(count, users):
         cluster.run(1)
     count.sums.update(messages=len(cluster.sent), bytes=sum(len(encode_message(sent)) for *_, sent in cluster.sent))
     check(count.sums, len(executed) / 2, IN_THE_LEDGER[users])
+
+
+@pytest.mark.parametrize(("latency_ms", "poll_ms"), [(10, 600), (400, 1_200), (60_000, 1_800)])
+def test_a_client_whose_nodes_are_slow_polls_longer_but_no_node_can_hold_it_for_long(count, latency_ms, poll_ms):
+    async def use():
+        async with platform.async_client() as edge:
+            ticket = await edge.submit(spin())
+            edge.session.latency_ms = latency_ms
+            count.sums.clear()
+            await edge.deliver(ticket)
+
+    count(network._Transport, "handle_async_request", lambda _, sent: [sent.url.params.get("timeout_ms")])
+    with Virtual() as platform:
+        platform.run(use())
+    assert next(iter(count.sums)) == str(poll_ms)

@@ -45,7 +45,6 @@ from edgora.wire.tasks.environments import signed_ms
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, kind_of
 from edgora.wire.units import FINE_PER_WHOLE, Digest, Wei, ceil_div, cost_wei, fine_price, shown_price, whole_price
 from edgora.wire.urls import shown_url
-from edgora.wire.versions import rules_of
 
 __all__ = [
     "LEDGER_MS",
@@ -317,7 +316,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
 
 def needs_validator_source(order: Order, platform: Listing, validators: Sequence[bytes]) -> bool:
     """Whether the rules could give a verified task to a stranger. Its result would be paid, and prove nothing."""
-    if not order.verify or rules_of(platform.info.rules.version if platform.info.rules else 1).admission:
+    if not order.verify or platform.rules.admission:
         return False
     live = [seller for seller in advertisers(platform.servers) if seller.server.live]
     return len(validators_among(live, validators)) < len(live)

@@ -54,6 +54,7 @@ __all__ = [
     "servers",
     "source_url",
     "task",
+    "url_of",
     "why",
 ]
 
@@ -206,6 +207,11 @@ def server_url(session: Session, server: rest.Server) -> str | None:
     if server.keys is None:
         return None
     return (server.keys.network_url if session.inside else server.keys.public_url).rstrip("/")
+
+
+def url_of(session: Session, listing: Listing | None, number: int | None) -> str | None:
+    """Like `server_url`, for the server with this number."""
+    return next((server_url(session, one) for one in (listing.servers if listing else ()) if one.id == number), None)
 
 
 def source_url(session: Session, server: rest.Server) -> str | None:

@@ -26,7 +26,6 @@ from edgora.wire.market.channels import MAX_CALLS, CallResult
 from edgora.wire.market.times import HAND_BACK_MS
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import RunLog
-from edgora.wire.versions import rules_of
 
 __all__ = ["Dispatcher"]
 
@@ -69,8 +68,7 @@ class Dispatcher:
         async with self._opening:
             if not self.is_open:
                 await run(self.work.open(session, first))
-                rules = (await run(get_listing(session, CACHE_TTL_MS))).info.rules
-                if not rules_of(rules.version if rules else 1).channels:
+                if not (await run(get_listing(session, CACHE_TTL_MS))).rules.channels:
                     fix = "ask its operators to run `edgora consortium upgrade`, or use `call`"
                     raise Refused("this consortium's rules have no channels", field="channel", fix=fix)
                 self.is_open = True

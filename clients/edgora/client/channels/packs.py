@@ -4,26 +4,18 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any, NamedTuple
 
 from edgora.client.account.budget import Spending, require_budget
 from edgora.client.account.orders import Order, Quote
 from edgora.client.account.sellers import Seller, advertisers, auditors_among, live_sellers
-from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, retry_unavailable, server_url, source_url
+from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, server_url, source_url, url_of
 from edgora.client.channels.pack import Pack, PackTerms
 from edgora.client.files import LocalFile, Uploaded
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import demote_node
 from edgora.client.network.steps import Flow
-from edgora.client.tasks.delivery import (
-    Delivery,
-    NoResult,
-    await_delivery,
-    confirmed_most_cost,
-    longest_wait_ms,
-    most_cost,
-)
+from edgora.client.tasks.delivery import Delivery, NoResult, confirmed_most_cost, deliver_patiently, most_cost
 from edgora.client.tasks.flow import submit_with_files
 from edgora.client.tasks.losses import confirm_loss
 from edgora.client.tasks.sources import bring_files
@@ -74,10 +66,8 @@ class Packs:
 
     async def ask_last(self, server: int) -> None:
         """A node that hangs would delay every request that goes to it first."""
-        session = self.client.session
-        for listed in session.listing.servers if session.listing else ():
-            if listed.id == server and (url := server_url(session, listed)):
-                await self.client.run(demote_node(session, url))
+        if url := url_of(self.client.session, self.client.session.listing, server):
+            await self.client.run(demote_node(self.client.session, url))
 
     async def sellers(self) -> Sequence[Seller]:
         listing = await self.client.run(get_listing(self.client.session, CACHE_TTL_MS))
@@ -172,9 +162,7 @@ class Packs:
         session, run, ticket = self.client.session, self.client.run, pack.ticket
         cancelling = asyncio.ensure_future(self.cancel(pack, 0 if is_lost else _FILING_S))
         try:
-            patience_ms = await run(longest_wait_ms(session, ticket))
-            deliver = partial(await_delivery, session, ticket, patience_ms, follows=False)
-            delivery: Delivery = await run(retry_unavailable(session, deliver, patience_ms))
+            delivery: Delivery = await run(deliver_patiently(session, ticket, None, follows=False))
         except NoResult as nothing:
             if not (nothing.is_certain or await run(confirm_loss(session, ticket.task))):
                 raise

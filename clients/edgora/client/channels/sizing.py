@@ -17,7 +17,7 @@ from edgora.client.channels.schedule import PACK_S
 from edgora.client.files.transfer import in_thread
 from edgora.client.maps.sizing import Measured, Sizer, Unit
 from edgora.client.maps.work import Computation
-from edgora.client.network.steps import Entropy, Flow
+from edgora.client.network.steps import Entropy, flow_of
 from edgora.client.programs.ladder import NATIVE_MS, AttemptLimits, Ladder, Limit, Needs
 from edgora.client.programs.plans import affordable_fuel
 from edgora.client.programs.results import needs_of_run
@@ -160,7 +160,7 @@ class Sizing:
             rung = rung._replace(fuel=fuel)
             cheaper = replace(self._as_pack(form.draft.order(None), rung), price=quote.price)
             quote, _ = await packs.quote(cheaper, form.draft.files)
-        secret = await run(_entropy())
+        secret: bytes = await run(flow_of(Entropy(64)))
         signer, keys = SigningKey(secret[:32]), tuple(file.key for file in form.uploaded)
         kind = ChannelInput if self._native is None or self._native.pays_limit else MeasuredChannelInput
         given = kind(signer.address, secret[32:], isinstance(form, ResidentFunction), keys)
@@ -250,8 +250,3 @@ _INSTEAD = {
     "deadline": "limit the processor time with seconds=, or wait with near.submit(...).result(timeout)",
     "lock": "pay from a deposit",
 }
-
-
-def _entropy() -> Flow[bytes]:
-    secret: bytes = yield Entropy(64)
-    return secret

@@ -12,7 +12,7 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.channels.forms import piece_spans
 from edgora.client.channels.sizing import StatedLimits
 from edgora.client.maps.sizing import Place, Sizer, Unit
-from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
+from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed, only
 from edgora.client.network.steps import Flow
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.programs.program import AnyPath, Program
@@ -191,9 +191,7 @@ class GenerationWork(ProgramWork):
             asyncio.get_running_loop().call_soon(exchange.on_cost, task, wei)
 
     def value(self, outcomes: Sequence[Generated | Exception]) -> Generated:
-        if isinstance(outcome := outcomes[0], Exception):
-            raise outcome
-        return outcome
+        return only(outcomes)
 
 
 def _ending(call: ChatCall | SpeechCall, encoded: bytes) -> LongEnding:

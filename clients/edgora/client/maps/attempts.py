@@ -16,8 +16,8 @@ from edgora.client.account.session import (
     account,
     get_listing,
     retry_unavailable,
-    server_url,
     source_url,
+    url_of,
     why,
 )
 from edgora.client.account.session import task as task_state
@@ -48,10 +48,9 @@ from edgora.client.programs.results import ProgramFailed, needs_of, result_of
 from edgora.client.tasks.delivery import (
     Delivery,
     NoResult,
-    await_delivery,
     compile_error,
     confirmed_most_cost,
-    longest_wait_ms,
+    deliver_patiently,
     most_cost,
 )
 from edgora.client.tasks.flow import RETENTION_MS, resend, submit_with_files
@@ -435,13 +434,8 @@ class Attempts:
     # ---- from the task to outcomes
 
     def _await(self, attempt: Attempt, ticket: Ticket, settling: int) -> Flow[Ended]:
-        session = self.session
-        patience_ms = self.patience_ms
-        if patience_ms is None:
-            patience_ms = yield from longest_wait_ms(session, ticket)
-        deliver = partial(await_delivery, session, ticket, patience_ms, follows=self.tells_all)
         try:
-            delivery = yield from retry_unavailable(session, deliver, patience_ms)
+            delivery = yield from deliver_patiently(self.session, ticket, self.patience_ms, follows=self.tells_all)
         except NoResult as error:
             ending = yield from self._without_result(attempt, ticket, error)
             return Ended(attempt, (yield Now()), ending, ticket)
@@ -505,9 +499,8 @@ class Attempts:
             return ending._replace(most=attempt.reserve)  # it may still be paid
         # The source may be gone, and servers that could not fetch from it get none of its tasks for a while.
         if attempt.is_given_up or error.doubts_source or blames_source(error.reason):
-            for server in session.listing.servers if session.listing else ():
-                if server.id == source and (url := server_url(session, server)) is not None:
-                    yield from demote_node(session, url)
+            if (url := url_of(session, session.listing, source)) is not None:
+                yield from demote_node(session, url)
             self.source = None
             session.clear_cache()
         return ending._replace(is_lost=True)
@@ -566,7 +559,7 @@ class Attempts:
             return None
         platform = yield from get_listing(session, CACHE_TTL_MS)
         server = state.offer.source if state.executor is None or state.state == "OPEN" else state.executor
-        url = next((server_url(session, listed) for listed in platform.servers if listed.id == server), None)
+        url = url_of(session, platform, server)
         path = f"/v1/tasks/{state.id}/progress"
         probe = Http("GET", f"{url}{path}", headers=session.headers, timeout_ms=_PROBE_MS)
         is_silent = url is not None and not isinstance((yield probe), Reply)

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 from edgora.client.account.session import Session
 from edgora.client.functions.calls import CALL_MARK, Batch, Function, Outcome, size_of
 from edgora.client.maps.sizing import Declared, Place, Sizer, Unit
-from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed
+from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed, only
 from edgora.client.network.steps import Flow
 from edgora.client.programs.environments import Wanted
 from edgora.client.programs.ladder import LONG_OUTPUT, AttemptLimits
@@ -132,10 +132,7 @@ class CallWork:
             raise TaskFailed(failed) from None
 
     def value(self, outcomes: Sequence[Outcome | Exception]) -> Any:
-        (outcome,) = outcomes
-        if isinstance(outcome, Exception):
-            raise outcome
-        return outcome.unwrap()
+        return only(outcomes).unwrap()
 
 
 class FunctionWork(CallWork):

@@ -18,20 +18,13 @@ from edgora.client.amounts import format_money
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import hex0x
 from edgora.client.maps.attempts import Accepted, Attempts, Checked, Ended, ShortOfMoney, Withdrawn
-from edgora.client.maps.memory import (
-    Interrupted,
-    ResultFolder,
-    interrupted_map,
-    units_field,
-    with_outgrown,
-    without_old_costs,
-)
+from edgora.client.maps.memory import Interrupted, ResultFolder, interrupted_map, units_field, with_outgrown
 from edgora.client.maps.progress import Bar, MapProgress
 from edgora.client.maps.proof import ProofWriter
 from edgora.client.maps.schedule import Attempt, Schedule
 from edgora.client.maps.sizing import Place, Unit
 from edgora.client.maps.work import Computation
-from edgora.client.network.steps import Entropy, Flow, Now, ReadJournal, Tell, WriteJournal
+from edgora.client.network.steps import Entropy, Flow, Now, ReadJournal, Tell, WriteJournal, flow_of
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
@@ -202,7 +195,7 @@ class Driver:
 
     def steps(self, post: Callable[[Any], None]) -> MapFlow[None]:
         """`post` may be called from any flow."""
-        began_ms = yield Perform(_now())
+        began_ms = yield Perform(flow_of(Now()))
         settings, work = self._settings, self._work
         if settings.proof is not None:
             self._proof = ProofWriter(settings.proof, work.form, work.name, settings.name_of)
@@ -277,7 +270,7 @@ class Driver:
         session.open_runs.add(earlier.id)
         self._claims.append(earlier.id)
         earlier = with_outgrown(earlier)
-        return earlier if self.is_single else without_old_costs(earlier)
+        return earlier if self.is_single else earlier.without_old_costs()
 
     def _begin(self, first: Unit, post: Callable[[Any], None]) -> Flow[tuple[Schedule, Attempts]]:
         session, work = self._session, self._work
@@ -372,11 +365,11 @@ class Driver:
         wanted = schedule.wants()
         if wanted > len(self._items) and not self._last.is_end:
             yield from self._pull(wanted - len(self._items))
-        began_ms = yield Perform(_now())
+        began_ms = yield Perform(flow_of(Now()))
         while wanted > 0 and (unit := (yield from self._next_unit())) is not None:
             schedule.add(unit)
             wanted = schedule.wants() if unit.size > 4096 else wanted - 1
-            if self._work.reads_files and (yield Perform(_now())) - began_ms > SLICE_MS:
+            if self._work.reads_files and (yield Perform(flow_of(Now()))) - began_ms > SLICE_MS:
                 break
         if self._last.is_end and not self._items and self._has_whole_items:
             schedule.end()
@@ -420,8 +413,8 @@ class Driver:
                 schedule.accepted(attempt, now_ms, 0, AttemptLimits.of(ticket.offer))
                 ended = Ended(attempt, now_ms, attempts.ending_of_share(*report))  # its task has its own entry
                 yield Perform(self._record(ended, schedule.ended(attempt, now_ms, ended.ending)))
-            case Tell(stage, sentence):
-                yield Perform(self._tell(stage, sentence))
+            case Tell():
+                yield Perform(flow_of(report))
             case Accepted():
                 schedule.accepted(*report)
             case ShortOfMoney():
@@ -431,11 +424,12 @@ class Driver:
                 was_given_up = attempt.is_given_up
                 if schedule.seen(attempt, now_ms, seen) and seen is not None:
                     how = "does not answer" if seen.is_silent else "is slow"
-                    yield Perform(
-                        self._tell("repeated", f"server {seen.server} {how}; its task is started elsewhere too")
-                    )
+                    sentence = f"server {seen.server} {how}; its task is started elsewhere too"
+                    yield Perform(flow_of(Tell("repeated", sentence)))
                 elif attempt.is_given_up and not was_given_up and seen is not None:
-                    yield Perform(self._tell("stranded", f"{seen.cause}; the task is cancelled, to be run elsewhere"))
+                    yield Perform(
+                        flow_of(Tell("stranded", f"{seen.cause}; the task is cancelled, to be run elsewhere"))
+                    )
             case Ended():
                 attempts.signed.pop(report.attempt, None)
                 count = schedule.ended(report.attempt, report.now_ms, report.ending)
@@ -480,9 +474,6 @@ class Driver:
                 self._proof.failed.update(unit.place.item for unit in units)
             else:
                 yield from in_thread(partial(self._proof.add, units, ticket, delivery))
-
-    def _tell(self, stage: str, sentence: str) -> Flow[None]:
-        yield Tell(stage, sentence)
 
     def _show(self, elapsed_ms: int) -> None:
         total = self._count if self._last.is_end and not self._items else self._settings.total
@@ -530,11 +521,6 @@ class Driver:
                     raise
                 value = error
             yield item, value
-
-
-def _now() -> Flow[int]:
-    now_ms: int = yield Now()
-    return now_ms
 
 
 def _named(tasks: Sequence[bytes]) -> str:

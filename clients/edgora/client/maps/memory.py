@@ -48,7 +48,6 @@ __all__ = [
     "recall",
     "units_field",
     "with_outgrown",
-    "without_old_costs",
 ]
 
 
@@ -69,6 +68,13 @@ class Interrupted(NamedTuple):
     cost: int
     most: int
     """Both are for the attempts that are not recalled."""
+
+    def without_old_costs(self) -> "Interrupted":
+        """A map that had ended may be another one with the same first item. Only its tasks that are of use will count."""
+        if not any(fields.get("closed") for fields in self.entries.values()):
+            return self
+        recalled = [one._replace(reserve=0) if "most" in self.entries[one.task] else one for one in self.recalled]
+        return self._replace(recalled=recalled, cost=0, most=0)
 
 
 def interrupted_map(entries: Entries, key: str, genesis_id: str, running: Claims) -> Interrupted | None:
@@ -135,14 +141,6 @@ def with_outgrown(earlier: Interrupted) -> Interrupted:
             outgrown.append(Recalled(start, start + 1, rung, int(fields["most"]), task))
             cost, most = cost - int(fields["cost"]), most - int(fields["most"])
     return Interrupted(earlier.id, [*spans, *outgrown], entries, cost, most)
-
-
-def without_old_costs(earlier: Interrupted) -> Interrupted:
-    """A map that had ended may be another one with the same first item. Only its tasks that are of use will count."""
-    if not any(fields.get("closed") for fields in earlier.entries.values()):
-        return earlier
-    recalled = [one._replace(reserve=0) if "most" in earlier.entries[one.task] else one for one in earlier.recalled]
-    return earlier._replace(recalled=recalled, cost=0, most=0)
 
 
 def adopt_released_run(session: Session, request: str, key: str, unit: Unit, settling: int) -> Flow[None]:

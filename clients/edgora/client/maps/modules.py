@@ -2,15 +2,12 @@
 
 import os
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from hashlib import sha256
 from typing import Any
 
-from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
-from edgora.client.files import Uploaded
 from edgora.client.maps.sizing import Place, Unit
-from edgora.client.maps.work import Draft, Form, ProgramWork, unpacked_results
+from edgora.client.maps.work import Draft, Form, ProgramWork, only, unpacked_results
 from edgora.client.network.steps import Flow
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.programs.program import Program
@@ -19,7 +16,7 @@ from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import Refused
-from edgora.wire.tasks.packs import START_FUEL, PackInput
+from edgora.wire.tasks.packs import START_FUEL
 
 __all__ = ["ModuleWork"]
 
@@ -45,35 +42,18 @@ class ModuleWork(ProgramWork):
         yield Unit(Place(index), program, len(plaintext), digest, "" if may_share else None)
 
     def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
-        programs: list[Program] = [unit.payload for unit in units]
-
-        def order(uploaded: Sequence[Uploaded] | None) -> Order:
-            first = self.order(programs[0], rung, uploaded)
-            if len(programs) == 1:
-                return first
-            keys = None if uploaded is None else [file.key for file in uploaded]
-            may_be_verified = first.verify or self.plan.may_be_verified
-            inputs = tuple(program.plaintext(keys, may_be_verified=may_be_verified) for program in programs)
-            # Servers that verify a native pack would not stop at the same run.
-            enough_fuel = (
-                rung.fuel // 2 if not self.plan.environment else 2**63 if may_be_verified else rung.fuel * 3 // 4
-            )
-            return replace(first, plaintext=PackInput(inputs, enough_fuel, rung.output_bytes // 2).pack())
-
-        remark = {"run": run, "name": self.name} | ({"packed": "yes"} if len(programs) > 1 else {})
-        return Draft(order, programs[0].files if self.plan.seconds is not None else (), remark)
+        enough_fuel = rung.fuel * 3 // 4 if self.plan.environment else rung.fuel // 2
+        if self.plan.environment and (self._program.verify or self.plan.may_be_verified):
+            enough_fuel = 2**63  # servers that verify a native pack would not stop at the same run
+        return self.packed([unit.payload for unit in units], rung, enough_fuel, {"run": run, "name": self.name})
 
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Result]:
         self.checked(self._program, ticket, delivery)
         return unpacked_results(len(units), ticket, delivery)
 
     def value(self, outcomes: Sequence[Result | Exception]) -> Result:
-        (outcome,) = outcomes
-        if isinstance(outcome, ProgramFailed):  # one that was refused memory may have done without
-            return outcome.result.check()
-        if isinstance(outcome, Exception):
-            raise outcome
-        return outcome.check()
+        # One that was refused memory may have done without.
+        return (outcomes[0].result if isinstance(outcomes[0], ProgramFailed) else only(outcomes)).check()
 
     def _given(self, item: Any) -> Program:
         if isinstance(item, bytes | bytearray | memoryview):

@@ -9,7 +9,7 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any, NamedTuple
 
-from edgora.client.network.steps import Done, Flow, InThread, OpenLock, ReadJournal, Step, Tell, WriteJournal
+from edgora.client.network.steps import Done, Flow, InThread, OpenLock, ReadJournal, Step, Tell, WriteJournal, flow_of
 
 __all__ = ["Relay"]
 
@@ -38,7 +38,7 @@ class Relay:
         if not isinstance(report, _Request):
             return False
         try:
-            report.answers.put(self._run(_only(report.step)))
+            report.answers.put(self._run(flow_of(report.step)))
         except Exception as error:
             report.answers.put(error)
         return True
@@ -66,7 +66,3 @@ class Relay:
         if isinstance(answer := request.answers.get(), Exception):
             raise answer
         return answer
-
-
-def _only(step: Step) -> Flow[Any]:
-    return (yield step)

@@ -23,8 +23,8 @@ from edgora.client.maps.driver import Driver, Emit, MapFlow, Perform, Settings
 from edgora.client.maps.memory import Interrupted, adopt_released_run
 from edgora.client.maps.schedule import Schedule
 from edgora.client.maps.sizing import Place, Sizer, Unit
-from edgora.client.maps.work import Draft, Form, ProgramWork
-from edgora.client.network.steps import Flow, ReadJournal, Tell, WriteJournal
+from edgora.client.maps.work import Draft, Form, ProgramWork, only
+from edgora.client.network.steps import Flow, ReadJournal, Tell, WriteJournal, flow_of
 from edgora.client.programs.fixes import out_of_money, raised_limit
 from edgora.client.programs.history import believed, needs_fields
 from edgora.client.programs.ladder import AttemptLimits, Limit, Needs
@@ -86,12 +86,7 @@ class PlannedWork(ProgramWork):
 
     def value(self, outcomes: Sequence[Result | Exception]) -> Result:
         """A program that fails is a result too."""
-        (outcome,) = outcomes
-        if isinstance(outcome, ProgramFailed):
-            return outcome.result
-        if isinstance(outcome, Exception):
-            raise outcome
-        return outcome
+        return outcomes[0].result if isinstance(outcomes[0], ProgramFailed) else only(outcomes)
 
 
 class _Planned:
@@ -185,7 +180,7 @@ class RunDriver(Driver):
         match report:
             case Accepted(attempt) if self._outgrown is not None and not attempt.is_repeat:
                 more = raised_limit(self._outgrown, attempt.rung, self._work.plan)
-                yield Perform(self._tell("raised", f"{self._outgrown.reason}; starting again with {more}"))
+                yield Perform(flow_of(Tell("raised", f"{self._outgrown.reason}; starting again with {more}")))
             case Ended(attempt, _, ending) if ending.is_lost and attempt.recalled and attempt.is_wanted:
                 if not schedule.live:
                     raise _NothingLeft

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Literal, NamedTuple, Protocol
+from typing import Any, Literal, NamedTuple, Protocol, TypeVar
 
 from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
@@ -19,11 +19,12 @@ from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import RunLog
-from edgora.wire.tasks.packs import PackOutput
+from edgora.wire.tasks.packs import PackInput, PackOutput
 from edgora.wire.units import Wei
 
-__all__ = ["Computation", "Draft", "Form", "ProgramWork", "TaskFailed", "unpacked_results"]
+__all__ = ["Computation", "Draft", "Form", "ProgramWork", "TaskFailed", "only", "unpacked_results"]
 
+T = TypeVar("T")
 Form = Literal["function", "module", "kernel", "model", "channel"]
 
 
@@ -99,6 +100,22 @@ class ProgramWork:
         """The price is left open, because it follows each task's input and the servers that are free."""
         return replace(self.plan.order(program, rung, uploaded), price=program.price)
 
+    def packed(
+        self, programs: Sequence[Program], rung: AttemptLimits, enough_fuel: int, remark: Mapping[str, str]
+    ) -> Draft:
+        """Return one task for several runs. No further run begins after `enough_fuel`."""
+
+        def order(uploaded: Sequence[Uploaded] | None) -> Order:
+            first = self.order(programs[0], rung, uploaded)
+            if len(programs) == 1:
+                return first
+            keys = None if uploaded is None else [file.key for file in uploaded]
+            inputs = tuple(one.plaintext(keys, may_be_verified=self.plan.may_be_verified) for one in programs)
+            return replace(first, plaintext=PackInput(inputs, enough_fuel, rung.output_bytes // 2).pack())
+
+        files = programs[0].files if self.plan.seconds is not None else ()
+        return Draft(order, files, {**remark, "packed": "yes"} if len(programs) > 1 else remark)
+
     def checked(self, program: Program, ticket: Ticket, delivery: Delivery) -> None:
         """Raise TaskFailed if the task has met a limit."""
         if (met := limit_met(delivery)) is not None:
@@ -106,6 +123,13 @@ class ProgramWork:
             longest_ms = round(1000 * (self.plan.seconds or 0))
             is_out_of_time = delivery.code is ResultCode.SLOW and ticket.offer.run_ms >= longest_ms
             raise TaskFailed(ProgramFailed(result), None if is_out_of_time else met)
+
+
+def only(outcomes: Sequence[T | Exception]) -> T:
+    """Return the outcome of an item that has one unit, or raise it."""
+    if isinstance(outcome := outcomes[0], Exception):
+        raise outcome
+    return outcome
 
 
 def unpacked_results(count: int, ticket: Ticket, delivery: Delivery) -> Sequence[Result]:

@@ -8,9 +8,7 @@ from typing import Any, Literal
 
 import numpy as np
 
-from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
-from edgora.client.files import Uploaded
 from edgora.client.maps.sizing import PACK_MS, Measured, Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed, unpacked_results
 from edgora.client.models.arrays import Arrays, checked, pack
@@ -25,7 +23,7 @@ from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.models import model_pages
-from edgora.wire.tasks.packs import MAX_RUNS, PackInput
+from edgora.wire.tasks.packs import MAX_RUNS
 from edgora.wire.tasks.runtimes import ONNX
 from edgora.wire.units import Wei
 
@@ -99,19 +97,7 @@ class ModelWork(ProgramWork):
         if self._joins and len(items) > 1:
             items = [{name: np.concatenate([item[name] for item in items]) for name in items[0]}]
         programs = [self._program.on(item, self._outputs) for item in items]
-
-        def order(uploaded: Sequence[Uploaded] | None) -> Order:
-            first = self.order(programs[0], rung, uploaded)
-            if len(programs) == 1:
-                return first
-            keys = None if uploaded is None else [file.key for file in uploaded]
-            inputs = tuple(program.plaintext(keys) for program in programs)
-            return replace(first, plaintext=PackInput(inputs, rung.fuel // 2, rung.output_bytes // 2).pack())
-
-        remark = {"run": run, "name": self.name, "module": self._digest} | (
-            {"packed": "yes"} if len(programs) > 1 else {}
-        )
-        return Draft(order, programs[0].files, remark)
+        return self.packed(programs, rung, rung.fuel // 2, {"run": run, "name": self.name, "module": self._digest})
 
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Any]:
         self.checked(self._program, ticket, delivery)

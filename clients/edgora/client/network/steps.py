@@ -33,6 +33,7 @@ __all__ = [
     "UnixTime",
     "Unreachable",
     "WriteJournal",
+    "flow_of",
 ]
 
 T = TypeVar("T")
@@ -200,3 +201,7 @@ Step = (
     | Done
 )
 Flow = Generator[Step, Any, T]
+
+
+def flow_of(step: Step) -> Flow[Any]:
+    return (yield step)

@@ -15,7 +15,6 @@ from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.tasks.classes import short_name
 from edgora.wire.tasks.environments import MAX_CORES, NAME, SCIENCE, Environment, approved_environments
-from edgora.wire.versions import rules_of
 
 __all__ = [
     "NATIVE",
@@ -105,7 +104,7 @@ def tell_class(session: Session, environment: Environment, runtime: str, wanted:
 
 
 def _with_cores(sellers: Sequence[Seller], cores: int, platform: Listing) -> list[Seller]:
-    if not rules_of(platform.info.rules.version if platform.info.rules else 1).several_cores:
+    if not platform.rules.several_cores:
         fix = "ask the operators to run `edgora consortium upgrade`, or leave cores= out"
         raise Refused(f"cores={cores} needs version 5 of the rules", field="cores", fix=fix)
     large = [seller for seller in sellers if seller.terms.has_cores(cores)]

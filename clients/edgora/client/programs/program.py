@@ -144,8 +144,8 @@ class Program:
         self.loaded_bytes = 0
         """So much of its input it is sure to read into its memory."""
         self.start_fuel = 0
-        self._checked: object = None
         """What the first attempt gets besides its usual fuel."""
+        self._checked: object = None
         self.stdin = _open_stdin(stdin)
         mentioned = "\0".join((*self.args, *self.env))
         self._named = _open_files(private, mentioned, public=False) + _open_files(public, mentioned, public=True)

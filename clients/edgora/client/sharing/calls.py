@@ -13,7 +13,7 @@ from enum import Enum, auto
 from functools import partial
 from itertools import islice
 from statistics import median_low
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any
 
 from edgora.client.account.orders import compute_quote, exact_price, module_digest
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
@@ -40,22 +40,14 @@ _LEAST_RUN_MS = 1_200
 """A shared task has the least processor time of its calls, so a call with a tighter limit would stop the others."""
 
 
-class _Waiting(Protocol):
-    size: int
-    """The bytes of its input."""
-
-
-W = TypeVar("W", bound=_Waiting)
-
-
-class Lines(Generic[W]):
+class Lines:
     """A line exists while one of its tasks is being submitted. Its methods return the calls that are to depart now."""
 
     def __init__(self) -> None:
-        self._lines: dict[Hashable, deque[W]] = {}
+        self._lines: dict[Hashable, deque[Sharer]] = {}
         self._most: dict[Hashable, int] = {}
 
-    def join(self, line: Hashable, calls: Sequence[W], most: int | None = None) -> Sequence[W]:
+    def join(self, line: Hashable, calls: Sequence["Sharer"], most: int | None = None) -> Sequence["Sharer"]:
         """`most` is for calls that a task had no time for: it has begun so many, and later ones get no more."""
         is_free = line not in self._lines
         waiting = self._lines.setdefault(line, deque())
@@ -66,10 +58,10 @@ class Lines(Generic[W]):
             self._most[line] = most
         return self.advance(line) if is_free else ()
 
-    def advance(self, line: Hashable) -> Sequence[W]:
+    def advance(self, line: Hashable) -> Sequence["Sharer"]:
         """Note that the line's task is on the ledger, or will never be."""
         waiting, most, size = self._lines[line], self._most.pop(line, MAX_SHARES), 0
-        departing: list[W] = []
+        departing: list[Sharer] = []
         while waiting and len(departing) < most and (not departing or size + waiting[0].size <= PACK_BYTES):
             size += waiting[0].size
             departing.append(waiting.popleft())
@@ -79,7 +71,7 @@ class Lines(Generic[W]):
             del self._lines[line]
         return departing
 
-    def leave(self, line: Hashable, call: W) -> None:
+    def leave(self, line: Hashable, call: "Sharer") -> None:
         with suppress(KeyError, ValueError):
             self._lines[line].remove(call)
 
@@ -183,7 +175,7 @@ class SharedCalls:
     def __init__(self, session: Session, run_beside: Callable[[Driver], None]) -> None:
         self._session, self._run_beside = session, run_beside
         self._lock = threading.RLock()
-        self._lines = Lines[Sharer]()
+        self._lines = Lines()
         self._placed: set[Sharer] = set()
         self._interrupted = defaultdict[str, deque[tuple[_Ride, int]]](deque)
         """The places in the tasks of an interrupted client, by the key of the call that had each."""

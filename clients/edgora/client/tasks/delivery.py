@@ -15,7 +15,15 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, leave_if_cut_off, server_url
+from edgora.client.account.session import (
+    CACHE_TTL_MS,
+    Session,
+    get_listing,
+    leave_if_cut_off,
+    retry_unavailable,
+    server_url,
+    url_of,
+)
 from edgora.client.files import download_result
 from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
 from edgora.client.network.nodes import (
@@ -57,10 +65,10 @@ __all__ = [
     "Delivery",
     "NoResult",
     "Share",
-    "await_delivery",
     "compile_error",
     "confirmed_most_cost",
     "deliver",
+    "deliver_patiently",
     "longest_wait_ms",
     "most_cost",
 ]
@@ -68,7 +76,10 @@ __all__ = [
 _DISPUTE_LANE = 2
 """The lane (numbered sequence of transactions) for disputes. By default, tasks use lane 0 and cancellations lane 1."""
 _FIRST_POLL_MS = 600
-"""The duration of the first long poll. It is halved for a node that has not answered recently."""
+"""The duration of the first long poll. It is halved for a node that has not answered recently.
+
+While nodes are slow to answer, a result takes longer too, so the poll lasts up to three times as long.
+"""
 _HELD_ALONE_MS = 10_000
 """The longest duration of a long poll. A client with only one node always uses it."""
 _HELD_WITH_STANDBY_MS = 3_000
@@ -153,7 +164,7 @@ def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flo
     Raises Refused with the reason if the task ends without a result, Untrusted if the nodes' answers fail verification,
     and Unknown if there is no result after `patience_ms`.
     """
-    return (yield from await_delivery(session, ticket, patience_ms, follows=True))
+    return (yield from _await_delivery(session, ticket, patience_ms, follows=True))
 
 
 def longest_wait_ms(session: Session, ticket: Ticket) -> Flow[int]:
@@ -164,8 +175,13 @@ def longest_wait_ms(session: Session, ticket: Ticket) -> Flow[int]:
     return max(0, ticket.offer.deadline_ms - now_ms) + 2 * audit_ms + _AFTER_DEADLINE_MS
 
 
-def await_delivery(session: Session, ticket: Ticket, patience_ms: int, *, follows: bool) -> Flow[Delivery]:
-    """Like `deliver`. Without `follows`, no requests are made only to report progress."""
+def deliver_patiently(session: Session, ticket: Ticket, patience_ms: int | None, *, follows: bool) -> Flow[Delivery]:
+    """Like `deliver`, but also wait for nodes that are away. Without `follows`, no request only reports progress."""
+    ms = (yield from longest_wait_ms(session, ticket)) if patience_ms is None else patience_ms
+    return (yield from retry_unavailable(session, partial(_await_delivery, session, ticket, ms, follows=follows), ms))
+
+
+def _await_delivery(session: Session, ticket: Ticket, patience_ms: int, *, follows: bool) -> Flow[Delivery]:
     began_ms, budget = (yield UnixTime()), session.budget
     if budget is not None:
         budget.follow(ticket.task)
@@ -305,7 +321,8 @@ def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDel
     if len(session.nodes) == 1:
         long_poll_ms = _HELD_WITH_STANDBY_MS if session.standby else _HELD_ALONE_MS
     else:
-        first_ms = _FIRST_POLL_MS if session.first_node in session.responsive else _FIRST_POLL_MS // 2
+        usual_ms = max(_FIRST_POLL_MS, 3 * min(session.latency_ms, _FIRST_POLL_MS))
+        first_ms = usual_ms if session.first_node in session.responsive else _FIRST_POLL_MS // 2
         long_poll_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
     try:
         request = Http("GET", f"{path}/delivery?attested=true&timeout_ms={long_poll_ms}")
@@ -351,8 +368,7 @@ def _verify_and_open(
         if doubt := trust.doubt_of(certified, proofs.confirmations, offer.runs):
             fix = "ask the consortium's operators to run `edgora consortium upgrade`"
             raise Untrusted(f"the result is not verified: {doubt}", field="verify", fix=fix)
-    context = Context(trust.genesis.chain_id, trust.id, offer.ue, offer.nonce, offer.module_digest)
-    sealing_key = session.wallet.sealing
+    context, sealing_key = _context_of(session, offer), session.wallet.sealing
     try:
         if offer.runtime and ticket.secret is not None and is_reference(envelope):
             key = result_key(ticket.secret, ticket.task, certified.result_digest)
@@ -366,11 +382,9 @@ def _verify_and_open(
         raise _ExecutorLied(f"server {certified.executor} sealed a result that does not open: {error.detail}") from None
     if output is None:
         raise _ExecutorLied(f"server {certified.executor} sealed another result than it filed", field="result")
-    log = None
-    is_bundled = bool(ticket.label)  # the label is the kernel's name, and empty for the user's own program
-    if certified.code is not ResultCode.OK or not (is_bundled or offer.is_channel):  # those log nothing on success
-        timeout_ms = _PROGRAM_LOG_MS if offer.runtime else PROBE_TIMEOUT_MS
-        log = yield from _fetch_log(session, ticket, certified.executor, context, timeout_ms)
+    is_quiet = ticket.label or offer.is_channel  # bundled kernels, which alone have a label, and packs
+    has_log = certified.code is not ResultCode.OK or not is_quiet
+    log = (yield from _fetch_log(session, ticket, certified.executor)) if has_log else None
     was_slow = yield from _was_slow(session, offer, certified)
     return Delivery(
         task=ticket.task,
@@ -468,11 +482,9 @@ def _undisputable_error(lie: _ExecutorLied, why: str) -> Untrusted:
 
 def compile_error(session: Session, ticket: Ticket, lost: NoResult) -> Flow[Refused | None]:
     """Return the error for a task whose last server could not compile its module."""
-    offer, (trust, _) = ticket.offer, session.known()
-    if lost.reason != "UNAVAILABLE" or lost.executor is None or not offer.runtime_kind.has_module:
+    if lost.reason != "UNAVAILABLE" or lost.executor is None or not ticket.offer.runtime_kind.has_module:
         return None
-    context = Context(trust.genesis.chain_id, trust.id, offer.ue, offer.nonce, offer.module_digest)
-    log = yield from _fetch_log(session, ticket, lost.executor, context, _PROGRAM_LOG_MS)
+    log = yield from _fetch_log(session, ticket, lost.executor)
     if log is None or NOT_COMPILED not in log.reason:
         return None
     lost.detail = f"{NOT_COMPILED} within the time and memory that server {lost.executor} allows"
@@ -480,18 +492,20 @@ def compile_error(session: Session, ticket: Ticket, lost: NoResult) -> Flow[Refu
     return lost
 
 
-def _fetch_log(
-    session: Session, ticket: Ticket, executor: int, context: Context, timeout_ms: int
-) -> Flow[RunLog | None]:
+def _context_of(session: Session, offer: Offer) -> Context:
+    trust, _ = session.known()
+    return Context(trust.genesis.chain_id, trust.id, offer.ue, offer.nonce, offer.module_digest)
+
+
+def _fetch_log(session: Session, ticket: Ticket, executor: int) -> Flow[RunLog | None]:
     """Fetch the run's log from the executor. Return None on any error, because the result is valid without the log."""
+    context = _context_of(session, ticket.offer)
+    timeout_ms = _PROGRAM_LOG_MS if ticket.offer.runtime else PROBE_TIMEOUT_MS
     try:
-        platform = yield from get_listing(session, CACHE_TTL_MS)
-        url = next((server_url(session, server) for server in platform.servers if server.id == executor), None)
-        if url is None:
+        if (url := url_of(session, (yield from get_listing(session, CACHE_TTL_MS)), executor)) is None:
             return None
-        reply = yield Http(
-            "GET", f"{url}/v1/tasks/{hex0x(ticket.task)}/log", headers=session.headers, timeout_ms=timeout_ms
-        )
+        path = f"/v1/tasks/{hex0x(ticket.task)}/log"
+        reply = yield Http("GET", url + path, headers=session.headers, timeout_ms=timeout_ms)
         if isinstance(reply, Unreachable) or reply.status >= 300:
             return None
         envelope = Envelope.from_jwe(decode_reply(reply, rest.JweEnvelope))

@@ -30,32 +30,20 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_li
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x, offer_body
 from edgora.client.network.nodes import ask_several, connect, decode_reply
-from edgora.client.network.steps import (
-    AcquireMutex,
-    Done,
-    Flow,
-    Http,
-    Now,
-    Pause,
-    ReadJournal,
-    ReleaseMutex,
-    Tell,
-    UnixTime,
-    WriteJournal,
-)
+from edgora.client.network.steps import Done, Flow, Http, Now, Pause, ReadJournal, Tell, UnixTime, WriteJournal
 from edgora.client.tasks.delivery import Delivery, deliver
 from edgora.client.tasks.locks import Unsigned, interrupted_lock, lock_funds
 from edgora.client.tasks.offers import PreparedOffer, SourceFailed, ensure_funds, prepare_offer
 from edgora.client.tasks.records import RETENTION_MS, unfinished
 from edgora.client.tasks.ticket import Ticket, ticket_of
-from edgora.client.tasks.transactions import is_seq_conflict, next_seq, next_tx, post_task_action
+from edgora.client.tasks.transactions import is_seq_conflict, next_seq, next_tx, post_cancel, with_mutex
 from edgora.client.tasks.watch import PAST_ASSIGNED, finish, watch
 from edgora.crypto.results import result_secret
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Conflict, EdgoraError, RuleRefused, Unavailable, Unknown
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.transactions import Cancel, TaskPayload
+from edgora.wire.market.transactions import TaskPayload
 from edgora.wire.units import OfferId
 
 __all__ = [
@@ -128,13 +116,7 @@ def submit_with_files(
 ) -> Flow[Ticket]:
     """Like `submit`, for an order that names `files`. Upload them before, so that no other flow has to wait for that."""
     began_ms = yield UnixTime()
-    yield AcquireMutex()  # only one flow signs at a time
-    try:
-        ticket = yield from _submit(session, order, files, agreed, remark, patience_ms)
-    except EdgoraError:
-        yield ReleaseMutex()
-        raise
-    yield ReleaseMutex()
+    ticket = yield from with_mutex(_submit(session, order, files, agreed, remark, patience_ms))
     session.last_accepted_ms = yield UnixTime()
     yield Done("submit", ticket.task, began_ms, session.last_accepted_ms)
     return ticket
@@ -328,13 +310,7 @@ def cancel(session: Session, task: bytes, lane: int = 1) -> Flow[rest.Task]:
     """
     if session.trust is None:
         yield from connect(session)
-    yield AcquireMutex()
-    try:
-        state = yield from post_task_action(session, "cancel", Kind.CANCEL, Cancel(task), lane)
-    except EdgoraError:
-        yield ReleaseMutex()
-        raise
-    yield ReleaseMutex()
+    state = yield from post_cancel(session, task, lane)
     if state.cancelling:
         with suppress(Unknown):  # the executor is silent; the charge is bounded by the time of the cancellation
             state = yield from watch(session, task, PAST_ASSIGNED, _STOP_WAIT_MS)

@@ -4,6 +4,7 @@ A sender's transactions go in lanes. Within a lane they carry consecutive sequen
 """
 
 from dataclasses import asdict
+from typing import TypeVar
 
 import msgspec
 
@@ -17,8 +18,9 @@ from edgora.wire.errors import Conflict, EdgoraError, RuleRefused
 from edgora.wire.ledger.blocks import Kind, Tx
 from edgora.wire.market.transactions import Cancel, Dispute, Refute
 
-__all__ = ["is_seq_conflict", "next_seq", "next_tx", "post_cancel", "post_task_action"]
+__all__ = ["is_seq_conflict", "next_seq", "next_tx", "post_cancel", "post_task_action", "with_mutex"]
 
+T = TypeVar("T")
 _VALID_BLOCKS = 2_000
 """A transaction expires after this many blocks. The ledger allows up to 5,000."""
 _MAX_ATTEMPTS = 10
@@ -42,15 +44,21 @@ def is_seq_conflict(error: EdgoraError) -> bool:
     return rule in {"DUPLICATE", "SEQ_GAP"} or isinstance(error, Conflict)
 
 
-def post_cancel(session: Session, task: bytes) -> Flow[None]:
-    """Cancel a task, without waiting for its executor to stop."""
+def with_mutex(steps: Flow[T]) -> Flow[T]:
+    """Run a flow that signs. Only one does so at a time."""
     yield AcquireMutex()
     try:
-        yield from post_task_action(session, "cancel", Kind.CANCEL, Cancel(task), _CANCEL_LANE)
+        result = yield from steps
     except EdgoraError:
         yield ReleaseMutex()
         raise
     yield ReleaseMutex()
+    return result
+
+
+def post_cancel(session: Session, task: bytes, lane: int = _CANCEL_LANE) -> Flow[rest.Task]:
+    """Cancel a task, without waiting for its executor to stop."""
+    return with_mutex(post_task_action(session, "cancel", Kind.CANCEL, Cancel(task), lane))
 
 
 def post_task_action(
