@@ -266,7 +266,8 @@ def _commit(replica: ReplicaState, known: KnownBlock, certificate: Certificate |
     accepted = replica.view.accepted.get(header.height)
     if accepted is not None:  # `proposing` paces blocks by this latency
         chain.commit_latency_ms = replica.now - accepted.at_ms
-        chain.recent_latencies_ms.append(chain.commit_latency_ms)
+        if replica.is_primary:  # a backup accepts a block later, so its latency is shorter
+            chain.recent_latencies_ms.append(chain.commit_latency_ms)
         had_space = len(known.hashes) < params.block_txs and known.octets + params.tx_octets <= params.block_octets
         if had_space:  # `timers` then suspects a primary that left a ready transaction out
             chain.unfilled_block_ms = accepted.at_ms

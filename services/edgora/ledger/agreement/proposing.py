@@ -32,8 +32,10 @@ _LATENCY_FACTOR = 4
 _MAX_GAP_FACTOR = 4
 """The next block waits at most this many times `block_gap_ms`, even if validators far apart take long to commit.
 
-It waits up to twice that if validators are overloaded.
+It waits up to twice that if validators are near each other and overloaded.
 """
+_NEAR_MS = 12
+"""Validators that have lately committed a block this quickly are near each other."""
 _DRAW_WAIT_MS = 50
 """A DRAW waits for another transaction as long as a seal does, but at most this long, because it has a deadline."""
 _BUSY_TXS, _BUSY_GAPS = 5, 20
@@ -129,14 +131,12 @@ def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header)
     wake_at = replica.chain.wake_at
     if wake_at is not None and parent.time_ms < wake_at:  # the application needs a block at that time
         wake_ms = wake_at + replica.shift  # from the wall clock to the clock of `replica.now`
-        due_times.append(max(wake_ms + _wake_delay_ms(replica), earliest_ms))
+        if getattr(replica.application, "is_wake_urgent", True):  # overload must not make it later still
+            earliest_ms = min(earliest_ms, view.proposed_ms + _MAX_GAP_FACTOR * params.block_gap_ms)
+        else:  # it waits for a block that is made anyway. A busy ledger is as late
+            wake_ms += _harmless_ms(replica, _MAX_GAP_FACTOR)
+        due_times.append(max(wake_ms, earliest_ms))
     return min(due_times, default=None)
-
-
-def _wake_delay_ms(replica: ReplicaState) -> int:
-    """Return how long the application's deadline may wait for a block that is made anyway. A busy ledger is as late."""
-    is_urgent = getattr(replica.application, "is_wake_urgent", True)
-    return 0 if is_urgent else _harmless_ms(replica, _MAX_GAP_FACTOR)
 
 
 def _harmless_ms(replica: ReplicaState, gaps: int) -> int:
@@ -157,8 +157,9 @@ def _min_gap_ms(replica: ReplicaState) -> int:
     """
     gap_ms, latency_ms = replica.params.block_gap_ms, replica.chain.commit_latency_ms
     is_busy, max_gap_ms = replica.now < replica.view.busy_until_ms, _MAX_GAP_FACTOR * gap_ms
-    # Distance slows every commit alike. What one takes beyond the quickest, it has spent in queues.
-    if is_busy and latency_ms > 2 * min(replica.chain.recent_latencies_ms, default=latency_ms):
+    # Near validators are slowed by their processors. On a slow link, a larger block only takes longer still.
+    least_ms = min(replica.chain.recent_latencies_ms, default=latency_ms)
+    if is_busy and least_ms <= _NEAR_MS and latency_ms > 2 * least_ms:
         max_gap_ms = max(max_gap_ms, _harmless_ms(replica, 2 * _MAX_GAP_FACTOR))
     return min(max(_LATENCY_FACTOR * (1 + is_busy) * latency_ms, gap_ms), max_gap_ms)
 

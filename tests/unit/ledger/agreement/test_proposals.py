@@ -411,8 +411,8 @@ def test_a_wake_up_that_is_not_urgent_comes_before_anybody_suspects_the_primary(
 
 @pytest.mark.parametrize(
     ("idle_delay_ms", "params", "gap_ms"),
-    [(15, {}, 100), (1, {}, 200), (1, {"timeout_ms": 600}, 150)],
-    ids=["far apart", "overloaded", "overloaded, with a short timeout"],
+    [(15, {}, 100), (7, {}, 100), (1, {}, 200), (1, {"timeout_ms": 600}, 150)],
+    ids=["far apart", "on a slow link", "overloaded", "overloaded, with a short timeout"],
 )
 def test_busy_validators_wait_longer_between_blocks_only_if_their_commits_have_slowed(idle_delay_ms, params, gap_ms):
     cluster = Cluster(delay=idle_delay_ms, **params)
@@ -423,3 +423,15 @@ def test_busy_validators_wait_longer_between_blocks_only_if_their_commits_have_s
         cluster.run(10)
     times = [executed.block.header.time_ms for executed in cluster.nodes[0].executed]
     assert [later - earlier for earlier, later in pairwise(times[-4:])] == [gap_ms] * 3
+
+
+def test_overload_does_not_delay_an_urgent_wake_up_further():
+    cluster = Cluster()
+    cluster.order_all(2)
+    cluster.delay = 15
+    for number in range(150):
+        wake = b"wake %d" % (cluster.now + 60)
+        cluster.submit(0, cluster.tx(number % 8, wake))
+        cluster.run(10)
+    times = [executed.block.header.time_ms for executed in cluster.nodes[0].executed]
+    assert [later - earlier for earlier, later in pairwise(times[-4:])] == [100] * 3

@@ -10,6 +10,7 @@ __all__ = ["Pacing"]
 
 _LATENCY_FACTOR, _MAX_GAP_FACTOR = 4, 4
 _BUSY_TXS, _BUSY_GAPS = 5, 20
+_NEAR_MS = 12
 
 
 class Pacing:
@@ -41,17 +42,17 @@ class Pacing:
         if len(pool) >= params.block_txs or (pool and self._pool_bytes - pool[-1].size > self._fill_bytes):
             return now_ms
         is_busy, max_gap_ms = now_ms < self._busy_until_ms, _MAX_GAP_FACTOR * params.block_gap_ms
-        is_distant = self._latency_ms > max_gap_ms
-        if is_busy and self._latency_ms > 2 * min(self._recent_latencies_ms, default=math.inf):
+        usual_max_ms, least_ms = max_gap_ms, min(self._recent_latencies_ms, default=math.inf)
+        if is_busy and least_ms <= _NEAR_MS and self._latency_ms > 2 * least_ms:
             max_gap_ms = max(max_gap_ms, min(2 * max_gap_ms, params.timeout_ms // 4))
         gap_ms = min(max(_LATENCY_FACTOR * (1 + is_busy) * self._latency_ms, params.block_gap_ms), max_gap_ms)
         is_calm = self._last_batch_size <= 1 and not is_busy
-        is_light = is_calm and (not self._in_flight or (is_distant and len(pool) <= 1))
+        is_light = is_calm and (not self._in_flight or (self._latency_ms > usual_max_ms and len(pool) <= 1))
         due_ms = self._batch_since_ms + params.batch_delay_ms if pool else self._seal_ms
         if not is_light:
             due_ms = max(due_ms, (self._last_batch_ms if pool else self._proposed_ms) + gap_ms)
         if self._proposed_ms < self.wake_ms:
-            due_ms = min(due_ms, max(self.wake_ms, self._proposed_ms + gap_ms))
+            due_ms = min(due_ms, max(self.wake_ms, self._proposed_ms + min(gap_ms, usual_max_ms)))
         return due_ms
 
     def propose(self, now_ms: float) -> Block:
