@@ -24,7 +24,7 @@ from edgora.client.maps.asynchronous import AsyncMap, AsyncMaps
 from edgora.client.maps.driver import Driver
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
 from edgora.client.maps.progress import MapProgress
-from edgora.client.methods import described_as
+from edgora.client.methods import at_once, described_as
 from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.steps import (
@@ -109,15 +109,6 @@ def _operation(
     return described_as(method, operation, _TYPES)
 
 
-def _at_once(operation: Callable[Concatenate[_Asynchronous, P], T]) -> Callable[Concatenate["AsyncClient", P], T]:
-    """For an operation that waits for nothing."""
-
-    def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return operation(self._operations, *args, **kwargs)
-
-    return described_as(method, operation, _TYPES)
-
-
 def _client_method(
     steps: Callable[Concatenate[Session, P], Flow[T]],
 ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
@@ -163,11 +154,11 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
     detect = _operation(_Asynchronous.detect)
     embed = _operation(_Asynchronous.embed)
     chat = _operation(_Asynchronous.chat)
-    chat_stream = _at_once(_Asynchronous.chat_stream)
+    chat_stream = at_once(_Asynchronous.chat_stream, _TYPES)
     transcribe = _operation(_Asynchronous.transcribe)
     generating_models = _client_method(generating_models)
-    map = _at_once(_Asynchronous.map)
-    channel = _at_once(_Asynchronous.channel)
+    map = at_once(_Asynchronous.map, _TYPES)
+    channel = at_once(_Asynchronous.channel, _TYPES)
 
     if TYPE_CHECKING:  # a wrapper would lose the overloads
 

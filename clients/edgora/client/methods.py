@@ -2,10 +2,11 @@
 
 import inspect
 from collections.abc import Callable, Coroutine, Mapping
-from typing import Any, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeVar
 
-__all__ = ["described_as", "documented_by", "to_its_end"]
+__all__ = ["at_once", "described_as", "documented_by", "to_its_end"]
 
+P = ParamSpec("P")
 T = TypeVar("T")
 Method = TypeVar("Method", bound=Callable[..., Any])
 
@@ -34,6 +35,15 @@ def documented_by(flow: Callable[..., Any]) -> Callable[[Method], Method]:
         return operation
 
     return document
+
+
+def at_once(operation: Callable[Concatenate[Any, P], T], types: Mapping[str, Any]) -> Callable[Concatenate[Any, P], T]:
+    """Return the method for an operation that waits for nothing, which is the same in both clients."""
+
+    def method(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return operation(self._operations, *args, **kwargs)
+
+    return described_as(method, operation, types)
 
 
 def described_as(method: Method, operation: Callable[..., Any], types: Mapping[str, object]) -> Method:

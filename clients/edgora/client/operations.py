@@ -364,10 +364,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
     ) -> ChatStream:
         """Like `chat`, for a loop over the text as it is made. If you leave the loop, you pay for what was made."""
         with fix_shown():
-            call, generation = (
-                chat_request(messages, max_tokens, temperature, top_p, seed, stop, schema, tools, tool_choice),
-                self._generation("chat", model, limits, on_cost),
-            )
+            call = chat_request(messages, max_tokens, temperature, top_p, seed, stop, schema, tools, tool_choice)
+            generation = self._generation("chat", model, limits, on_cost)
             if generation.limits.verify:
                 fix = "ask without streaming, or leave verify out"
                 raise Refused("a stream is read before another server could verify it", field="verify", fix=fix)

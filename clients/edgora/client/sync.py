@@ -43,7 +43,7 @@ from edgora.client.maps.driver import Driver
 from edgora.client.maps.executor import Executor, open_clients
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
 from edgora.client.maps.progress import MapProgress
-from edgora.client.methods import described_as, to_its_end
+from edgora.client.methods import at_once, described_as, to_its_end
 from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.steps import (
@@ -130,15 +130,6 @@ def _operation(
     return described_as(method, operation, _TYPES)
 
 
-def _at_once(operation: Callable[Concatenate[_Blocking, P], T]) -> Callable[Concatenate["Client", P], T]:
-    """For an operation that waits for nothing."""
-
-    def method(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return operation(self._operations, *args, **kwargs)
-
-    return described_as(method, operation, _TYPES)
-
-
 def _client_method(steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callable[Concatenate["Client", P], T]:
     """Turn a flow into a method that runs it on the client's session."""
 
@@ -183,11 +174,11 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
     detect = _operation(_Blocking.detect)
     embed = _operation(_Blocking.embed)
     chat = _operation(_Blocking.chat)
-    chat_stream = _at_once(_Blocking.chat_stream)
+    chat_stream = at_once(_Blocking.chat_stream, _TYPES)
     transcribe = _operation(_Blocking.transcribe)
     generating_models = _client_method(generating_models)
-    map = _at_once(_Blocking.map)
-    channel = _at_once(_Blocking.channel)
+    map = at_once(_Blocking.map, _TYPES)
+    channel = at_once(_Blocking.channel, _TYPES)
 
     if TYPE_CHECKING:  # a wrapper would lose the overloads
 

@@ -50,12 +50,12 @@ class Dispatcher:
         """`on_cost` hears what each run of a unit has cost in which task, even if nobody waits for its answer."""
         self._on_cost = on_cost
         self.work, self.packs, self._audits_all = work, Packs(client, work.name, budget), audits_all
-        self.checks = Checks(self.packs, self._fail)
+        self._schedule = Schedule[PendingCall]()
+        self.checks = Checks(self.packs, self._schedule.fail)
         self.server: int | None = None
         self.is_open = self.is_closed = False
         self._opening = asyncio.Lock()
         self._sizings: dict[str, Sizing] = {}
-        self._schedule = Schedule[PendingCall]()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_s = 0.0
         self._failure_was_raised = False
@@ -160,9 +160,6 @@ class Dispatcher:
         while running := [task for task in tasks if not task.done()]:
             await asyncio.wait(running)
 
-    def _fail(self, error: Exception) -> None:
-        self._schedule.fail(error)
-
     def _raise_failure(self) -> None:
         if self._schedule.failure is not None:
             self._failure_was_raised = True
@@ -198,7 +195,7 @@ class Dispatcher:
             self._tasks.discard(task)
             if not task.cancelled():
                 if isinstance(error := task.exception(), Exception):
-                    self._fail(error)
+                    self._schedule.fail(error)
                 self._dispatch()
 
         self._tasks.add(task := asyncio.ensure_future(work))
@@ -219,7 +216,7 @@ class Dispatcher:
             self._dispatch()
             await self._settle(slot, is_lost=not await self._talk(slot))
         except Exception as error:
-            self._fail(error)
+            self._schedule.fail(error)
         finally:
             self._schedule.checked(slot)
 

@@ -148,9 +148,8 @@ class Packs:
         if not kind_of(runtime).is_repeatable:  # its answers are never audited, so any server of its class will do
             return engine == runtime
         validators = self.client.session.known()[0].validators
-        return sum(s.terms.engine(runtime) == engine for s in auditors_among(sellers, validators)) > max_faulty(
-            len(validators)
-        )
+        having = [seller for seller in auditors_among(sellers, validators) if seller.terms.engine(runtime) == engine]
+        return len(having) > max_faulty(len(validators))
 
     async def cancel(self, pack: Pack, after_s: float = 0) -> None:
         await asyncio.sleep(after_s)

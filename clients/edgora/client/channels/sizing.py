@@ -126,9 +126,7 @@ class Sizing:
         if self._native is not None:
             fuel = NATIVE_MS * FUEL_PER_MS * (1 if self._native.pays_limit else _NATIVE_CALLS)
             first = AttemptLimits(0, first.memory_pages, 0)
-        roomy = AttemptLimits(
-            fuel, 2 * first.memory_pages if unit.limits else 0, self._bytes
-        )  # the next item may be a little larger
+        roomy = AttemptLimits(fuel, 2 * first.memory_pages if unit.limits else 0, self._bytes)  # for a larger item
         rung = AttemptLimits(*map(min, _larger(wanted, _larger(first, roomy)), self._top))
         left = packs.spending.left
         try:

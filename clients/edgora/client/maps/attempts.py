@@ -229,7 +229,7 @@ class Attempts:
                 return Ended(attempt, (yield Now()), Ending(failure=error))
             raise
         self.signed[attempt], checks = ticket.task, self.checks.pop(attempt, [])
-        reserve = ticket.offer.max_cost + quote.settling + (spot_checks.reserve_of(checks) if checks else 0)
+        reserve = ticket.offer.max_cost + quote.settling + spot_checks.reserve_of(checks)
         self.report(Accepted(attempt, (yield Now()), reserve, AttemptLimits.of(ticket.offer)))
         yield Tell("task", hex0x(ticket.task))
         ended = yield from self._await(attempt, ticket, quote.settling)
@@ -240,7 +240,9 @@ class Attempts:
         allowance, shortage = attempt.allowance, None
         while True:
             try:
-                return (yield from self._submit_elsewhere(attempt, allowance))
+                with suppress(_NowhereElse):
+                    return (yield from self._submit_within(attempt, allowance, is_choosy=True))
+                return (yield from self._submit_within(attempt, allowance, is_choosy=False))
             except (DepositShort, BudgetSpent, BudgetHeld) as error:
                 of_deposit = isinstance(error, DepositShort)
                 if attempt.least_fuel is None or not (self.is_native or of_deposit):
@@ -269,11 +271,6 @@ class Attempts:
                 return free, has_waited and free >= held
             has_waited = True
             yield Pause(_MONEY_PAUSE_MS)
-
-    def _submit_elsewhere(self, attempt: Attempt, allowance: int | None) -> Flow[tuple[Ticket, Quote]]:
-        with suppress(_NowhereElse):
-            return (yield from self._submit_within(attempt, allowance, is_choosy=True))
-        return (yield from self._submit_within(attempt, allowance, is_choosy=False))
 
     def _avoided(self, attempt: Attempt, order: Order) -> set[int]:
         """The server that has failed this attempt's units, and for native work those that have failed a check."""
@@ -335,11 +332,13 @@ class Attempts:
             ticket = yield from submit_with_files(session, order, draft.files, quote, remark, patience_ms)
         except EdgoraError as error:
             if avoid and attempt not in self.signed:
-                raise _NowhereElse from error
+                raise _NowhereElse(error.detail) from error
             raise
         if (draft.files or self.is_single) and (not avoid or self.source is None):
             self.source = ticket.offer.source
-        if checks and self._may_spend(attempt, quote.maximum + spot_checks.reserve_of(checks)):
+        committed = 0 if self.budget is None or attempt.allowance is None else self.budget - attempt.allowance
+        most = committed + quote.maximum + spot_checks.reserve_of(checks)
+        if checks and (self.max_cost is None or most <= self.max_cost):
             self.checks[attempt] = checks
         elif checks:
             yield from spot_checks.warn(session, "spot checks are left out where max_cost does not cover them")
@@ -358,10 +357,6 @@ class Attempts:
         part = allowance // (2 * max_faulty(len(self.session.known()[0].validators)) + 2)
         is_ample = affordable_fuel(quote, part) >= native_margin(pays_limit=False) * (attempt.least_fuel or 0)
         return part if is_ample and not attempt.span.is_raised else allowance
-
-    def _may_spend(self, attempt: Attempt, wei: int) -> bool:
-        committed = 0 if self.budget is None or attempt.allowance is None else self.budget - attempt.allowance
-        return self.max_cost is None or committed + wei <= self.max_cost
 
     def _fund_ahead(self, attempt: Attempt, wei: int, *, has_files: bool) -> Flow[None]:
         """Ask a faucet for all attempts at once, because each deposit takes seconds to count. Raises DepositShort."""
@@ -393,7 +388,7 @@ class Attempts:
         ]
         # Only a long offer can name its server, and the owner may have chosen who gets the input.
         if not others or not quote.run_ms or order.source is not None:
-            raise _NowhereElse
+            raise _NowhereElse("no other server takes it")
         return min(others)[-1]
 
     def _require(self, allowance: int | None, quote: Quote) -> None:
@@ -581,6 +576,3 @@ class Attempts:
 
 class _NowhereElse(Unavailable):
     """No other server can be named for a task, so the market chooses."""
-
-    def __init__(self) -> None:
-        super().__init__("no other server takes it")

@@ -113,23 +113,17 @@ class CallWork:
         return function.batch([unit.payload.arguments], is_resident=True, **self._limits)
 
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Outcome]:
+        work, program = self._plans[_plan_key(*units[0].payload)]
         try:
-            return self._outcomes(units, ticket, delivery)
-        except TaskFailed as failed:
+            work.checked(program, ticket, delivery)
+            batch: Batch = units[0].payload.function.batch([unit.payload.arguments for unit in units])
+            return batch.outcomes(result_of(ticket, delivery))
+        except (TaskFailed, ProgramFailed) as error:
+            failed = error if isinstance(error, TaskFailed) else TaskFailed(error)
             marks = CALL_MARK.findall(delivery.log.stderr if delivery.log else b"")
             if marks and failed.met in {"fuel", None}:  # memory and output are used up by all calls together
                 failed.culprit = min(int(marks[-1]), len(units) - 1)
-            raise
-
-    def _outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Outcome]:
-        function: Function = units[0].payload.function
-        work, program = self._plans[_plan_key(*units[0].payload)]
-        work.checked(program, ticket, delivery)
-        batch = function.batch([unit.payload.arguments for unit in units])
-        try:
-            return batch.outcomes(result_of(ticket, delivery))
-        except ProgramFailed as failed:
-            raise TaskFailed(failed) from None
+            raise failed from None
 
     def value(self, outcomes: Sequence[Outcome | Exception]) -> Any:
         return only(outcomes).unwrap()

@@ -18,7 +18,7 @@ from edgora.client.amounts import format_money
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import hex0x
 from edgora.client.maps.attempts import Accepted, Attempts, Checked, Ended, ShortOfMoney, Withdrawn
-from edgora.client.maps.memory import Interrupted, ResultFolder, interrupted_map, units_field, with_outgrown
+from edgora.client.maps.memory import Interrupted, ResultFolder, interrupted_maps, units_field, with_outgrown
 from edgora.client.maps.progress import Bar, MapProgress
 from edgora.client.maps.proof import ProofWriter
 from edgora.client.maps.schedule import Attempt, Schedule
@@ -266,7 +266,7 @@ class Driver:
         trust, _ = session.known()
         earlier = Interrupted((yield Entropy(8)).hex(), (), {}, 0, 0)
         if self._settings.resumes:
-            earlier = interrupted_map((yield ReadJournal()), key, hex0x(trust.id), session.open_runs) or earlier
+            earlier = next(interrupted_maps((yield ReadJournal()), key, hex0x(trust.id), session.open_runs), earlier)
         session.open_runs.add(earlier.id)
         self._claims.append(earlier.id)
         earlier = with_outgrown(earlier)

@@ -19,7 +19,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import sha256
-from itertools import starmap
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -42,7 +41,6 @@ __all__ = [
     "Interrupted",
     "ResultFolder",
     "adopt_released_run",
-    "interrupted_map",
     "interrupted_maps",
     "is_dropped",
     "recall",
@@ -77,28 +75,19 @@ class Interrupted(NamedTuple):
         return self._replace(recalled=recalled, cost=0, most=0)
 
 
-def interrupted_map(entries: Entries, key: str, genesis_id: str, running: Claims) -> Interrupted | None:
-    """Return the map with this key that is to go on, if there is one that is not among those `running`.
+def interrupted_maps(entries: Entries, key: str, genesis_id: str, running: Claims) -> Iterator[Interrupted]:
+    """Yield each map with this key that is to go on, and is not among those `running`.
 
     A program that was killed makes its calls again in their order. So the maps that it had ended come first, and then
     the others, oldest first.
     """
-    return next(starmap(recall, interrupted_maps(entries, key, genesis_id, running)), None)
-
-
-def interrupted_maps(
-    entries: Entries, key: str, genesis_id: str, running: Claims
-) -> Iterator[tuple[str, Mapping[bytes, Record]]]:
-    """Yield the id and the entries of each such map, in that order."""
-    for map_id in entries.orphans(key) if isinstance(entries, Indexed) else ():
-        own = {} if map_id in running else dict(all_with(entries, "map", map_id))
-        if any(fields["genesis_id"] == genesis_id for fields in own.values()):
-            yield map_id, own
-    for map_id in open_maps(entries, key):
-        own = {} if map_id in running else dict(all_with(entries, "map", map_id))
-        is_closed = any(fields.get("closed") for fields in own.values())  # another process may just have ended it
-        if not is_closed and any(fields["genesis_id"] == genesis_id for fields in own.values()):
-            yield map_id, own
+    ended = entries.orphans(key) if isinstance(entries, Indexed) else ()
+    for has_ended, map_ids in (True, ended), (False, open_maps(entries, key)):
+        for map_id in map_ids:
+            own = {} if map_id in running else dict(all_with(entries, "map", map_id))
+            is_closed = any(fields.get("closed") for fields in own.values())  # another process may just have ended it
+            if (has_ended or not is_closed) and any(fields["genesis_id"] == genesis_id for fields in own.values()):
+                yield recall(map_id, own)
 
 
 def recall(map_id: str, own: Mapping[bytes, Record]) -> Interrupted:

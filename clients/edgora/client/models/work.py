@@ -10,7 +10,7 @@ import numpy as np
 
 from edgora.client.account.session import Session
 from edgora.client.maps.sizing import PACK_MS, Measured, Place, Sizer, Unit
-from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed, unpacked_results
+from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed, only, unpacked_results
 from edgora.client.models.arrays import Arrays, checked, pack
 from edgora.client.models.calls import Caller, ModelProgram
 from edgora.client.models.results import Outputs
@@ -131,10 +131,9 @@ class ModelWork(ProgramWork):
         ]
 
     def value(self, outcomes: Sequence[Any]) -> Outputs:
-        (outcome,) = outcomes
-        if isinstance(outcome, Outputs):
-            return outcome
-        raise outcome if isinstance(outcome, Exception) else ProgramFailed(outcome)
+        if not isinstance(outcome := only(outcomes), Outputs):
+            raise ProgramFailed(outcome)
+        return outcome
 
 
 def _shapes(items: Sequence[Arrays]) -> dict[str, tuple[int, ...]]:

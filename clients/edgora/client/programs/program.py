@@ -278,7 +278,13 @@ class Program:
         return known_needs(journal, self.lineage, self.fingerprint())
 
     def _runtime_for(self, module: AnyPath | bytes, named: str | None) -> str:
-        return _runtime_of(module, named)
+        if named is None:
+            return PYTHON if not isinstance(module, bytes) and Path(module).suffix.lower() in {".py", ".pyz"} else WASI
+        if named not in {WASI, PYTHON}:
+            raise Refused(
+                f"there is no runtime {named!r} for programs", field="runtime", fix=f"name {WASI} or {PYTHON}"
+            )
+        return named
 
     def _check_files(self) -> None:
         if len(self.files) > MAX_FILES:
@@ -300,14 +306,6 @@ def expected_ms(seconds: float) -> int:
     except (TypeError, ArithmeticError):
         detail = f"expected_seconds cannot be {seconds!r:.60}"
         raise Refused(detail, field="expected_seconds", fix="give a number of seconds") from None
-
-
-def _runtime_of(module: AnyPath | bytes, named: str | None) -> str:
-    if named is None:
-        return PYTHON if not isinstance(module, bytes) and Path(module).suffix.lower() in {".py", ".pyz"} else WASI
-    if named not in {WASI, PYTHON}:
-        raise Refused(f"there is no runtime {named!r} for programs", field="runtime", fix=f"name {WASI} or {PYTHON}")
-    return named
 
 
 def _place_script(script: AnyPath | bytes, private: _Listed, public: _Listed) -> tuple[tuple[str, ...], _Listed]:

@@ -189,8 +189,8 @@ class SharedCalls:
         entries, session = (yield ReadJournal()), self._session
         with self._lock:
             genesis_id = hex0x(session.known()[0].id)
-            for _, own in interrupted_maps(entries, MAP_KEY, genesis_id, session.open_runs):
-                self._list_places(next(iter(own.values())), is_closed=False)
+            for earlier in interrupted_maps(entries, MAP_KEY, genesis_id, session.open_runs):
+                self._list_places(next(iter(earlier.entries.values())), is_closed=False)
             for _, fields in islice(newest_with(entries, "job", MAP_KEY), _RECALLED_TASKS):
                 if fields["genesis_id"] == genesis_id:
                     self._list_places(fields, is_closed=True)

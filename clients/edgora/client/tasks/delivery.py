@@ -324,15 +324,12 @@ def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDel
         usual_ms = max(_FIRST_POLL_MS, 3 * min(session.latency_ms, _FIRST_POLL_MS))
         first_ms = usual_ms if session.first_node in session.responsive else _FIRST_POLL_MS // 2
         long_poll_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
+    request = Http("GET", f"{path}/delivery?attested=true&timeout_ms={long_poll_ms}")
+    accept = partial(decode_reply, kind=rest.TaskDelivery)
     try:
-        request = Http("GET", f"{path}/delivery?attested=true&timeout_ms={long_poll_ms}")
-        answers = yield from ask_several(
-            session, request, partial(decode_reply, kind=rest.TaskDelivery), long_poll_ms=long_poll_ms
-        )
+        return (yield from ask_several(session, request, accept, long_poll_ms=long_poll_ms))[0][1]
     except NoRoute:
         return (yield from _fetch_in_parts(session, path))
-    _, answer = answers[0]
-    return answer
 
 
 def _fetch_in_parts(session: Session, path: str) -> Flow[rest.TaskDelivery]:

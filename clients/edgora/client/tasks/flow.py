@@ -33,7 +33,7 @@ from edgora.client.network.nodes import ask_several, connect, decode_reply
 from edgora.client.network.steps import Done, Flow, Http, Now, Pause, ReadJournal, Tell, UnixTime, WriteJournal
 from edgora.client.tasks.delivery import Delivery, deliver
 from edgora.client.tasks.locks import Unsigned, interrupted_lock, lock_funds
-from edgora.client.tasks.offers import PreparedOffer, SourceFailed, ensure_funds, prepare_offer
+from edgora.client.tasks.offers import SourceFailed, ensure_funds, prepare_offer
 from edgora.client.tasks.records import RETENTION_MS, unfinished
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.client.tasks.transactions import is_seq_conflict, next_seq, next_tx, post_cancel, with_mutex
@@ -156,10 +156,10 @@ def _submit(
             session.files.confirmed.clear()
             again = _submit(session, order, files, agreed, remark, patience_ms, earlier, is_retry=source_failed)
             return (yield from again)
-        unsigned, funds = _unsigned(prepared), prepared.funds or (yield from account(session))
-        funds = yield from ensure_funds(session, order, prepared.quote, funds, patience_ms)
-    if session.budget is not None:
-        yield from hold_money(session, unsigned.offer)
+        _, quote, offer, key, stored, known = prepared
+        unsigned = Unsigned(offer, quote.source_url, stored, key.result_salt, result_secret(key), quote.settling)
+        funds = yield from ensure_funds(session, order, quote, known or (yield from account(session)), patience_ms)
+    yield from hold_money(session, unsigned.offer)
     retry_until_ms = (yield Now()) + patience_ms
     if order.lock:  # paid from money locked on the chain for this task, not by a voucher on the deposit
         lock_lag_ms = yield from lock_funds(session, order, unsigned)
@@ -206,12 +206,6 @@ def _is_retryable(refusal: RuleRefused, attempt: int, until_ms: int) -> Flow[boo
         now_ms: int = yield Now()
         return now_ms < until_ms
     return False
-
-
-def _unsigned(prepared: PreparedOffer) -> Unsigned:
-    key, quote = prepared.content_key, prepared.quote
-    secrets = key.result_salt, result_secret(key)
-    return Unsigned(prepared.offer, quote.source_url, prepared.source_signature, *secrets, quote.settling)
 
 
 def _sign_task(

@@ -130,23 +130,21 @@ def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
     try:
         trust, _ = session.known()
         platform = yield from get_listing(session, CACHE_TTL_MS)
-        for server in platform.servers:
-            url = server_url(session, server)
-            if server.id == executor and url is not None:
-                sealed = reseal_with_key(envelope, key, trust.server_key(server))
-                # An executor waits for files that are arriving, but not for its input. The source has that already.
-                files = session.task_files.get(unhex(state.id), ())
-                if not files or executor != offer.source:
-                    yield from upload_input(session, offer, sealed, url, timeout_ms=60_000, once=True)
-                session.files.confirmed.clear()
-                yield from upload_files(session, files, url)
-                if order := session.task_modules.get(offer.module_digest):
-                    session.stored_modules.discard((url, module_name(order)))
-                    yield from upload_module_to(session, order, url, is_retry=True)
-                session.direct_uploads.add((state.id, executor))
-                yield Tell(
-                    "brought",
-                    f"server {offer.source} forwarded {'no input or not all files' if files else 'no input'}; sent it directly to server {server.id}",
-                )
+        server = next((server for server in platform.servers if server.id == executor), None)
+        if server is None or (url := server_url(session, server)) is None:
+            return
+        sealed = reseal_with_key(envelope, key, trust.server_key(server))
+        # An executor waits for files that are arriving, but not for its input. The source has that already.
+        files = session.task_files.get(unhex(state.id), ())
+        if not files or executor != offer.source:
+            yield from upload_input(session, offer, sealed, url, timeout_ms=60_000, once=True)
+        session.files.confirmed.clear()
+        yield from upload_files(session, files, url)
+        if order := session.task_modules.get(offer.module_digest):
+            session.stored_modules.discard((url, module_name(order)))
+            yield from upload_module_to(session, order, url, is_retry=True)
+        session.direct_uploads.add((state.id, executor))
+        missing = "no input or not all files" if files else "no input"
+        yield Tell("brought", f"server {offer.source} forwarded {missing}; sent it directly to server {executor}")
     except EdgoraError as error:
         yield Tell("brought", f"server {executor} did not take the input from here: {error.detail}")
