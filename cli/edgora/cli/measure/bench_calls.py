@@ -49,7 +49,7 @@ def bench_calls(
 
     for name in sorted(_UNUSED_OPTIONS.get(part, {"turns"}) | ({"turns"} if quick else set())):
         if (source := context.get_parameter_source(name)) is not None and source.name != "DEFAULT":
-            option, run = name.replace("_", "-"), "--quick" if quick and name == "turns" else f"--part {part}"
+            option, run = name.replace("_", "-"), f"--part {part}" + " --quick" * (quick and name != "quick")
             raise Refused(f"--{option} has no effect with {run}", field=option, fix="leave it out")
     if part == "crowds":
         return _crowds(calls, release, quick=quick)

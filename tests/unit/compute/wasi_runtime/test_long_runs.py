@@ -174,15 +174,19 @@ def test_a_run_takes_no_more_than_is_set_aside_for_it(launch, pages, output):
     assert pages * PAGE < max(peaks) <= host_bytes(pages, output, WASI)
 
 
-@pytest.mark.parametrize("has_worker", [False, True])
-def test_a_short_run_on_a_busy_host_moves_only_to_a_worker_that_exists(launch, monkeypatch, has_worker):
+@pytest.mark.parametrize(
+    ("has_worker", "waited_s", "moves"), [(True, 0.5, True), (False, 0.5, False), (False, 2, True)]
+)
+def test_a_short_run_on_a_busy_host_waits_longer_before_it_gets_a_new_worker(
+    launch, monkeypatch, has_worker, waited_s, moves
+):
     module = command(f"(loop $l {COUNT} (br_if $l (i64.lt_u (i64.load (i32.const 32)) (i64.const 2_000_000))))")
     launch(module, env=PADDING)
     if not has_worker:
         _IDLE.end_all()
-    before, clock = workers(), [0.0]
+    clock = [0.0]
     monkeypatch.setattr(runtime, "time", SimpleNamespace(monotonic=lambda: clock[0]))
-    progress = Watched(0, lambda: clock.append(clock.pop() + 0.5))
+    progress = Watched(0, lambda: clock.append(clock.pop() + waited_s))
     with mock.patch.object(runtime, "run_in_worker", wraps=runtime.run_in_worker) as moved:
         assert launch(module, progress=progress).code is ResultCode.OK
-    assert (moved.called, workers()) == (has_worker, before)
+    assert moved.called == moves
