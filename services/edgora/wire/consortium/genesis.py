@@ -50,7 +50,7 @@ class ConsensusParams(msgspec.Struct, frozen=True, array_like=True, forbid_unkno
     block_gap_ms: int = 25
     """Minimum time between two proposals under load, unless a block is full.
 
-    While commits are slow, the primary waits up to four times as long, and eight under overload.
+    While commits are slow, the primary waits up to four times as long, and eight if near validators are overloaded.
     """
     first_tx_delay_ms: int = 0
     """Minimum time that the primary waits for more transactions before it proposes a block that is not full."""
