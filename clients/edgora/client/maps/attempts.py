@@ -229,7 +229,7 @@ class Attempts:
                 return Ended(attempt, (yield Now()), Ending(failure=error))
             raise
         self.signed[attempt], checks = ticket.task, self.checks.pop(attempt, [])
-        reserve = ticket.offer.max_cost + quote.settling + spot_checks.reserve_of(checks)
+        reserve = ticket.offer.max_cost + quote.settling + (spot_checks.reserve_of(checks) if checks else 0)
         self.report(Accepted(attempt, (yield Now()), reserve, AttemptLimits.of(ticket.offer)))
         yield Tell("task", hex0x(ticket.task))
         ended = yield from self._await(attempt, ticket, quote.settling)
@@ -337,8 +337,8 @@ class Attempts:
         if (draft.files or self.is_single) and (not avoid or self.source is None):
             self.source = ticket.offer.source
         committed = 0 if self.budget is None or attempt.allowance is None else self.budget - attempt.allowance
-        most = committed + quote.maximum + spot_checks.reserve_of(checks)
-        if checks and (self.max_cost is None or most <= self.max_cost):
+        most = committed + quote.maximum
+        if checks and (self.max_cost is None or most + spot_checks.reserve_of(checks) <= self.max_cost):
             self.checks[attempt] = checks
         elif checks:
             yield from spot_checks.warn(session, "spot checks are left out where max_cost does not cover them")

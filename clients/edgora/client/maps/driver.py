@@ -427,9 +427,8 @@ class Driver:
                     sentence = f"server {seen.server} {how}; its task is started elsewhere too"
                     yield Perform(flow_of(Tell("repeated", sentence)))
                 elif attempt.is_given_up and not was_given_up and seen is not None:
-                    yield Perform(
-                        flow_of(Tell("stranded", f"{seen.cause}; the task is cancelled, to be run elsewhere"))
-                    )
+                    sentence = f"{seen.cause}; the task is cancelled, to be run elsewhere"
+                    yield Perform(flow_of(Tell("stranded", sentence)))
             case Ended():
                 attempts.signed.pop(report.attempt, None)
                 count = schedule.ended(report.attempt, report.now_ms, report.ending)

@@ -159,7 +159,8 @@ def _submit(
         _, quote, offer, key, stored, known = prepared
         unsigned = Unsigned(offer, quote.source_url, stored, key.result_salt, result_secret(key), quote.settling)
         funds = yield from ensure_funds(session, order, quote, known or (yield from account(session)), patience_ms)
-    yield from hold_money(session, unsigned.offer)
+    if session.budget is not None:
+        yield from hold_money(session, unsigned.offer)
     retry_until_ms = (yield Now()) + patience_ms
     if order.lock:  # paid from money locked on the chain for this task, not by a voucher on the deposit
         lock_lag_ms = yield from lock_funds(session, order, unsigned)

@@ -64,10 +64,10 @@ class ChainState:
     """When we accepted the latest committed block with space left. A transaction ready by then was left out."""
     commit_latency_ms: int = 0
     """The commit latency of the last block that we accepted: the time from acceptance to commit."""
-    recent_latencies_ms: deque[int] = field(default_factory=lambda: deque(maxlen=256))
-    """The commit latencies of the latest blocks that we committed as the primary."""
     retained_octets: int = 0
     """Size of the committed blocks in memory."""
+    recent_latencies_ms: deque[int] = field(default_factory=lambda: deque(maxlen=256))
+    """The commit latencies of the latest blocks that we committed as the primary."""
 
     def keep(self, known: KnownBlock) -> None:
         """Add a block that is not known yet."""
