@@ -5,6 +5,7 @@ Virtual time has an instant ledger, so real replicas order the same number of tr
 
 import asyncio
 import cProfile
+import gc
 import pstats
 from collections import Counter
 
@@ -113,6 +114,7 @@ def test_a_warm_call_enters_fewer_than_60_files_of_the_client():
     async def use():
         async with platform.async_client() as edge:
             await edge.call(lambda n: n + 1, 1)
+            gc.collect()  # or the clients of earlier tests may be finalised during the call
             with cProfile.Profile() as profile:  # in virtual time, the work of threads is done here too
                 await edge.call(lambda n: n + 1, 2)
         return {file for file, _, _ in pstats.Stats(profile).stats if "/edgora/client/" in file}
