@@ -25,6 +25,7 @@ from edgora.deploy.launch.supervise import LaunchConfig
 from edgora.kernels.images import photo
 from edgora.wire.versions import NEWEST_VERSION
 from embedded import Embedded, binary
+from sizes import sized
 from waiting import until_served
 
 pytestmark = [
@@ -33,7 +34,10 @@ pytestmark = [
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]
 
-FIRST, SECOND, THIRD, FOURTH, FIFTH = RELEASES = ("398c6e2", "600788a8", "8239cc09", "8e880e7b", "adb6d4e1")
+RELEASES = ("398c6e2", "600788a8", "8239cc09", "8e880e7b", "adb6d4e1", "74022987")
+FIRST, SECOND = RELEASES[:2]
+ON_THE_WAY = sized(RELEASES[-1:], RELEASES[4:])
+"""The nodes begin with the first four releases, and one of them passes through these."""
 SCENARIO = {
     "market.batch_ms": 3_000,
     "market.margin_ms": 20_000,
@@ -81,7 +85,8 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
         await consortium.start({number: earlier[RELEASES[(number + 1) % 4]] for number in NODES})
         load = Load(consortium.nodes)
         await load.goes_on()
-        for number, installation in ((0, THIS), (1, earlier[FIFTH]), (2, THIS), (3, THIS), (1, THIS)):
+        on_the_way = [(1, earlier[release]) for release in ON_THE_WAY]
+        for number, installation in ((0, THIS), *on_the_way, (2, THIS), (3, THIS), (1, THIS)):
             await consortium.stop(number)
             await load.goes_on()
             if (number, installation) == (1, THIS):  # it is ready only once 2 or 3 has found its new link

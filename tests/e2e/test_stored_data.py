@@ -20,7 +20,7 @@ from edgora.client.kernels import order_for_kernel
 from edgora.wire.errors import Refused
 from edgora.wire.versions import NEWEST_VERSION
 from embedded import binary
-from released.consortia import FIFTH, FOURTH, SECOND, STORED, THIRD, Stored
+from released.consortia import FIFTH, FOURTH, SECOND, SIXTH, STORED, THIRD, Stored
 from sizes import sized
 
 pytestmark = [
@@ -31,7 +31,8 @@ pytestmark = [
 
 LIGHT = "--no-allocators"
 """Allocators store nothing."""
-UPGRADED = sized([SECOND, THIRD, FIFTH], STORED)
+STARTED = sized([stored for stored in STORED if stored is not FOURTH], STORED)
+UPGRADED = [stored for stored in sized([SECOND, THIRD, FIFTH, SIXTH], STORED) if stored.version < NEWEST_VERSION]
 """The others only go on. test_rolling_upgrade.py takes the first release's rules to the newest."""
 
 
@@ -55,7 +56,7 @@ def edgora(*arguments: str, status: int = 0) -> dict[str, Any]:
     return found
 
 
-@pytest.mark.parametrize("stored", STORED, ids=lambda stored: stored.release)
+@pytest.mark.parametrize("stored", STARTED, ids=lambda stored: stored.release)
 def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path: Path) -> None:
     folder = stored.unpack(tmp_path)
     scenario = json.loads((folder / "scenario.json").read_bytes())
@@ -76,7 +77,7 @@ def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path:
         if stored not in UPGRADED:
             assert submit(urls, tmp_path, tmp_path / "edges.png")["state"] == "SETTLED"
             return
-        if stored in (FOURTH, FIFTH):
+        if stored in (FOURTH, FIFTH, SIXTH):
             upgrade_while_a_channel_is_open(stored, urls, tmp_path)
             return
         if stored is THIRD:

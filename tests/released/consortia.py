@@ -84,4 +84,18 @@ FIFTH = Stored(
     earned=[35_298_400, 28_846_700, 0, 144_783_900],
 )
 """It audits every other task. It ran a kernel, three programs of which one was verified, a shared task and a channel."""
-STORED = (FIRST, SECOND, THIRD, FOURTH, FIFTH)
+SIXTH = Stored(
+    release="74022987",
+    version=6,
+    genesis_id="0x1fa6976de2026ffb1ec83e079805580d738b595f0aaa8f2d1c25b221a70db3fe",
+    height=173,
+    ue="0x24d6d16ad2bab2c7aba6c51f9ea443efdb3424f5",
+    tasks=10,
+    balance=99_999_459_975_728_000,
+    spent=540_024_272_000,
+    earned=[162_009_684_900, 418_500_081_000, 135_000_071_000, 202_514_507_100],
+)
+"""It audits every other task. It ran a verified program, a shared task, a channel, and twelve long tasks of two accounts,
+of which six waited for their turns. Server 4 is a seller that ran four of them. Its home `seller` is beside the run folder.
+"""
+STORED = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH)

@@ -1,4 +1,4 @@
-"""Under versions 1 to 5 of the rules the market computes what the releases did, to the byte."""
+"""Under versions 1 to 6 of the rules the market computes what the releases did, to the byte."""
 
 import pytest
 
@@ -16,6 +16,8 @@ from unit.market.released_blocks import record
         (4, 1, "2530147b1d171133"),
         (5, 0, "35bb41aca1f73699"),  # by adb6d4e1, as the next
         (5, 1, "c95fb7607b3c86ad"),
+        (6, 0, "db7457df89ffb685"),  # by 74022987, as the next
+        (6, 1, "0e16f09f6fca54c7"),
     ],
 )
 def test_receipts_and_writes_are_those_of_the_releases(version, seed, digest):
