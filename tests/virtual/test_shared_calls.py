@@ -354,3 +354,13 @@ async def test_a_busy_channel_sends_groups_in_which_each_call_has_its_own_outcom
     assert outcomes == [divide(number, []) for number in range(600) if number != 200]
     assert 0 < signatures.count(edge.wallet.signing) < 150
     assert near.cost == await paid(platform, edge)
+
+
+@on_platform(audit_bps=0)
+async def test_each_call_offers_its_own_price_and_equal_ones_still_share(_platform, edge):
+    prices = [0.03, 0.5] * 5
+    results = await together(
+        *(edge.run(script(f"print({n})", price=price), share=True) for n, price in enumerate(prices))
+    )
+    assert [result.ticket.offer.fine_price for result in results] == [30, 500] * 5
+    assert {result.ticket.offer.fine_price for result in results if result.delivery.share} == {30, 500}

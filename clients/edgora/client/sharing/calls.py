@@ -15,7 +15,7 @@ from itertools import islice
 from statistics import median_low
 from typing import Any
 
-from edgora.client.account.orders import compute_quote, exact_price, module_digest
+from edgora.client.account.orders import Order, Quote, compute_quote, module_digest
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.keys.trust import hex0x
 from edgora.client.maps.attempts import Attempts
@@ -29,7 +29,6 @@ from edgora.client.tasks.records import newest_with
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.tasks.shares import MAX_SHARES, SHARE_FUEL
-from edgora.wire.units import whole_price
 
 __all__ = ["Lines", "SharedCalls", "Sharer"]
 
@@ -165,8 +164,26 @@ class Sharer:
                 Request(self.key, draft, order, quote, (yield Entropy(32)), speed),
                 len(order.plaintext),
             )
-            terms = order.runtime, order.verify, order.source, whole_price(exact_price(quote.price, "price"))
-            self.line = module_digest(order), *terms, *(file.fingerprint for file in draft.files)
+            self.line = _common_terms(order, quote), *(file.fingerprint for file in draft.files)
+
+
+def _common_terms(order: Order, quote: Quote) -> Order:
+    """Return what must be equal among the calls of one task: all of an order but what each call keeps for itself.
+
+    The exceptions are listed, and not the terms, so that no limit which an order gains is lost by sharing.
+    """
+    return replace(
+        order,
+        module=module_digest(order),
+        price=quote.price,
+        max_price=None,  # the price keeps to it
+        plaintext=b"",
+        label="",
+        fuel_limit=0,
+        memory_pages=0,
+        output_octets=0,
+        run_ms=None,
+    )
 
 
 class SharedCalls:

@@ -97,7 +97,7 @@ class _SharedWork:
 
     @property
     def _price(self) -> float:
-        return min(request.quote.price for request in self.requests)
+        return self.requests[0].quote.price  # that of all, since they stood in one line
 
     @property
     def _limits(self) -> AttemptLimits:
