@@ -30,6 +30,7 @@ from edgora.allocator.allocd.jobs.routes import create_jobs_app
 from edgora.deploy.launch.supervise import allocator_children
 from edgora.deploy.scenario import Scenario
 from edgora.wire.errors import Conflict, NotFound, Refused, TooMany
+from released import job_folders
 
 pytestmark = pytest.mark.slow
 
@@ -409,3 +410,44 @@ def test_of_a_platforms_allocators_the_first_takes_jobs(tmp_path: Path) -> None:
     assert [takes in child.arguments for child in children] == [True, False, False, False]
     without = allocator_children(Scenario(), "redis://x", [1, 2, 3, 4])
     assert not any(argument.startswith("--jobs") for child in without for argument in child.arguments)
+
+
+# ---- keys ------------------------------------------------------------------------------------------------------------
+
+
+async def posted(jobs: Jobs, request: dict[str, Any], key: str = "a") -> httpx2.Response:
+    async with httpx2.AsyncClient(
+        transport=httpx2.ASGITransport(create_jobs_app(jobs)), base_url="http://localhost"
+    ) as http:
+        return await http.post("/jobs", json=request, headers={"Idempotency-Key": key})
+
+
+async def test_a_key_names_one_job_at_the_same_moment_after_a_restart_and_when_it_is_deleted(tmp_path: Path) -> None:
+    async with opened(tmp_path, running=0, kept=1) as jobs:
+        assert (await posted(jobs, QUICK, "a" * 256)).json()["field"] == "header.Idempotency-Key"
+        assert (await posted(jobs, {**QUICK, "kind": "other"})).status_code == 400
+        answers = await asyncio.gather(*(posted(jobs, QUICK) for _ in range(3)))
+    async with opened(tmp_path, running=0, kept=1) as jobs:
+        answers.append(await posted(jobs, QUICK, '"a"'))
+        (job,) = jobs.listing().items
+        assert {(answer.status_code, answer.json()["id"]) for answer in answers} == {(201, job.id)}
+        assert sum("idempotent-replayed" in answer.headers for answer in answers) == 3
+        refused = await posted(jobs, LONG)
+        assert (refused.status_code, refused.json()["code"]) == (422, "key_reused")
+        await jobs.cancel(job.id)
+        jobs.remove(job.id)
+        assert (await posted(jobs, QUICK)).status_code == 410
+    for days, status in ((6, 410), (8, 201)):
+        jobs = Jobs(tmp_path, Limits(running=0), now_ms=lambda days=days: job.submitted_ms + days * 86_400_000)
+        await jobs.open()
+        answer = await posted(jobs, QUICK)
+        await jobs.close()
+        assert answer.status_code == status
+
+
+async def test_a_released_folder_keeps_its_results_and_its_queue(tmp_path: Path) -> None:
+    async with opened(job_folders.unpack(tmp_path) / "allocator") as jobs:
+        queued, finished = jobs.listing().items
+        await until_end(jobs, queued.id)
+        assert (finished.state, jobs.job(queued.id).why) == ("finished", finished.why)
+        jobs.remove(finished.id)

@@ -2,6 +2,7 @@
 
     ID/job.json       the `Job` record, always replaced atomically
     ID/events.jsonl   the job's events, one per line, append-only
+    ID/key.json       the request's Idempotency-Key, if it had one (`keys`)
     ID/log            the stderr of the job's process in the latest attempt
     ID/lock           locked by the process that writes to `files`
     ID/files/         the job's output; the API serves only these files

@@ -29,6 +29,7 @@ import msgspec
 from edgora.allocator.allocd.child import ChildDied
 from edgora.allocator.allocd.jobs.catalogue import Catalogue, read_catalogue
 from edgora.allocator.allocd.jobs.folder import Folder, exclusive, folders
+from edgora.allocator.allocd.jobs.keys import JobDeleted, JobKeys, RequestKey
 from edgora.allocator.allocd.jobs.process import check_in_child, run_in_child
 from edgora.allocator.allocd.jobs.requests import (
     ENDED,
@@ -111,6 +112,7 @@ class Jobs:
         self.limits = limits or Limits()
         self._now_ms = now_ms or (lambda: time.time_ns() // 1_000_000)
         self._entries: dict[str, _JobEntry] = {}
+        self._keys = JobKeys(self.root, self._now_ms)
         self._check_lock = asyncio.Lock()
         self._pending_checks = 0
         self._root_lock = ExitStack()
@@ -142,6 +144,7 @@ class Jobs:
                 await self._set_state(entry, "interrupted", "the allocator ended while it ran: it can be resumed")
             elif folder.newest_state() != job.state:  # a crash came between saving the record and logging its event
                 await self._emit(entry, state=job.state, why=job.why, error=job.error)
+        self._keys.load()
         self._start_queued()
 
     async def close(self) -> None:
@@ -171,32 +174,53 @@ class Jobs:
 
     async def submit(self, request: JobRequest) -> Job:
         """Validate a request and queue it. Raises Refused naming the field, TooMany, Conflict, Unavailable."""
-        self._check_limits()
+        return (await self.submit_once(request, None))[0]
+
+    async def submit_once(self, request: JobRequest, key: RequestKey | None) -> tuple[Job, bool]:
+        """Like `submit`. Return also whether an earlier request with this key has made the job."""
+        if (earlier := self._job_of(key)) is not None:
+            return earlier, True
+        if key is None or not self._pending_checks:  # otherwise its own job may be taking the last place
+            self._check_limits()
         if self._pending_checks >= _MAX_CHECKS:
             raise TooMany(f"{self._pending_checks} requests are being checked", retry_after_s=5, field="job")
         self._pending_checks += 1
         try:
             async with self._check_lock:
+                if (earlier := self._job_of(key)) is not None:
+                    return earlier, True
                 await check_in_child(request, self.root, self.limits.memory_mb)
-                return await self._store(request)
+                return await self._store(request, key), False
         finally:
             self._pending_checks -= 1
 
-    async def _store(self, request: JobRequest) -> Job:
+    def _job_of(self, key: RequestKey | None) -> Job | None:
+        if key is None or (name := self._keys.job_of(key)) is None:
+            return None
+        if name not in self._entries:
+            raise JobDeleted(key.key, name)
+        return self.job(name)
+
+    async def _store(self, request: JobRequest, key: RequestKey | None) -> Job:
         self._check_limits()  # again, because other jobs may have been submitted during the check
         folder = await asyncio.to_thread(Folder.make, self.root)
         try:
             if isinstance(request, SolveJob) and request.instance is not None:
                 await asyncio.to_thread(write_atomically, folder.files / "instance.json", write_json(request.instance))
                 request = msgspec.structs.replace(request, instance={"file": "instance.json"})
+            if key is not None:
+                await asyncio.to_thread(self._keys.save, key, folder.id)
             now = self._now_ms()
             job = Job(id=folder.id, request=request, state="queued", why="", submitted_ms=now, queued_ms=now)
             entry = self._entries[folder.id] = _JobEntry(folder, job)
-            return await self._enqueue(entry)
+            job = await self._enqueue(entry)
         except OSError as error:
             self._entries.pop(folder.id, None)
             folder.remove()
             raise Unavailable(f"the job cannot be stored: {error}") from None
+        if key is not None:
+            self._keys.add(key, job.id)
+        return job
 
     def job(self, name: str) -> Job:
         """Return the current state of a job. Raises NotFound."""
@@ -236,6 +260,7 @@ class Jobs:
         entry = self._find(name)
         if entry.job.state not in ENDED or entry.saving is not None:
             raise Conflict(f"job {name} is {entry.job.state}: cancel it first", field="path.id")
+        self._keys.keep_after_deletion(name)
         del self._entries[name]
         entry.folder.remove()
 

@@ -19,12 +19,15 @@ import asyncio
 import importlib.metadata
 from collections.abc import AsyncIterator
 from contextlib import nullcontext
+from hashlib import sha256
 from typing import Annotated
 
 import msgspec
 from fastapi import APIRouter, FastAPI, Header, Query, Request, Response
 from starlette.responses import FileResponse, StreamingResponse
 
+from edgora.adapters.net.idempotency_key import KEY_HEADER, REPLAYED_HEADER, read_key
+from edgora.allocator.allocd.jobs.keys import KEY_FIELD, RequestKey
 from edgora.allocator.allocd.jobs.problem_routes import describe_papers, problems_router
 from edgora.allocator.allocd.jobs.queue import Jobs
 from edgora.allocator.allocd.jobs.requests import (
@@ -59,6 +62,10 @@ _MAX_ECHO_OCTETS = 100
 _MAX_INLINE_BYTES = 256 * 1024
 """A larger request is parsed in a child process, because live rounds would wait for it here."""
 _JOB_ID_ERRORS = (400, 404)
+_KEY = Header(
+    alias=KEY_HEADER,
+    description="Up to 255 characters of your own, such as a UUID. The same body with the same key gets the same job.",
+)
 _ABOUT = "Edgora's allocator decides who computes what. Errors are problem documents (RFC 9457)."
 _LINKS = {"problems": "what it solves", "solvers": "with which algorithms", "jobs": "its long runs"}
 
@@ -77,20 +84,25 @@ def jobs_router(jobs: Jobs) -> APIRouter:
     @router.post(
         "/jobs",
         status_code=201,
-        responses=responses(201, Job, 400, 408, 409, 413, 429, 503),
+        responses=responses(201, Job, 400, 408, 409, 410, 413, 422, 429, 503),
         openapi_extra=request_body(SCHEMAS.of(JobRequest), {}),
     )
-    async def submit(request: Request) -> Response:
+    async def submit(request: Request, _key: Annotated[str | None, _KEY] = None) -> Response:
         """Submit a training, evaluation or solver job."""
+        key = read_key(request.headers.getlist(KEY_HEADER), KEY_FIELD)
         may_be_large = int(request.headers.get("content-length", MAX_REQUEST_OCTETS)) > _MAX_INLINE_BYTES
         with jobs.short.admitted() if may_be_large else nullcontext():
             body = await _read_json_body(request)
             is_small = len(body) <= _MAX_INLINE_BYTES
+            keyed = None if key is None else RequestKey(key, (await asyncio.to_thread(sha256, body)).hexdigest())
             try:
-                job = await jobs.submit(read_job(body) if is_small else await jobs.short.call(read_large_job, body))
+                asked = read_job(body) if is_small else await jobs.short.call(read_large_job, body)
+                job, is_repeat = await jobs.submit_once(asked, keyed)
             except Refused as error:
                 return _refusal(error, body if is_small else b"")
-        return json_response(job, 201, {"Location": f"/jobs/{job.id}"})
+        return json_response(
+            job, 201, {"Location": f"/jobs/{job.id}"} | ({REPLAYED_HEADER: "true"} if is_repeat else {})
+        )
 
     lists = content({"anyOf": [SCHEMAS.of(JobList), SCHEMAS.of(JobPage)]})
 

@@ -7,7 +7,7 @@ import msgspec
 from fastapi import FastAPI
 from fastapi.openapi.utils import get_openapi
 
-from edgora.node.api.middleware.problems import errors
+from edgora.node.api.middleware.problems import PROBLEM_JSON, errors
 from edgora.wire.encoding.exact_json import MAX_EXACT
 from edgora.wire.rest import Problem
 
@@ -88,7 +88,8 @@ def build_document(app: FastAPI) -> Json:
     document["components"] = {"schemas": dict(SCHEMAS.components)}
     for operations in document["paths"].values():
         for operation in operations.values():
-            operation["responses"].pop("422", None)  # FastAPI's validation error; we send 400
+            if PROBLEM_JSON not in operation["responses"].get("422", {}).get("content", ()):
+                operation["responses"].pop("422", None)  # FastAPI's validation error; we send 400
             operation["responses"] |= {str(status): answer for status, answer in errors(401, 403).items()}
             for parameter in operation.get("parameters", ()):
                 parameter["schema"].pop("title", None)  # generators would make one type of all with that title

@@ -6,6 +6,7 @@ from fastapi import FastAPI, Response
 from starlette.middleware.cors import CORSMiddleware
 
 from edgora.adapters.net.access import Access, GuardMiddleware, NoToken
+from edgora.adapters.net.idempotency_key import REPLAYED_HEADER
 from edgora.allocator.access_token import TOKEN_VARIABLE, read_token
 from edgora.node.api.middleware.problems import problem, problem_response
 from edgora.own_hosts import NAMES_FIX, NAMES_VARIABLE, ORIGINS_VARIABLE, OwnHosts, is_loopback, named_origins
@@ -39,7 +40,7 @@ def add_guards(app: FastAPI, access: Access) -> None:
             allow_origins=list(access.hosts.origins),
             allow_methods=["*"],
             allow_headers=["*"],
-            expose_headers=["Location", "Retry-After"],
+            expose_headers=["Location", "Retry-After", REPLAYED_HEADER],
         )
 
 
