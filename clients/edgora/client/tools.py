@@ -24,6 +24,7 @@ from edgora.client.network.steps import OpenLock
 from edgora.client.programs.environments import SANDBOX
 from edgora.client.programs.program import MAX_MODULE_FILE, read_file
 from edgora.client.proofs import Check, ProofDocument, check_document, document_of, read_documents, with_payment
+from edgora.client.sharing.signed import bills_with_tasks
 from edgora.client.shell import node_urls
 from edgora.client.tasks.stored.handover import forget_results
 from edgora.client.tasks.ticket import ticket_of
@@ -53,6 +54,7 @@ __all__ = [
     "TilePosition",
     "TileResults",
     "advertisers",
+    "bills_with_tasks",
     "budget_of",
     "check_document",
     "check_file",

@@ -1,29 +1,28 @@
 """How a job reaches its caller: as its result, as its description, or as events."""
 
 import asyncio
-import os
-from collections.abc import AsyncIterator, Iterator
-from pathlib import Path
-from typing import Any, BinaryIO
+from collections.abc import AsyncIterator
+from typing import Any
 from urllib.parse import quote
 
 import msgspec
 from pydantic import BaseModel, Field
 from starlette.requests import Request
-from starlette.responses import JSONResponse, Response, StreamingResponse
+from starlette.responses import JSONResponse, Response
 
+from edgora.adapters.net.idempotency_key import REPLAYED_HEADER
 from edgora.client.tools import format_money
+from edgora.gateway.downloads import Download, file_response, stream_response
 from edgora.gateway.jobs import GatewayJob, JobRequest, Jobs, JobState
 from edgora.gateway.jobs.job import unix_ms
 from edgora.gateway.preferences import Preferences
 from edgora.gateway.problems import cancelled, ending, problem_of, problem_response
 from edgora.wire.rest import Problem
 
-__all__ = ["ACCEPTED", "JOB_HEADERS", "JobBody", "answer", "describe", "event_stream", "file_response"]
+__all__ = ["ACCEPTED", "JOB_HEADERS", "JobBody", "answer", "describe", "event_stream"]
 
-JOB_HEADERS = ("Edgora-Job", "Edgora-Cost-Wei", "Idempotent-Replayed", "Preference-Applied")
+JOB_HEADERS = ("Edgora-Job", "Edgora-Cost-Wei", REPLAYED_HEADER, "Preference-Applied")
 _JOB, _COST, _REPLAYED, _APPLIED = JOB_HEADERS
-_CHUNK_BYTES = 2**18
 _KEEP_ALIVE_S = 15
 
 
@@ -91,7 +90,7 @@ async def answer(request: Request, jobs: Jobs, asked: JobRequest, preferred: Pre
         raise
     headers = {_JOB: job.id} | ({_REPLAYED: "true"} if is_repeat else {})
     if preferred.wait_s != 0 and await _has_answer(request, job, preferred.wait_s):
-        response = _outcome(job, request.scope["path"])
+        response = await _outcome(jobs, job, request.scope["path"])
     else:
         response = JSONResponse(describe(job).model_dump(), 202, {"Location": f"/v1/jobs/{job.id}"})
         headers |= {_APPLIED: preferred.applied} if preferred.applied else {}
@@ -125,43 +124,17 @@ async def _has_answer(request: Request, job: GatewayJob, wait_s: int | None) -> 
     return job.has_answer
 
 
-def _outcome(job: GatewayJob, path: str) -> Response:
+async def _outcome(jobs: Jobs, job: GatewayJob, path: str) -> Response:
     output = job.output
     if output.stream is not None:
-        headers = {"X-Accel-Buffering": "no"}  # or nginx holds the pieces back
-        return StreamingResponse(
-            _pieces(job, output.stream.open("rb")), headers=headers, media_type="text/event-stream"
-        )
+        return await stream_response(jobs, job, output.stream)
     if job.record.state != "succeeded" or output.content is None:
-        return problem_response((job.record.problem or cancelled()) if job.has_ended else problem_of(ending()), path)
-    response = file_response(output.content, output.media_type)
+        error = problem_response((job.record.problem or cancelled()) if job.has_ended else problem_of(ending()), path)
+        # The error is the answer of a program that failed. What it has printed must not push out others' results.
+        return error if output.content is None else Download(error, jobs, job, output.content)
+    response = await file_response(jobs, job, output.content, output.media_type)
     response.headers.update(output.headers)
     return response
-
-
-async def _pieces(job: GatewayJob, file: BinaryIO) -> AsyncIterator[bytes]:
-    with file:
-        while (piece := file.read(_CHUNK_BYTES)) or job.is_active:
-            if piece:
-                yield piece
-            else:
-                await job.changed()
-
-
-def file_response(path: Path, media_type: str) -> Response:
-    """The file is opened at once, so that it is sent whole even if its job is forgotten meanwhile."""
-    file = path.open("rb")
-    size = os.fstat(file.fileno()).st_size
-    if size > _CHUNK_BYTES:
-        return StreamingResponse(_chunks(file), headers={"Content-Length": str(size)}, media_type=media_type)
-    with file:
-        return Response(file.read(), media_type=media_type)
-
-
-def _chunks(file: BinaryIO) -> Iterator[bytes]:
-    with file:
-        while chunk := file.read(_CHUNK_BYTES):
-            yield chunk
 
 
 async def event_stream(job: GatewayJob, last: int) -> AsyncIterator[bytes]:

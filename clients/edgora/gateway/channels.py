@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from contextvars import Context
 from dataclasses import dataclass, field
@@ -37,12 +37,15 @@ class ChannelUse:
     """Whether a call may have reached a server."""
     is_generating: bool = False
     """Whether its call is paid by its length, so that stopping it saves money."""
+    before_sending: Callable[[], None] | None = None
 
     @contextmanager
     def sending(self) -> Iterator[None]:
         """A `with` block around a call. Raises Gone if that could pay for the same answer again."""
         if not self.may_send:
             raise Gone("the job was interrupted in a channel, and may have paid for an answer that is gone")
+        if self.before_sending is not None:
+            self.before_sending()
         self.has_begun = True
         try:
             yield

@@ -178,7 +178,7 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
                 raise Refused(
                     "the body is not a form with one file", field="file", fix="send it as curl -F file=@talk.mp3 does"
                 )
-            part = parts[0]._replace(path=parts[0].path.rename(body.path / "file"))  # errors name it
+            part = parts[0]._replace(path=body.rename(parts[0].path, "file"))  # errors name it
         asked = JobRequest.of("transcriptions", "transcribe", request, limits, body, [part], fields=fields)
         return await answer(request, jobs, asked, preferred)
 

@@ -7,11 +7,12 @@ from fastapi import APIRouter, Header, Query, Response
 from fastapi.responses import StreamingResponse
 from pydantic import AfterValidator, BaseModel, Field
 
-from edgora.gateway.answers import JobBody, describe, event_stream, file_response
+from edgora.adapters.net.idempotency_key import unquoted
+from edgora.gateway.answers import JobBody, describe, event_stream
 from edgora.gateway.document import EVENTS, RESULT
+from edgora.gateway.downloads import file_response
 from edgora.gateway.jobs import GatewayJob, Jobs, JobState
 from edgora.gateway.options import ListQuery
-from edgora.gateway.preferences import unquoted
 from edgora.gateway.problems import ending
 from edgora.wire.errors import Conflict, NotFound
 
@@ -85,7 +86,7 @@ def router(jobs: Jobs) -> APIRouter:
     async def get_result(id: str) -> Response:
         """The result, once the job has ended. For a program that failed, what it has printed."""
         job = await _ended(jobs, id)
-        response = file_response(_present(job, job.output.content, "result"), job.output.media_type)
+        response = await file_response(jobs, job, _present(job, job.output.content, "result"), job.output.media_type)
         response.headers.update(job.output.headers)
         return response
 
@@ -96,21 +97,22 @@ def router(jobs: Jobs) -> APIRouter:
         if job.output.proof is None and (near := job.output.in_channel.channel) is not None:
             job.output.proof = await near.proof(job.output.folder.new_path())
             jobs.table.update(jobs.table.get(id))
-        return file_response(_present(job, job.output.proof, "proof"), "application/json")
+        return await file_response(jobs, job, _present(job, job.output.proof, "proof"), "application/json")
 
     @routes.get("/jobs/{id}/files/{name:path}", response_class=Response, responses=RESULT)
     async def get_file(id: str, name: str) -> Response:
         """A file that the program wrote."""
         job = await _ended(jobs, id)
         path = _present(job, job.output.files.get(name), f"file {name[:80]!r}")
-        return file_response(path, "application/octet-stream")
+        return await file_response(jobs, job, path, "application/octet-stream")
 
     return routes
 
 
 async def _ended(jobs: Jobs, job_id: str) -> GatewayJob:
     while (job := jobs.table.get(job_id)).is_active:  # it may be forgotten meanwhile, or run again
-        await job.wait()
+        with job.being_read():
+            await job.wait()
     if not job.has_ended:
         raise ending()
     return job

@@ -100,6 +100,7 @@ class Models:
             await asyncio.to_thread(entry.upload.copy, file)
         if graph := await asyncio.to_thread(without_zipmap, path):  # the SDK would keep a copy in the owner's cache
             await asyncio.to_thread(path.write_bytes, graph)
+            await asyncio.to_thread(entry.upload.record_digest, path)
         await self.open(entry, Limits())
 
     async def card(self, entry: Entry) -> Any:

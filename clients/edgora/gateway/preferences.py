@@ -5,12 +5,10 @@ from typing import Annotated, NamedTuple
 
 from fastapi import Depends, Header, Request
 
-from edgora.gateway.problems import KEY_HEADER
-from edgora.wire.errors import Refused
+from edgora.adapters.net.idempotency_key import KEY_HEADER, read_key
 
-__all__ = ["Preferences", "PreferencesFromHeaders", "unquoted"]
+__all__ = ["Preferences", "PreferencesFromHeaders"]
 
-_MAX_KEY = 255
 _KEY = Header(
     alias=KEY_HEADER,
     description="Up to 255 characters of your own, such as a UUID. The same request with the same key gets the same job, and pays once.",
@@ -29,19 +27,10 @@ class Preferences(NamedTuple):
     """For the header Preference-Applied."""
 
 
-def unquoted(key: str) -> str:
-    """The IETF's draft writes a key in quotes, and Stripe without."""
-    return re.sub('^"(.*)"$', r"\1", key)
-
-
 async def _read(
-    request: Request, key: Annotated[str | None, _KEY] = None, _prefer: Annotated[str | None, _PREFER] = None
+    request: Request, _key: Annotated[str | None, _KEY] = None, _prefer: Annotated[str | None, _PREFER] = None
 ) -> Preferences:
-    if len(set(request.headers.getlist(KEY_HEADER))) > 1:
-        raise Refused(f"{KEY_HEADER} is given with two values", field=KEY_HEADER, fix="give it once")
-    if key is not None and not 0 < len(key := unquoted(key)) <= _MAX_KEY:
-        detail = f"{KEY_HEADER} has {len(key):,} characters; 1 to {_MAX_KEY} are allowed"
-        raise Refused(detail, field=KEY_HEADER, fix="send a UUID")
+    key = read_key(request.headers.getlist(KEY_HEADER))
     # RFC 7240 demands that what is not understood is ignored, and that the first of a name counts.
     words = [one.partition(";")[0].partition("=") for one in ",".join(request.headers.getlist("prefer")).split(",")]
     preferred = {name.strip().lower(): value.strip(' \t"') for name, _, value in reversed(words)}

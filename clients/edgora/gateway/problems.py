@@ -11,6 +11,7 @@ from starlette.exceptions import HTTPException
 from starlette.responses import JSONResponse, Response
 
 from edgora.adapters.net.access import NoToken
+from edgora.adapters.net.idempotency_key import KEY_HEADER, KeyReused
 from edgora.client import ProgramFailed, Untrusted
 from edgora.wire.errors import Conflict, EdgoraError, NotFound, Refused, Unavailable
 from edgora.wire.problems import problem_from_error
@@ -22,6 +23,7 @@ __all__ = [
     "Gone",
     "KeyReused",
     "OverLimit",
+    "RequestLost",
     "RunFailed",
     "cancelled",
     "ending",
@@ -31,16 +33,10 @@ __all__ = [
 ]
 
 _log = logging.getLogger("edgora.gateway")
-KEY_HEADER = "Idempotency-Key"
 _OWN_PATHS = ("/v1/run", "/v1/programs", "/v1/jobs", "/v1/budget")
 OPENAI_PATHS = ("/v1/embeddings", "/v1/models", "/v1/chat", "/v1/audio", "/v1/responses", "/v1/completions")
 _FIELD_NAMES = dict.fromkeys(("FILE", "stdin", "photo"), "body") | {"budget": "limit"}
 """What the SDK's inputs are called in a request."""
-
-
-class KeyReused(Refused):
-    code = "key_reused"
-    status = 422
 
 
 class Gone(Refused):
@@ -51,6 +47,16 @@ class Gone(Refused):
 
     def __init__(self, detail: str, *, field: str | None = None) -> None:
         super().__init__(detail, field=field, fix=f"to pay for it again, send it with a new {KEY_HEADER} or none")
+
+
+class RequestLost(Refused):
+    """A job cannot run from its stored request. A repeat with its key brings the request anew, and lets it go on."""
+
+    code = Gone.code
+    status = Gone.status
+
+    def __init__(self, detail: str) -> None:
+        super().__init__(detail, fix=f"send it again, with the same {KEY_HEADER} if it had one")
 
 
 class OverLimit(Refused):

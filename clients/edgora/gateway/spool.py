@@ -4,14 +4,17 @@ The gateway makes up every path here. Of a caller's text, only the checked name 
 """
 
 import asyncio
+import errno
 import shutil
 import tempfile
 import weakref
+from collections import defaultdict
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import contextmanager
+from hashlib import file_digest, sha256
 from itertools import count
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from starlette.datastructures import UploadFile
 from starlette.formparsers import MultiPartException, MultiPartParser
@@ -19,8 +22,11 @@ from starlette.requests import ClientDisconnect, Request
 
 from edgora.client.tools import format_bytes
 from edgora.timeouts import within
-from edgora.wire.errors import NoSpace, Refused, TooLarge
+from edgora.wire.errors import NoSpace, Refused, TooLarge, Unavailable
 from edgora.wire.market.transactions import MAX_FILES
+
+if TYPE_CHECKING:
+    from _hashlib import HASH
 
 __all__ = ["MAX_JSON_BYTES", "MAX_READ_WHOLE", "Folder", "Part", "Spool"]
 
@@ -33,6 +39,8 @@ _CAPACITY = 8 * 2**30
 _PREFIX = "edgora_"
 _SILENCE_S = 60
 _PART_IN_MEMORY = 2**16
+_CHECKED_INLINE_BYTES = 2**18
+"""Hashing this much is quicker than handing it to a thread."""
 _FORM_FIX = "send the file itself, as curl does with --data-binary @FILE or -F file=@FILE"
 
 
@@ -57,10 +65,11 @@ class Spool:
             self.root.mkdir(mode=0o700, exist_ok=True)  # systems clean their temporary folder
             return Folder(self, Path(tempfile.mkdtemp(prefix=_PREFIX, dir=self.root)))
 
-    def adopt(self, name: str) -> "Folder":
+    def adopt(self, name: str, digests: dict[str, str]) -> "Folder":
         """Return a folder that an earlier gateway has left."""
         if name not in self._adopted:
             folder = self._adopted[name] = Folder(self, self.root / name)
+            folder.digests = digests
             folder.size = self.sizes[folder.path] = sum(file.stat().st_size for file in folder.path.glob("*"))
         return self._adopted[name]
 
@@ -91,6 +100,9 @@ class Folder:
     def __init__(self, spool: Spool, path: Path) -> None:
         self.path = path
         self.size = spool.sizes[path] = 0
+        self.digests: dict[str, str] = {}
+        """The SHA-256 of each file, by its name. Files are not flushed, so a power cut may leave anything in them."""
+        self._appended = defaultdict[str, "HASH"](sha256)
         self._sizes, self._numbers = spool.sizes, count()
         self.remove = weakref.finalize(self, _remove, path, spool)
         self.remove.atexit = False
@@ -100,6 +112,7 @@ class Folder:
         path = self.new_path()
         with _disk_errors():
             path.write_bytes(content)
+        self.digests[path.name] = sha256(content).hexdigest()
         self._count(len(content))
         return path
 
@@ -107,6 +120,8 @@ class Folder:
         """Like `write`, for a result that comes in pieces."""
         with _disk_errors(), (self.path / name).open("ab") as file:
             file.write(content)
+        self._appended[name].update(content)
+        self.digests[name] = self._appended[name].hexdigest()
         self._count(len(content))
         return self.path / name
 
@@ -114,7 +129,33 @@ class Folder:
         """Have another folder's file here too, under its name. A link would count as changed when the other one goes."""
         with _disk_errors():
             shutil.copyfile(path, self.path / path.name)
+        self.record_digest(self.path / path.name)
         self._count(path.stat().st_size)
+
+    def rename(self, path: Path, name: str) -> Path:
+        self.digests[name] = self.digests.pop(path.name)
+        return path.rename(self.path / name)
+
+    def record_digest(self, path: Path) -> None:
+        """Remember the content of a file that other code has just written here."""
+        with _disk_errors():
+            self.digests[path.name] = _digest_of(path)
+
+    def is_intact(self, path: Path | None = None) -> bool:
+        """Whether one file, or else each, is as it was written. Those of version 0.5 have no digest, and pass."""
+        names = self.digests.keys() if path is None else self.digests.keys() & {path.name}
+        try:
+            return all(_digest_of(self.path / name) == self.digests[name] for name in names)
+        except OSError as error:
+            if error.errno in {errno.ENOENT, errno.EIO}:
+                return False
+            raise Unavailable(f"the gateway cannot read its disk: {error.strerror}", fix="try again") from None
+
+    async def check(self, path: Path | None = None) -> bool:
+        """Like `is_intact`, without holding up the event loop."""
+        if self.size <= _CHECKED_INLINE_BYTES:
+            return self.is_intact(path)
+        return await asyncio.to_thread(self.is_intact, path)
 
     def new_path(self) -> Path:
         return self.path / str(next(self._numbers))
@@ -122,9 +163,12 @@ class Folder:
     async def receive(self, request: Request, limit: int, name: str = "") -> Path:
         """Store a body as it is. Its Content-Type is ignored, because curl calls everything a form."""
         path = self.path / name if name else self.new_path()
+        digest = sha256()
         with _disk_errors(), path.open("wb") as file:
             async for chunk in self._chunks(request, limit):
                 file.write(chunk)
+                digest.update(chunk)
+        self.digests[path.name] = digest.hexdigest()
         return path
 
     async def receive_parts(self, request: Request, limit: int) -> Sequence[Part]:
@@ -162,6 +206,7 @@ class Folder:
         path = self.new_path()
         with path.open("wb") as file:
             shutil.copyfileobj(value.file, file)
+        self.record_digest(path)
         return Part(field, value.filename or field, path)
 
     async def _chunks(self, request: Request, limit: int) -> AsyncGenerator[bytes, None]:
@@ -192,6 +237,11 @@ class Folder:
     def _count(self, size: int) -> None:
         self.size += size
         self._sizes[self.path] = self.size
+
+
+def _digest_of(path: Path) -> str:
+    with path.open("rb") as file:
+        return file_digest(file, sha256).hexdigest()
 
 
 def _remove(path: Path, spool: Spool) -> None:

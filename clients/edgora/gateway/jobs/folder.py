@@ -43,9 +43,11 @@ def open_folder(settings: GatewaySettings, wallet: Wallet) -> Iterator[GatewayFo
         spool = Spool(root)
         store = stack.enter_context(closing(Store(path and path / "jobs.sqlite", spool, wallet.address)))
         stack.callback(spool.close)
-        jobs, catalogue = JobTable(store, spool), Catalogue(settings.offered, store.uploads(), store.save_uploads)
-        spool.remove_unknown()
+        had_journal = path is not None and (path / "journal.sqlite").exists()
         journal = None if path is None else stack.enter_context(closing(Journal(path / "journal")))
+        jobs = JobTable(store, spool, journal if had_journal else None)
+        catalogue = Catalogue(settings.offered, store.uploads(), store.save_uploads)
+        spool.remove_unknown()
         if journal is not None and not jobs.resumable():
             forget_results(journal.path)
         yield GatewayFolder(spool, jobs, catalogue, wallet, journal)

@@ -2,9 +2,10 @@
 
 import asyncio
 import time
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
+from enum import IntEnum
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -14,17 +15,17 @@ from edgora.client import BudgetSpent, Untrusted
 from edgora.client.tools import NamedBill
 from edgora.gateway.channels import ChannelUse
 from edgora.gateway.jobs.request import JobRequest
-from edgora.gateway.problems import KEY_HEADER, Gone, OverLimit
+from edgora.gateway.problems import KEY_HEADER, Gone, OverLimit, RequestLost
 from edgora.gateway.spool import Folder
 from edgora.timeouts import within
 from edgora.wire.errors import DepositShort, NoSpace, TooMany, Unavailable
 from edgora.wire.rest import Problem
 
-__all__ = ["Event", "GatewayJob", "JobRecord", "JobState", "Output", "unix_ms"]
+__all__ = ["Event", "GatewayJob", "JobRecord", "JobState", "Need", "Output", "unix_ms"]
 
 JobState = Literal["queued", "running", "succeeded", "failed", "cancelled"]
 
-_INTERRUPTIONS = (Unavailable, Untrusted, TooMany, BudgetSpent, OverLimit, DepositShort)
+_INTERRUPTIONS = (Unavailable, Untrusted, TooMany, BudgetSpent, OverLimit, DepositShort, RequestLost)
 """After these, the journal gives a job the tasks that it has paid. After other errors, it would pay for them again."""
 _KEPT_EVENTS = 200
 _UNSAVED_EVENTS = 1_000_000
@@ -33,6 +34,14 @@ _UNSAVED_EVENTS = 1_000_000
 
 def unix_ms() -> int:
     return time.time_ns() // 1_000_000
+
+
+class Need(IntEnum):
+    """How much of a job's paid output nobody has fetched."""
+
+    NOTHING = 0
+    SOME = 1
+    ALL = 2
 
 
 class Event(NamedTuple):
@@ -85,6 +94,10 @@ class JobRecord(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     events: list[Event] = msgspec.field(default_factory=lambda: [Event(1, "queued", "")])
     request: JobRequest | None = None
     output: Output | None = None
+    may_have_called: bool | None = None
+    """Whether it may have sent a call in a channel, of which the journal knows nothing. None if that is unknown."""
+    fetched: frozenset[str] = frozenset()
+    """The files in its output's folder that a caller has got to their end."""
 
 
 class GatewayJob:
@@ -97,10 +110,13 @@ class GatewayJob:
         self.bill = NamedBill({bytes.fromhex(task): int(wei) for task, wei in record.costs.items()}, name=record.id)
         self.is_resumed = record.may_have_paid
         """Whether an earlier run of it may have paid."""
-        output.in_channel = ChannelUse(prefers_task=record.key is not None, may_send=not self.is_resumed)
+        may_send = not self.is_resumed and record.may_have_called is False
+        output.in_channel = ChannelUse(prefers_task=record.key is not None, may_send=may_send)
         self.cancelling: asyncio.Task[None] | None = None
         self.callers = 0
         """While one waits, a job is not forgotten."""
+        self.readers = 0
+        """The downloads under way. Unlike `callers`, they let the job be deleted."""
         self.is_active = not self.has_ended
         """False once it has ended, or was left to the next gateway."""
         self._changed = asyncio.Event()
@@ -122,6 +138,31 @@ class GatewayJob:
     @property
     def may_have_paid(self) -> bool:
         return self.is_resumed or bool(self.costs) or self.bill.is_sharing or self.output.in_channel.has_begun
+
+    def is_fetched(self, path: Path) -> bool:
+        """Whether a caller has got this file. One that waits without a key never comes back for its answer."""
+        record, stream = self.record, self.output.stream
+        if path in (self.output.content, stream):
+            has_streamed = stream is not None and stream.name in record.fetched
+            return not record.is_detached or has_streamed or path.name in record.fetched
+        return path.name in record.fetched
+
+    @property
+    def need(self) -> Need:
+        """How much its caller would miss an ended job."""
+        output = self.output
+        if output.content is None:
+            return Need.ALL if self.record.may_run_again and self.record.may_have_paid else Need.NOTHING
+        fetched = [self.is_fetched(path) for path in (output.content, *output.files.values())]
+        return Need.NOTHING if all(fetched) else Need.SOME if any(fetched) else Need.ALL
+
+    @contextmanager
+    def being_read(self) -> Iterator[None]:
+        self.readers += 1
+        try:
+            yield
+        finally:
+            self.readers -= 1
 
     def fail(self, error: Exception, problem: Problem) -> Problem:
         """Decide whether its key may try again, and return the problem with that advice."""
@@ -152,6 +193,7 @@ class GatewayJob:
         self.tell(state, "" if problem is None else problem.detail)
         record.state, record.problem, record.ended_ms = state, problem, unix_ms()
         record.request, record.output, record.may_have_paid = None, self.output, self.may_have_paid
+        record.may_have_called = record.may_have_called and record.may_have_paid
         record.may_run_again &= state == "failed"
         self.deactivate()
 

@@ -1,6 +1,6 @@
 """A request that pays, in the form from which its job can run again."""
 
-from hashlib import file_digest, sha256
+from hashlib import sha256
 from typing import Any, Self
 
 import msgspec
@@ -36,14 +36,11 @@ class JobRequest(msgspec.Struct, frozen=True, kw_only=True):
         return cls(route=route, name=name, query=query, options=parsed, body=body, parts=parts, **more)
 
     def digest(self) -> str:
-        """Return what equal requests have in common. It reads the whole body.
+        """Return what equal requests have in common.
 
         Clients draw a form's boundary anew for each try, so a form counts by its parts.
         """
         query = [pair for pair in QueryParams(self.query).multi_items() if pair[0] != "wait"]
-        parts = []
-        for part in self.parts:
-            with part.path.open("rb") as file:
-                parts.append((part.field, part.name, file_digest(file, sha256).hexdigest()))
+        parts = [(part.field, part.name, self.body.digests[part.path.name]) for part in self.parts]
         by_name = (sorted(pairs, key=lambda pair: pair[0]) for pairs in (query, self.fields))  # `arg` has an order
         return sha256(msgspec.json.encode([self.route, self.name, *by_name, sorted(parts)])).hexdigest()

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import replace
+from functools import partial
 from typing import NamedTuple
 
 from edgora.client import AsyncClient, Budget, BudgetSpent, Tell
@@ -17,8 +18,9 @@ from edgora.gateway.jobs.folder import GatewayFolder
 from edgora.gateway.jobs.job import GatewayJob, Output, unix_ms
 from edgora.gateway.jobs.memory import Memory
 from edgora.gateway.jobs.request import JobRequest
-from edgora.gateway.problems import Gone, OverLimit, cancelled, ending, problem_of
+from edgora.gateway.problems import Gone, OverLimit, RequestLost, cancelled, ending, problem_of
 from edgora.gateway.settings import GatewaySettings
+from edgora.gateway.spool import Folder
 from edgora.timeouts import within
 from edgora.wire.errors import EdgoraError, NoSpace, TooMany, Unavailable
 from edgora.wire.rest import Problem
@@ -94,7 +96,7 @@ class Jobs:
 
     async def accept(self, request: JobRequest, key: str | None, *, is_awaited: bool) -> tuple[GatewayJob, bool]:
         """Return the job of a request, and whether an earlier one with its key has started it. Raises EdgoraError."""
-        digest = None if key is None else await asyncio.to_thread(request.digest)
+        digest = None if key is None else request.digest()
         if (job := self.table.with_key(key, digest)) is None or job.record.may_run_again:
             plan = await self.planners[request.route](request)  # meanwhile, a repeat may start the job
             if (job := self.table.with_key(key, digest)) is None or job.record.may_run_again:
@@ -187,15 +189,25 @@ class Jobs:
 
     async def _run(self, job: GatewayJob, plan: JobPlan | None) -> Problem | None:
         _job.set(job)
+        request = job.record.request
+        assert request is not None
+        job.output.in_channel.before_sending = partial(self.table.begin_call, job.record)
         try:
             if plan is None:
-                assert job.record.request is not None
+                self.table.check_age(job)
                 await self._await_platform(job)
-                plan = await self.planners[job.record.request.route](job.record.request)
+                await _require_intact(request.body, "body")  # the planner reads it too
+                if request.upload is not None:
+                    await _require_intact(request.upload.folder, f"upload {request.name}")
+                plan = await self.planners[request.route](request)
             async with self._memory.taken(plan.memory):
                 self.table.begin(job)
                 await self._connect()
-                if job.is_resumed and unix_ms() - (job.record.started_ms or 0) >= _RESULTS_KEPT_MS:
+                await _require_intact(request.body, "body")
+                if (
+                    job.is_resumed
+                    and unix_ms() - (job.record.started_ms or job.record.submitted_ms) >= _RESULTS_KEPT_MS
+                ):
                     job.bill.may_sign = False
                 with self.budget.charged_to(job.bill):
                     await plan.run(self, job.output)
@@ -276,3 +288,8 @@ class Jobs:
     def _tell(self, update: Tell) -> None:
         if update.sentence and (job := _job.get(None)) is not None:
             job.tell(update.stage, self._own_paths.sub("", update.sentence))
+
+
+async def _require_intact(folder: Folder, what: str) -> None:
+    if not await folder.check():
+        raise RequestLost(f"the job's {what} is damaged on the gateway's disk")

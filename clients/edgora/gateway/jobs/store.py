@@ -1,5 +1,6 @@
 """The gateway's database: its jobs, its callers' idempotency keys, and the list of uploads. Their files are in the spool."""
 
+import logging
 import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -18,7 +19,10 @@ __all__ = ["KeyUse", "NoFolder", "Store"]
 
 T = TypeVar("T")
 
-_FORMAT = 1
+_log = logging.getLogger("edgora.gateway")
+
+_FORMAT = 2
+"""Format 1 has no digests, and fewer fields of `JobRecord`. Its records are read as they are."""
 _TABLES = f"""
 CREATE TABLE IF NOT EXISTS owner (address BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS jobs (number INTEGER PRIMARY KEY, record BLOB NOT NULL);
@@ -63,11 +67,18 @@ class Store:
         self._database.close()
 
     def jobs(self) -> list[tuple[JobRecord, bool]]:
-        """Return each job, oldest first, and whether its files are whole."""
+        """Return each job, oldest first, and whether its files have their lengths."""
         return self._read("SELECT record FROM jobs ORDER BY number", JobRecord)
 
     def uploads(self) -> list[Upload]:
-        return [upload for upload, is_whole in self._read("SELECT record FROM uploads", Upload) if is_whole]
+        """Return the uploads that are intact. This reads all their files."""
+        intact = []
+        for upload, is_whole in self._read("SELECT record FROM uploads", Upload):
+            if is_whole and upload.folder.is_intact():
+                intact.append(upload)
+            else:
+                _log.warning("an upload is damaged on the disk; upload it again", extra={"upload": upload.path.name})
+        return intact
 
     def key_use(self, key: str) -> KeyUse | None:
         row = self._database.execute("SELECT digest, job FROM keys WHERE key = ?", (key,)).fetchone()
@@ -111,7 +122,7 @@ class Store:
 
     def _encoded(self, value: Folder | Path) -> object:
         if isinstance(value, Folder):
-            return value.path.name
+            return value.path.name, value.digests.copy()  # a thread may be adding one
         return str(value.relative_to(self._spool.root)), _size_of(value)
 
     def _read(self, query: str, kind: type[T]) -> list[tuple[T, bool]]:
@@ -120,7 +131,7 @@ class Store:
 
         def decoded(wanted: type, value: Any) -> Folder | Path:
             if wanted is Folder:
-                return self._spool.adopt(value)
+                return self._spool.adopt(value, {}) if isinstance(value, str) else self._spool.adopt(*value)
             path, size = self._spool.root / value[0], value[1]
             if size is None or _size_of(path) != size:
                 damaged.append(path)

@@ -2,14 +2,18 @@
 
 import logging
 import secrets
+from collections.abc import Iterable
 from contextlib import suppress
+from pathlib import Path
 
 from msgspec import structs
 
-from edgora.gateway.jobs.job import GatewayJob, JobRecord, Output, unix_ms
+from edgora.client import Journal
+from edgora.client.tools import bills_with_tasks
+from edgora.gateway.jobs.job import GatewayJob, JobRecord, Need, Output, unix_ms
 from edgora.gateway.jobs.request import JobRequest
 from edgora.gateway.jobs.store import Store
-from edgora.gateway.problems import KEY_HEADER, Gone, KeyReused, problem_of
+from edgora.gateway.problems import KEY_HEADER, Gone, KeyReused, RequestLost, problem_of
 from edgora.gateway.spool import Spool
 from edgora.wire.errors import NoSpace, NotFound
 
@@ -18,17 +22,21 @@ __all__ = ["JobTable"]
 _log = logging.getLogger("edgora.gateway")
 
 _KEPT_JOBS, _KEPT_BYTES, _KEPT_DAYS = 1_000, 2**29, 7
+_KEPT_MS = _KEPT_DAYS * 86_400_000
 
 
 class JobTable:
     """It begins with the jobs of its store. Those that are unfinished still have to be run."""
 
-    def __init__(self, store: Store, spool: Spool) -> None:
+    def __init__(self, store: Store, spool: Spool, journal: Journal | None = None) -> None:
+        """`journal` is the one with which the stored jobs ran. Without it, any that has begun may have paid."""
         self._store, self._spool = store, spool
         self.all: dict[str, GatewayJob] = {}
         """By id, oldest first."""
         self._last_number = 0
-        for stored, is_whole in store.jobs():
+        jobs = store.jobs()
+        _find_payments([record for record, _ in jobs], journal)
+        for stored, is_whole in jobs:
             record = stored if is_whole else structs.replace(stored, output=None, ended_ms=None, may_run_again=False)
             job = self.all[record.id] = GatewayJob(record, record.output or Output(spool.folder()))
             self._last_number = record.number
@@ -39,7 +47,7 @@ class JobTable:
 
     def get(self, job_id: str) -> GatewayJob:
         if job_id not in self.all:
-            fix = f"a gateway keeps its newest {_KEPT_JOBS:,} jobs, for {_KEPT_DAYS} days"
+            fix = f"a gateway keeps up to {_KEPT_JOBS:,} jobs, for {_KEPT_DAYS} days"
             raise NotFound(f"there is no job {job_id[:80]!r}", field="id", fix=fix)
         return self.all[job_id]
 
@@ -69,7 +77,7 @@ class JobTable:
         if (failed := self.with_key(key, digest)) is not None:
             old = failed.record
             record = structs.replace(
-                old, state="queued", ended_ms=None, problem=None, output=None, events=[*old.events]
+                old, state="queued", ended_ms=None, problem=None, output=None, events=[*old.events], fetched=frozenset()
             )
         else:
             self._last_number += 1
@@ -80,6 +88,7 @@ class JobTable:
                 key=key,
                 is_detached=is_detached,
                 submitted_ms=unix_ms(),
+                may_have_called=False,
             )
         record.request, record.may_run_again = request, False
         job = GatewayJob(record, Output(self._spool.folder()))
@@ -95,9 +104,28 @@ class JobTable:
         job.tell("running", "")
         self._store.save(job.record)
 
+    def begin_call(self, record: JobRecord) -> None:
+        """Note that a job is about to send a call in a channel. Raises NoSpace."""
+        if not record.may_have_called:
+            record.may_have_called = True
+            self._store.save(record)
+
+    def check_age(self, job: GatewayJob) -> None:
+        """Raise RequestLost for a job that has paid nothing, and is so old that its caller may no longer want it."""
+        if not job.is_resumed and unix_ms() - job.record.submitted_ms > _KEPT_MS:
+            raise RequestLost(f"the job has waited for more than {_KEPT_DAYS} days, and has signed nothing")
+
+    def mark_fetched(self, job: GatewayJob, path: Path) -> None:
+        if self.all.get(job.id) is job and job.has_ended and not job.is_fetched(path):
+            job.record.fetched |= {path.name}
+            self.update(job)
+
     def update(self, job: GatewayJob) -> None:
         """Store a job as it is now. A full disk must not cost its caller the result."""
         job.record.costs = _stored_costs(job)
+        if (proof := job.output.proof) is not None and proof.name not in job.output.folder.digests:
+            with suppress(NoSpace):
+                job.output.folder.record_digest(proof)  # the SDK writes these files itself
         try:
             self._store.save(job.record)
         except NoSpace as error:
@@ -116,18 +144,64 @@ class JobTable:
             self._store.forget(job.record)
 
     def forget_oldest(self, newest: GatewayJob | None = None) -> None:
-        due_ms = unix_ms() - _KEPT_DAYS * 86_400_000
-        ended = [job for job in self.all.values() if job.has_ended and (not job.callers or job is newest)]
-        ended.sort(key=lambda job: job.record.ended_ms or 0)
-        count, size = len(ended), sum(job.output.folder.size for job in ended)
-        for job in ended:
-            is_too_much = count > 1 and (count > _KEPT_JOBS or size > _KEPT_BYTES)
-            if job is newest or (not is_too_much and (job.record.ended_ms or 0) >= due_ms):
-                break
-            count, size = count - 1, size - job.output.folder.size
-            self.forget(job)
+        """Forget the jobs that are too old, and then keep to the other limits: fetched jobs go first, oldest first."""
+        due_ms = unix_ms() - _KEPT_MS
+        ended = sorted((job for job in self.all.values() if job.has_ended), key=lambda job: job.record.ended_ms or 0)
+        idle = [job for job in ended if not job.callers and not job.readers]
+        while idle and (idle[0].record.ended_ms or 0) < due_ms:
+            self._evict(idle.pop(0))
+        spared = _last_fetched(idle)
+        others = [job for job in idle if job not in spared]
+        if not self._make_room(ended, (job for job in others if job.need is Need.NOTHING), newest):
+            # Jobs that are being answered, or just were, do not count here: they must push out nothing unfetched.
+            self._make_room(others, sorted(others, key=lambda job: job.need), newest)
         with suppress(NoSpace):
             self._store.forget_keys(due_ms)
+
+    def _make_room(self, counted: list[GatewayJob], in_turn: Iterable[GatewayJob], newest: GatewayJob | None) -> bool:
+        """Evict jobs in turn, but none from `newest` on, until the `counted` fit the limits. Return whether they do."""
+        sizes = [job.output.folder.size for job in counted if job.id in self.all]
+        count, size = len(sizes), sum(sizes)
+        candidates = (job for job in in_turn if job.id in self.all)
+        while count > 1 and (count > _KEPT_JOBS or size > _KEPT_BYTES):
+            if (job := next(candidates, None)) is None or job is newest:
+                return False
+            count, size = count - 1, size - job.output.folder.size
+            self._evict(job)
+        return True
+
+    def _evict(self, job: GatewayJob) -> None:
+        if job.need is Need.ALL:
+            _log.warning("a result that nobody has fetched was dropped, to keep to the limits", extra={"job": job.id})
+        self.forget(job)
+
+
+def _last_fetched(ended: list[GatewayJob]) -> set[GatewayJob]:
+    """Return the newest jobs that were answered. They stay, and may exceed the limits by a tenth.
+
+    Otherwise a table full of unfetched results would leave no time for a retry, a proof or a second file.
+    """
+    last, room = set[GatewayJob](), _KEPT_BYTES // 10
+    for job in reversed(ended):
+        if len(last) >= _KEPT_JOBS // 10:
+            break
+        if job.output.folder.size <= room and job.need is not Need.ALL:
+            last.add(job)
+            room -= job.output.folder.size
+    return last
+
+
+def _find_payments(records: list[JobRecord], journal: Journal | None) -> None:
+    """Correct `may_have_paid` of unfinished jobs. It is set when a job begins, which may be long before it signs."""
+    for record in records:
+        is_unpaid = record.started_ms is None or (record.may_run_again and not record.may_have_paid)
+        if record.may_have_called is None and is_unpaid:  # version 0.5 did not note calls
+            record.may_have_called = False
+    if journal is not None:
+        unfinished = {record.id: record for record in records if record.ended_ms is None}
+        signed = bills_with_tasks(journal, unfinished)
+        for record in unfinished.values():
+            record.may_have_paid = record.id in signed or bool(record.may_have_called or record.costs)
 
 
 def _stored_costs(job: GatewayJob) -> dict[str, str]:

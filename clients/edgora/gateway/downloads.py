@@ -1,0 +1,96 @@
+"""Sends a job's files to a caller: only if they are intact, and noting which of them were sent to their end."""
+
+import os
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from typing import BinaryIO
+
+from starlette.requests import Request
+from starlette.responses import Response, StreamingResponse
+from starlette.types import Message, Receive, Scope, Send
+
+from edgora.gateway.jobs import GatewayJob, Jobs
+from edgora.gateway.problems import Gone
+
+__all__ = ["Download", "file_response", "stream_response"]
+
+_CHUNK_BYTES = 2**18
+
+
+class Download(Response):
+    """A response that marks a job's file as fetched, unless its caller hangs up before the last piece."""
+
+    def __init__(self, response: Response, jobs: Jobs, job: GatewayJob, path: Path) -> None:
+        super().__init__(status_code=response.status_code)
+        self.raw_headers = response.raw_headers
+        self._response, self._table, self._job, self._path = response, jobs.table, job, path
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        unsent = int(self.headers.get("content-length", -1))
+
+        async def send_and_mark(message: Message) -> None:
+            nonlocal unsent
+            unsent -= len(message.get("body", b""))
+            is_last = message["type"] == "http.response.body" and (unsent == 0 or not message.get("more_body"))
+            # `send` succeeds on a closed connection too.
+            is_fetched = is_last and not await Request(scope, receive).is_disconnected()
+            await send(message)
+            if is_fetched:
+                self._table.mark_fetched(self._job, self._path)
+
+        with self._job.being_read():
+            await self._response(scope, receive, send if self._job.is_fetched(self._path) else send_and_mark)
+
+
+async def file_response(jobs: Jobs, job: GatewayJob, path: Path, media_type: str) -> Response:
+    """Return a response with a file of an ended job. Raises Gone if the file is damaged."""
+    file = await _open_intact(job, path)
+    response: Response
+    if (size := os.fstat(file.fileno()).st_size) > _CHUNK_BYTES:
+        response = StreamingResponse(_chunks(file), headers={"Content-Length": str(size)}, media_type=media_type)
+    else:
+        with file:
+            response = Response(file.read(), media_type=media_type)
+    return Download(response, jobs, job, path)
+
+
+async def stream_response(jobs: Jobs, job: GatewayJob, path: Path) -> Response:
+    """Like `file_response`, for server-sent events that the job may still be writing."""
+    file = _open(job, path) if job.is_active else await _open_intact(job, path)
+    headers = {"X-Accel-Buffering": "no"}  # or nginx holds the pieces back
+    response = StreamingResponse(_pieces(job, file), headers=headers, media_type="text/event-stream")
+    return Download(response, jobs, job, path)
+
+
+async def _open_intact(job: GatewayJob, path: Path) -> BinaryIO:
+    with job.being_read():
+        if not await job.output.folder.check(path):
+            raise _damaged(job)
+    return _open(job, path)
+
+
+def _open(job: GatewayJob, path: Path) -> BinaryIO:
+    """Open a file before its response begins, so that it is sent whole even if its job is deleted meanwhile."""
+    try:
+        return path.open("rb")
+    except FileNotFoundError:
+        raise _damaged(job) from None
+
+
+def _damaged(job: GatewayJob) -> Gone:
+    return Gone(f"this output of job {job.id} is missing or damaged on the gateway's disk")
+
+
+async def _pieces(job: GatewayJob, file: BinaryIO) -> AsyncIterator[bytes]:
+    with file:
+        while (piece := file.read(_CHUNK_BYTES)) or job.is_active:
+            if piece:
+                yield piece
+            else:
+                await job.changed()
+
+
+def _chunks(file: BinaryIO) -> Iterator[bytes]:
+    with file:
+        while chunk := file.read(_CHUNK_BYTES):
+            yield chunk

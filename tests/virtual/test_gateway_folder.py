@@ -1,0 +1,164 @@
+"""What a gateway's folder keeps: unfetched results before others, nothing damaged, and jobs that have yet to pay."""
+
+import shutil
+import socket
+from contextlib import closing, contextmanager
+from unittest import mock
+
+import pytest
+
+from edgora.client import Journal
+from edgora.client.tools import bills_with_tasks
+from edgora.gateway.jobs import job as job_module
+from edgora.gateway.jobs import runner, store, table
+from released import job_folders
+from virtual.test_gateway import SHOUT, events, wait_until_ordered
+from virtual.test_gateway_jobs import ASYNC, MATMUL, keyed, later, product, requests_held, tasks
+from virtual.test_programs import COPY, command
+
+pytestmark = pytest.mark.slow
+RUN = "/v1/run/shout"
+
+
+@pytest.fixture
+def gateway(platform, tmp_path):
+    return lambda folder="gateway": platform.gateway(is_play=True, folder=tmp_path / folder, offered={"shout": SHOUT})
+
+
+def ended(http, key, path=RUN, **body):
+    job = http.post(path, headers=keyed(key, **ASYNC), **body).json()
+    list(events(http, job))
+    return http.get(f"/v1/jobs/{job['id']}").json()
+
+
+@contextmanager
+def after(hours):
+    with later(runner, hours), later(table, hours), later(job_module, hours):
+        yield
+
+
+def kept(http):
+    return {job["idempotency_key"] for job in http.get("/v1/jobs").json()}
+
+
+def zero(tmp_path, content):
+    (file,) = (file for file in tmp_path.glob("gateway/spool/*/*") if file.read_bytes() == content)
+    file.write_bytes(bytes(len(content)))
+
+
+@pytest.mark.parametrize(("limit", "per_job"), [("_KEPT_JOBS", 1), ("_KEPT_BYTES", 330_000)])
+def test_fetched_results_go_first_also_after_a_restart(gateway, limit, per_job):
+    body = b"x" * 300_000  # it is sent in pieces
+    with gateway() as http:
+        unfetched = ended(http, "unfetched", content=body)
+        http.get(unfetched["proof"])
+        assert http.get(ended(http, "fetched", content=body)["result"]).content == body.upper()
+    with mock.patch.object(table, limit, per_job), gateway() as http:
+        assert kept(http) == {"unfetched"}
+        for headers in (keyed("answered"), {}):
+            assert http.post(RUN, content=body, headers=headers).is_success
+        assert kept(http) - {None} == {"unfetched"}
+        ended(http, "newer", content=body)
+        assert kept(http) == {"newer"}, "the limit holds for unfetched results too"
+
+
+def test_a_caller_that_hung_up_has_not_fetched_and_neither_has_one_that_left_a_file(gateway, platform):
+    with gateway() as http:
+        with platform.runs_held(), socket.create_connection(("127.0.0.1", http.base_url.port)) as caller:
+            job = http.post(RUN, content=b"x", headers=keyed("hung up", **ASYNC)).json()
+            caller.sendall(f"GET /v1/jobs/{job['id']}/result HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+            wait_until_ordered(http, job)
+        list(events(http, job))
+        http.put("/v1/programs/a.wasm", content=command(COPY.replace("(call $exit (i32.const 10))", "")))
+        asked = {"files": {"file": ("data/in.txt", b"rows")}, "params": {"arg": ["-n", "two words"], "env": "A=b=c"}}
+        partly, wholly = (ended(http, key, "/v1/run/a.wasm", **asked) for key in ("partly", "wholly"))
+        for path in (partly["result"], wholly["result"], *wholly["files"].values()):
+            assert http.get(path).is_success
+    for left in ({"hung up", "partly"}, {"hung up"}):
+        with mock.patch.object(table, "_KEPT_JOBS", len(left)), gateway() as http:
+            assert kept(http) == left
+
+
+def test_a_retry_gets_its_answer_although_unfetched_results_fill_the_table(gateway):
+    with mock.patch.object(table, "_KEPT_JOBS", 10):
+        with gateway() as http:
+            for job in [http.post(RUN, content=b"x", headers=keyed(n, **ASYNC)).json() for n in range(10)]:
+                list(events(http, job))
+            http.post(RUN, content=b"a", headers=keyed("a"))
+        with gateway() as http:
+            assert (http.post(RUN, content=b"a", headers=keyed("a")).text, len(kept(http))) == ("A", 11)
+
+
+def test_damaged_results_proofs_and_uploads_are_never_used(gateway, tmp_path, caplog):
+    with gateway() as http:
+        http.put("/v1/programs/a.wasm", content=SHOUT.read_bytes())
+        first, second = ended(http, "a", content=b"abc"), ended(http, "b", MATMUL, content=product(2))
+        for content in (b"ABC", http.get(second["proof"]).content, SHOUT.read_bytes()):
+            zero(tmp_path, content)
+        assert http.get(first["result"]).status_code == 410
+    with gateway() as http:
+        assert "damaged" in http.post(RUN, content=b"abc", headers=keyed("a")).json()["detail"]
+        assert [http.get(second[what]).status_code for what in ("result", "proof")] == [200, 410]
+        assert http.post("/v1/run/a.wasm", content=b"x").status_code == 404
+        assert "upload it again" in caplog.text
+
+
+@pytest.mark.parametrize("body", [{"content": b"abc"}, {"files": {"stdin": b"abc"}}], ids=["plain", "form"])
+def test_a_damaged_body_does_not_run_until_a_repeat_brings_it_anew(gateway, platform, tmp_path, body):
+    with requests_held(platform, "/v1/"), gateway() as http:
+        job = http.post(RUN, headers=keyed("a", **ASYNC), **body).json()
+    zero(tmp_path, b"abc")
+    with gateway() as http:
+        assert "body is damaged" in list(events(http, job))[-1]["sentence"]
+        assert tasks(platform, http) == []
+        assert http.post(RUN, headers=keyed("a"), **body).text == "ABC"
+
+
+@pytest.mark.parametrize(("days", "end"), [(6, "succeeded"), (8, "failed")])
+def test_a_job_that_signed_nothing_runs_within_its_age(gateway, platform, tmp_path, days, end):
+    async def copy_as_a_kill_leaves_it():
+        shutil.copytree(tmp_path / "gateway", tmp_path / "killed")
+
+    with requests_held(platform, "/v1/"), gateway() as http:
+        jobs = [http.post(path, content=b"x", headers=ASYNC).json() for path in (RUN, f"{RUN}?channel=true")]
+        assert len(http.get("/v1/jobs?state=running").json()) == 2
+        platform.run(copy_as_a_kill_leaves_it())
+    with after(24 * days), gateway("killed") as http:
+        assert [list(events(http, job))[-1]["stage"] for job in jobs] == [end, end]
+
+
+def test_the_journal_names_the_jobs_that_signed_alone_or_together(gateway, platform, tmp_path):
+    with platform.runs_held(), gateway() as http:
+        with requests_held(platform, "/v1/") as release:
+            jobs = [http.post(RUN, content=b"x", headers=ASYNC).json() for _ in range(6)]
+            release()
+        assert len({wait_until_ordered(http, job) for job in jobs}) < 6
+    names = {job["id"] for job in jobs}
+    with closing(Journal(tmp_path / "gateway/journal")) as journal:
+        assert bills_with_tasks(journal, {*names, "another"}) == names
+
+
+def test_a_new_key_is_flushed_to_the_disk(gateway):
+    """Otherwise a power cut could keep a signed task and lose its key, and a retry would pay again."""
+    statements = []
+
+    def traced(*arguments, open_database=store.open_database):
+        (database := open_database(*arguments)).set_trace_callback(statements.append)
+        return database
+
+    with mock.patch.object(store, "open_database", traced), gateway() as http:
+        http.post(RUN, content=b"x", headers=keyed("a", **ASYNC))
+    before = statements[: next(n for n, statement in enumerate(statements) if "INTO keys" in statement)]
+    assert [statement for statement in before if "synchronous" in statement][-1].endswith("FULL")
+
+
+def test_a_released_folder_keeps_its_results_keys_uploads_and_waiting_jobs(gateway, tmp_path):
+    job_folders.unpack(tmp_path)
+    hours = (job_folders.WRITTEN_MS - table.unix_ms()) // 3_600_000 + 48
+    for _ in range(2):  # the second start reads what the first has written
+        with after(hours), gateway() as http:
+            assert http.post(f"{RUN}.wasm", content=b"abc", headers=keyed("answered")).text == "ABC"
+            assert http.post(MATMUL, content=product(2), headers=keyed("unfetched")).json()["c"] == [[6]]
+            assert http.post(f"{RUN}.wasm", content=b"late", headers=keyed("unsigned")).text == "LATE"
+            assert http.get("/v1/programs/shout.wasm").is_success
+            assert [len(job["tasks"]) for job in http.get("/v1/jobs").json()] == [1, 1, 1]
