@@ -140,7 +140,7 @@ def test_an_output_that_cannot_be_saved_costs_nothing_or_loses_nothing(platform,
         with pytest.raises(Refused, match="output"):
             edge.call(abs, 1, outputs=wrong)
     assert not tasks(platform)
-    (tmp_path / "taken").mkdir()
+    (tmp_path / "taken").symlink_to(tmp_path)
     with pytest.raises(Refused, match="in the way") as refused:
         edge.call(lambda path: path.write_text("abc"), tmp_path / "taken", outputs=tmp_path)
     assert (refused.value.value, list(refused.value.files.values())) == (3, [b"abc"])

@@ -17,7 +17,8 @@ from edgora.client.account.session import Session
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
 from edgora.client.files.transfer import in_thread
-from edgora.client.functions.calls import fix_shown, runtime_for, single_call
+from edgora.client.functions.calls import Batch, Outcome, fix_shown, runtime_for, single_call
+from edgora.client.functions.late_imports import note_not_repeated
 from edgora.client.generation.operations import Generation
 from edgora.client.generation.requests import MAX_TOKENS, TEMPERATURE, Messages, chat_request, speech_request
 from edgora.client.generation.results import ChatReply, ChatStream, Segment, Transcription
@@ -50,9 +51,10 @@ from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result
 from edgora.client.sharing.calls import SharedCalls, Sharer
 from edgora.client.tasks import flow
+from edgora.client.tasks.delivery import most_cost
 from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.client.tasks.journal import MemoryJournal
-from edgora.wire.errors import Refused
+from edgora.wire.errors import NoLiveRuntime, Refused
 from edgora.wire.tasks.generation import Skill
 
 if TYPE_CHECKING:
@@ -189,6 +191,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
                         raise Refused(f"the agreed plan has decided {name}", field=name, fix="make the plan with it")
                 self.limits.tightened(options).require_plan(agreed)
             program = self.limits.program(program, options)
+            if program.may_change:
+                program = await self.perform(in_thread(program.current))
             driver = RunDriver(self.session, program, agreed, on_result=on_result, **manner)
             if share or (program.may_share and not any((*manner.values(), on_result))):
                 driver.sharing = Sharer(self.shared_calls)
@@ -228,9 +232,30 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
             make = partial(single_call, function, args, keywords, runtime=runtime, unpickle=self.limits.unpickle)
             batch = await self.perform(in_thread(make))  # it reads packages
             batch.program.may_share = True  # the `run` of a subclass may not take `share`
-            outcome = batch.outcomes(await self.outcome(self.client.run(batch.program)))[0]
+            result = await self.outcome(self.client.run(batch.program))
+            outcome = batch.outcomes(result)[0]
+            if isinstance(outcome.error, ImportError) and result.ticket.offer.runtime_kind.is_repeatable:
+                outcome = await self._repeated_natively(batch, result, outcome)
         value: T = outcome.unwrap()
         return value
+
+    async def _repeated_natively(self, batch: Batch, failed: Result, outcome: Outcome) -> Outcome:
+        """Repeat a call if one of its libraries imports what the sandbox lacks. Otherwise return its first outcome."""
+        assert batch.native_repeat is not None
+        assert outcome.error is not None
+        repeat = await self.perform(in_thread(partial(batch.native_repeat, outcome)))
+        if repeat is None:
+            return outcome
+        try:
+            if (max_cost := self.limits.program(batch.program).max_cost) is not None:
+                fees = failed.attempts * (await self.plan(batch.program)).quote.settling
+                spent = failed.cost - failed.delivery.cost + most_cost(failed.ticket.offer, failed.delivery) + fees
+                repeat.program.max_cost = max(0, max_cost - spent)
+            result = await self.outcome(self.client.run(repeat.program))
+        except (Refused, NoLiveRuntime) as refusal:
+            note_not_repeated(outcome.error, refusal)
+            return outcome
+        return repeat.outcomes(result)[0]
 
     def map(
         self,

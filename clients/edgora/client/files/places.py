@@ -7,15 +7,18 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path, PurePath
 from typing import Any
 
-from edgora.client.files.saving import save_files
+import msgspec
+
+from edgora.client.files.databases import JOURNAL_SUFFIXES, MAGIC
+from edgora.client.files.outputs import OURS, Outputs, Report, enclosing, some
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.inputs import TEMP_FOLDER
 
 __all__ = ["OutputPaths", "Places"]
 
 OutputPaths = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
-_OURS, _MOVED = ".edgora", ".edgora/written/"
-"""The second is `MOVED` of the guest."""
+_OURS, _MOVED, _REPORT = ".edgora", ".edgora/written/", ".edgora/report"
+"""The guest has the last two as `MOVED` and `REPORT`."""
 
 
 class Places:
@@ -36,16 +39,30 @@ class Places:
         for place, _path in (*self.files, *bare):
             top, _, rest = self._shown(place).partition("/")
             below.setdefault(top, []).append(rest)
-        self.files += [(place, path) for place, path in bare if _is_free(path, below[self._shown(place)])]
         self._outputs = {self._place(text): _writable(text) for text in spelt}
-        self._saved: set[str] = set()
+        bare = [(place, path) for place, path in bare if _is_free(path, below[self._shown(place)])]
+        self.files += [(place, path) for place, path in bare if not self._hides_output(place, path)]
+        self.outputs = Outputs(self._outputs, dict(self.files))
         is_folder = (text.endswith(("/", os.sep)) or Path(text).is_dir() for text in spelt)
         folders = [self._place(text if next(is_folder) else PurePath(text).parent) for text in spelt]
         watched = [place for place in (*dict(self.files), *self._outputs) if _is_below(place, TEMP_FOLDER)]
+        watched += [place + suffix for place in watched if place in self._outputs for suffix in JOURNAL_SUFFIXES]
         self.choices: dict[str, Any] = {}
         """For `guest.files`."""
         if depth or folders or watched:
             self.choices = {"folders": [self._start, *folders], "watched": watched}
+        if spelt:
+            self.choices |= {"outputs": list(self._outputs), "sent": list(dict(self.files)), "ours": OURS}
+
+    def choices_with_stand_ins(self) -> dict[str, Any]:
+        """Return `choices` for a task that also has the stand-ins of `outputs`."""
+        folders, empty = [*self.choices["folders"], *self.outputs.folders], self.outputs.empty_files
+        return self.choices | {"folders": folders, "sent": [*self.choices["sent"], *empty]}
+
+    def _hides_output(self, place: str, path: Path) -> bool:
+        """Whether a file's bare name is that of another file, which is an output."""
+        namesake = Path(self._shown(place))
+        return self.is_output(str(namesake)) and namesake.exists() and namesake.resolve() != path.resolve()
 
     def _place(self, path: str | PurePath) -> str:
         path = PurePath(path)
@@ -60,31 +77,33 @@ class Places:
 
     def save(self, written: Mapping[str, bytes], user: str) -> None:
         """Save those of a task's files that lie in the outputs, and warn of the others. Raises Refused."""
-        groups: dict[Path, dict[str, bytes]] = {}
-        unasked, again = [], []
+        asked, unasked = {}, {}
         for given, content in written.items():
-            name = given.removeprefix(_MOVED)
-            place = max((each for each in self._outputs if _is_below(name, each)), key=len, default=None)
-            if place is None:
-                unasked.append(self._shown(name) if name == given else f"/{name}")
+            if given == _REPORT:
                 continue
-            target = self._outputs[place]
-            folder, rest = (target.parent, target.name) if name == place else (target, name[len(place) + bool(place) :])
-            groups.setdefault(folder, {})[rest] = content
-            again += [str(folder / rest)] * (name in self._saved)
-            self._saved.add(name)
+            name = given.removeprefix(_MOVED)
+            place = enclosing(name, self._outputs)
+            if place is None and name.endswith(JOURNAL_SUFFIXES):  # it is merged into its database
+                is_journal = written.get(given.rpartition("-")[0], b"").startswith(MAGIC)
+                place = enclosing(name.rpartition("-")[0], self._outputs) if is_journal else None
+            if place is None or (name != given and not _is_below(place, TEMP_FOLDER)):
+                unasked[self._shown(name) if name == given else f"/{name}"] = content
+            else:
+                asked[name] = content
         try:
-            for folder, files in groups.items():
-                save_files(folder, files)
+            self.outputs.save(asked, msgspec.json.decode(written.get(_REPORT, b"{}"), type=Report), unasked, user)
+        except (msgspec.DecodeError, UnicodeError):
+            raise Refused(f"the server's report on the files of {user} cannot be read", field="outputs") from None
         except Refused as error:
             error.field = "outputs"
             raise
         if unasked:
-            warnings.warn(
-                f"{user} wrote {_some(unasked)}; to get a file, name it or its folder in outputs=", stacklevel=1
-            )
-        if again:
-            warnings.warn(f"several calls of {user} wrote {_some(again)}, and only the last is kept", stacklevel=1)
+            fix = "to get a file, name it or its folder in outputs="
+            warnings.warn(f"{user} wrote {some(list(unasked))}; {fix}", stacklevel=1)
+
+    def without_report(self, written: Mapping[str, bytes]) -> dict[str, bytes]:
+        """Return a task's files without the guest's report."""
+        return {name: content for name, content in written.items() if name != _REPORT}
 
 
 def _is_free(path: Path, wanted: Sequence[str]) -> bool:
@@ -94,10 +113,6 @@ def _is_free(path: Path, wanted: Sequence[str]) -> bool:
 
 def _is_below(name: str, place: str) -> bool:
     return not place or f"{name}/".startswith(f"{place}/")
-
-
-def _some(names: Sequence[str]) -> str:
-    return ", ".join(f"{name!r:.200}" for name in names[:3]) + (f" and {len(names) - 3} more" if names[3:] else "")
 
 
 def _absolute(path: Path) -> Path:
@@ -118,8 +133,8 @@ def _writable(text: str) -> Path:
     """Return where an output is saved, whatever the working folder is by then."""
     path = Path(text).resolve()
     folder = next(each for each in (path, *path.parents) if each.is_dir() or (each != path and each.exists()))
-    is_kept = path.exists() and not path.is_dir() and (path.name.startswith(".") or not path.is_file())
-    if is_kept or not (folder.is_dir() and os.access(folder, os.W_OK)):
-        fix = "name a path in a folder that you can write to; a hidden file is never replaced"
+    is_special = path.exists() and not (path.is_dir() or path.is_file())
+    if is_special or not (folder.is_dir() and os.access(folder, os.W_OK)):
+        fix = "name a file or folder in a folder that you can write to"
         raise Refused(f"the output {text!r} cannot be written", field="outputs", fix=fix)
     return path

@@ -2,12 +2,15 @@
 
 import os
 import secrets
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from functools import partial
 from pathlib import Path, PureWindowsPath
 
 from edgora.wire.errors import Refused
 
-__all__ = ["save_files"]
+__all__ = ["checked_path", "has_content", "is_unsafe", "replace_file", "save_files", "update_file"]
+
+_BLOCK_BYTES = 2**20
 
 
 def save_files(folder: str | os.PathLike[str], files: Mapping[str, bytes]) -> list[Path]:
@@ -18,11 +21,11 @@ def save_files(folder: str | os.PathLike[str], files: Mapping[str, bytes]) -> li
     """
     root = Path(folder)
     try:
-        targets = [_checked_path(root, name, files) for name in files]
+        targets = [checked_path(root, name, files) for name in files]
         root.mkdir(parents=True, exist_ok=True)
         for target, content in zip(targets, files.values(), strict=True):
             target.parent.mkdir(parents=True, exist_ok=True)
-            _replace(target, content)
+            replace_file(target, content)
     except OSError as error:
         detail = f"{str(error.filename or root)!r} cannot be written: {error.strerror}"
         raise Refused(
@@ -31,36 +34,82 @@ def save_files(folder: str | os.PathLike[str], files: Mapping[str, bytes]) -> li
     return targets
 
 
-def _checked_path(root: Path, name: str, files: Mapping[str, bytes]) -> Path:
+def checked_path(
+    root: Path, name: str, files: Collection[str] = (), *, allows_hidden: bool = False, is_folder: bool = False
+) -> Path:
+    """Return the path of a name below `root`. `files` are the names that are saved with it. Raises Refused."""
+
     def refusal(reason: str, fix: str | None = None) -> Refused:
         return Refused(f"the result's file {name!r} is not written: {reason}", field="out_dir", fix=fix)
 
     parts = name.split("/")
-    if any(map(_is_unsafe, parts)):
+    if any(map(is_unsafe, parts)):
         raise refusal("its name is not a plain relative path")
     path = root
     for depth, part in enumerate(parts, 1):
         path, is_last = path / part, depth == len(parts)
         if not is_last and "/".join(parts[:depth]) in files:
             raise refusal("the result has a file where its folder should be")
-        if os.path.lexists(path) and (path.is_symlink() or part.startswith(".") or path.is_dir() == is_last):
+        has_right_kind = path.is_file() if is_last and not is_folder else path.is_dir()
+        is_protected = path.is_symlink() or (part.startswith(".") and not allows_hidden)
+        if os.path.lexists(path) and (is_protected or not has_right_kind):
             raise refusal(f"{str(path)!r} is in the way", "remove it, or name an empty folder")
     return path
 
 
-def _is_unsafe(part: str) -> bool:
+def is_unsafe(part: str) -> bool:
     if part in {"", ".", ".."} or "\\" in part or any(mark < " " or "\x7f" <= mark < "\xa0" for mark in part):
         return True
     # Windows reads a colon as a drive or a stream, drops dots and blanks at the end, and has devices such as NUL.
     return os.name == "nt" and (":" in part or part[-1] in ". " or PureWindowsPath(part).is_reserved())
 
 
-def _replace(target: Path, content: bytes) -> None:
-    """A file is never half written, and another name of the old one (a hard link) keeps the old content."""
-    draft = target.with_name(f".edgora-{secrets.token_hex(8)}")
+def replace_file(target: Path, content: bytes) -> None:
+    """Put a new file in the place of an old one. It is never half written, and a hard link keeps the old content."""
+    draft = _draft(target, content)
     try:
-        with draft.open("xb") as file:
-            file.write(content)
         draft.replace(target)
     finally:
         draft.unlink(missing_ok=True)
+
+
+def update_file(target: Path, content: bytes) -> None:
+    """Change a file where it lies, so that a program which has it open does not go on writing into a deleted one."""
+    if _is_start_of(target, content):
+        with target.open("ab") as log:
+            log.write(memoryview(content)[log.tell() :])
+        return
+    with target.open("r+b") as file:
+        draft = _draft(target, content)  # if the process is killed below, the whole content is still there
+        try:
+            file.write(content)
+            file.truncate()
+        except BaseException:
+            draft.replace(target)
+            raise
+    draft.unlink()
+
+
+def has_content(path: Path, content: bytes) -> bool:
+    return path.is_file() and path.stat().st_size == len(content) and _is_start_of(path, content)
+
+
+def _is_start_of(path: Path, content: bytes) -> bool:
+    with path.open("rb") as file:
+        blocks = enumerate(iter(partial(file.read, _BLOCK_BYTES), b""))
+        return all(content.startswith(block, number * _BLOCK_BYTES) for number, block in blocks)
+
+
+def _draft(target: Path, content: bytes) -> Path:
+    """Write a hidden file beside `target`, with the same permissions."""
+    draft = target.with_name(f".edgora-{secrets.token_hex(8)}")
+    mode = target.stat().st_mode & 0o777 if target.exists() else None
+    try:
+        with open(draft, "xb", opener=partial(os.open, mode=0o666 if mode is None else mode)) as file:
+            file.write(content)
+        if mode is not None:  # whatever the umask is
+            draft.chmod(mode)
+    except BaseException:
+        draft.unlink(missing_ok=True)
+        raise
+    return draft

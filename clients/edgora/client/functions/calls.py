@@ -21,6 +21,7 @@ from typing import Any, Literal, NamedTuple, TextIO
 
 from edgora.client.files import LocalFile
 from edgora.client.files.local import InMemory
+from edgora.client.files.outputs import STAND_IN
 from edgora.client.files.places import OutputPaths, Places
 from edgora.client.files.values import LARGE_BYTES, uploads_of
 from edgora.client.functions.array_uses import array_among, is_writable_map, lacks_numpy
@@ -28,6 +29,7 @@ from edgora.client.functions.capture import PROTOCOL, Capture, capture
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
 from edgora.client.functions.guest_code import part, source_of
 from edgora.client.functions.imports import NeedsNative
+from edgora.client.functions.late_imports import wanted_after
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.functions.sources import definition_of
 from edgora.client.functions.surroundings import check_paths, looks_for_files, warn
@@ -82,7 +84,7 @@ class Outcome(NamedTuple):
     stderr: str = ""
 
     save: Callable[[], None] | None = None
-    """For the first call of a task that has written files: saves them."""
+    """Saves the files of its task, unless another call of that task has done so."""
 
     def show(self) -> None:
         """Print what the call printed. A terminal gets no control characters."""
@@ -108,6 +110,29 @@ def _write(stream: TextIO | None, text: str) -> None:
         stream.write(_CONTROL.sub("\ufffd", text) if stream.isatty() else text)
 
 
+class _WrittenFiles:
+    """The files of one task. They are saved once, and each of its calls learns if that has failed."""
+
+    def __init__(self, places: Places, files: Mapping[str, bytes], function_name: str) -> None:
+        self._places, self._files, self._name = places, files, function_name
+        self._is_tried = False
+        self._refusal: Refused | None = None
+
+    def save(self, outcome: Outcome) -> None:
+        if not self._is_tried:
+            self._is_tried = True
+            try:
+                self._places.save(self._files, self._name)
+            except Refused as refusal:
+                self._refusal = refusal
+        if self._refusal is not None:
+            error = Refused(self._refusal.detail, field="outputs", fix=self._refusal.fix)
+            vars(error).update(value=outcome.value, files=self._places.without_report(self._files))
+            error.add_note("nothing is lost: this error has the call's `value` and its `files`")
+            with fix_shown():
+                raise error from outcome.error
+
+
 class Batch(NamedTuple):
     """Calls of one function that run as one task, in order."""
 
@@ -116,6 +141,8 @@ class Batch(NamedTuple):
     sent: Sent
     has_arrays: bool = False
     places: Places | None = None
+    native_repeat: "Callable[[Outcome], Batch | None] | None" = None
+    """For a single call: returns the task that repeats it natively, if its outcome shows that it needs that."""
 
     def outcomes(self, result: Result) -> list[Outcome]:
         """Return an outcome for each call that was made. Raises ProgramFailed if a limit or a crash left no answer."""
@@ -125,17 +152,10 @@ class Batch(NamedTuple):
             written = CALL_MARK.sub(b"", result.stderr)
             lines = (line for line in io.BytesIO(written) if not line.endswith((b"\x1e\n", b"\x1f\n")))
             outcomes[0] = outcomes[0]._replace(stderr=outcomes[0].stderr + b"".join(lines).decode(errors="replace"))
-        if outcomes and result.files:
-            outcomes[0] = outcomes[0]._replace(save=functools.partial(self._save, result.files, outcomes[0].value))
+        if result.files:
+            files = _WrittenFiles(self.places or Places((), ()), result.files, self.program.name)
+            outcomes = [each._replace(save=functools.partial(files.save, each)) for each in outcomes]
         return outcomes
-
-    def _save(self, files: Mapping[str, bytes], value: object) -> None:
-        try:
-            (self.places or Places((), ())).save(files, self.program.name)
-        except Refused as error:
-            vars(error).update(value=value, files=files)
-            error.add_note("nothing is lost: this error has the call's `value` and its `files`")
-            raise
 
     def read(self, stdout: bytes) -> list[Outcome]:
         """Return an outcome for each call, from the task's output. Raises Refused if that is not an answer.
@@ -232,6 +252,8 @@ class Function:
             raise Refused("a channel returns no files", field="outputs", fix="use call or map, or return their content")
         self._files, self._is_channel, self._unpickle = listed_files(files), may_yield, unpickle
         self._places = Places(self._files, outputs or ()) if self._files or outputs else None
+        self._uploads: Sequence[LocalFile] = ()
+        """Those of its latest task."""
         self._latest_values: set[bytes] = set()
         self._calls, self._is_called_once, self._has_encoded = calls, calls == "one", False
         self._function, self._runtime, self._cause = function, runtime, ""
@@ -253,6 +275,10 @@ class Function:
             first = capture(self._function, self.name, Packages(self._named, is_native=True), data=self._data)
         self._native: Function | None = None
         """The same function, for the calls whose arguments need an environment."""
+        self.successor: Function | None = None
+        """The same function in an environment, once a call has failed in the sandbox at a library's import."""
+        self._late_wanted: Wanted | None = None
+        """What such a successor asks of the environment."""
         self._has_arrays = first.has_arrays
         self._check_paths(first, ())
         first.keep_objects()
@@ -261,7 +287,7 @@ class Function:
             first.streams[0].watch()
         elif self._is_called_once:
             _warn_of_used_up(first)
-        self.identities = (*first.identities, *map(id, self._data))
+        self.identities = (*first.identities, *map(id, self._data), self._places and self._places.outputs.identity)
         """With the `fingerprint`, these tell whether another `Function` may stand in for this one."""
         stream = first.take(may_borrow=self._is_called_once)
         if isinstance(stream[0], bytes) and len(stream) == 1 and len(stream[0]) > _MAX_INLINE_BYTES:
@@ -280,6 +306,11 @@ class Function:
         self.code = sha256("\0".join(texts).encode()).hexdigest()
         """Equal for functions with the same source, whatever their variables hold."""
 
+    @property
+    def captured(self) -> Capture:
+        """The function and its variables as they were sent, without any call's arguments."""
+        return self._stages[0].capture
+
     def _stage(self, captured: Capture, stream: Sequence[bytes | InMemory]) -> _Stage:
         packages = captured.packages
         wanted = packages.wanted(self._runtime or NATIVE, self._cause) if packages.is_native else None
@@ -294,9 +325,22 @@ class Function:
 
     def wanted(self, item: bytes | None) -> Wanted | None:
         """Return what an encoded call, or else the function alone, asks of an environment. None is for the sandbox."""
+        if self._late_wanted is not None:
+            return self._late_wanted
         if item is None or item[0]:
             return self._stages[0].wanted
         return self._stages[stages_of(item) - 1].wanted or (self._for_arrays() if item[1] else None)
+
+    def successor_after(self, error: Exception | None) -> "Function | None":
+        """Return the function with which to repeat a call that has raised this in the sandbox, if any."""
+        wanted = wanted_after(error, self._stages[-1].capture.packages)
+        return self.natively(wanted) if wanted and self._runtime is None and self._late_wanted is None else None
+
+    def natively(self, wanted: Wanted) -> "Function":
+        """Return a copy that runs the same encoded calls in an environment."""
+        native = copy(self)
+        vars(native).update(_late_wanted=wanted, successor=None, _has_arrays=True)  # later calls may bring the first
+        return native
 
     def route(self, args: tuple[Any, ...], kwargs: Mapping[str, Any] | None = None) -> tuple["Function", bytes]:
         """Like `encode`, but a call that the sandbox cannot run goes to another `Function`. Return that one too."""
@@ -434,9 +478,16 @@ class Function:
             *(name for name in self._first_imports if re.split("[.:]", name)[0] in packages.modules),
         ]
         # Imports that are made ahead would see neither the task's files, nor a variable that the function sets.
-        if ahead and not (packages.is_native or self._files or last.capture.mentions.has_name("environ", "putenv")):
+        is_native = packages.is_native or self._late_wanted
+        if ahead and not (is_native or self._files or last.capture.mentions.has_name("environ", "putenv")):
             variables[IMPORTS] = " ".join(ahead)
         return variables
+
+    def _with_known_uploads(self, program: Program) -> Program:
+        """Use the last task's uploads where sizes and times are the same, so that a map reads its files only once."""
+        program = program.with_files(lambda file: next(filter(file.is_listed_like, self._uploads), file))
+        self._uploads = program.files
+        return program
 
     def batch(
         self,
@@ -446,6 +497,7 @@ class Function:
         stop_after_bytes: int | None = None,
         salt: int | None = None,
         is_resident: bool = False,
+        has_run: bool = False,
         **limits: Any,
     ) -> Batch:
         """Return the task that makes these calls. `limits` are those of a `Program`.
@@ -453,9 +505,10 @@ class Function:
         stop_after_fuel, stop_after_bytes: The task leaves the remaining calls out once it has used or written so much.
         salt: What its random numbers follow from, besides the calls. None gives each task its own, and today's date.
         is_resident: The program makes none of these calls, but waits for such as these in a channel.
+        has_run: It is only to read a result, whatever has become of the user's files.
         """
         stages = self._stages[: max(map(stages_of, items), default=1)]
-        wanted = stages[-1].wanted or next(filter(None, map(self.wanted, items)), None)
+        wanted = self._late_wanted or stages[-1].wanted or next(filter(None, map(self.wanted, items)), None)
         calls, is_native = len(items), wanted is not None
         names = [*_PARTS, "science", "tables"] if is_native else [*_PARTS]
         if self._has_arrays or is_resident:  # a later call of a channel may bring the first array
@@ -470,6 +523,11 @@ class Function:
         if is_resident or common or own or any(b"guest.classes" in each for each in pieces):  # as a pickle names it
             names.append("classes")
         choices = dict(self._places.choices) if self._places else {}
+        # Without calls it only gives a map its name, which must stay the same while the outputs fill.
+        has_outputs = "outputs" in choices and bool(items) and not has_run
+        if self._places and has_outputs:
+            choices = self._places.choices_with_stand_ins()
+            names.append("outputs")
         if common or own or choices:
             names.append("files")
         if self._unpickle:
@@ -484,7 +542,7 @@ class Function:
             list(map(bytes, items)),
             stop_ns,
             stop_after_bytes or 0,
-            calls > 1 and self._writes_to_variables,
+            calls > 1 and (has_outputs or self._writes_to_variables),  # a call that was made again would append twice
             choices,
         )
         packages = stages[-1].capture.packages.modules
@@ -492,14 +550,20 @@ class Function:
             source_of("boot"),
             _pickled(part("calls", is_native=is_native), given),
             env=self._variables(stages[-1]),
-            files=self._places.files if self._places else (),
+            files=self._places.files if self._places and not has_run else (),
             name=self.name,
             runtime=PYTHON,
             **limits,
         )
+        if self._places and not has_run:
+            program = self._with_known_uploads(program)
+        if self._places and has_outputs:
+            for content, paths in (STAND_IN, self._places.outputs.stand_ins), (b"", self._places.outputs.empty_files):
+                program.attach([LocalFile.of_bytes(content)] if paths else [], paths)
+        uploads = stages[-1].capture.packages.natively().uploads() if self._late_wanted else stages[-1].uploads
         values = [*common, *(value for each in own for value in each)]
-        room = MAX_FILES - len(program.files) - len(stages[-1].uploads)
-        program.attach([*stages[-1].uploads, *(uploads_of(values, room) if values else ())])
+        room = MAX_FILES - len(program.files) - len(uploads)
+        program.attach([*uploads, *(uploads_of(values, room) if values else ())])
         program.loaded_bytes = sum(map(len, common)) + min((sum(map(len, each)) for each in own), default=0)
         program.start_fuel = import_fuel(stages[-1].uploads)
         program.salt = secrets.randbits(64) if salt is None else salt
@@ -634,7 +698,12 @@ def single_call(
     captured, item = captured.route(args, kwargs)
     batch = captured.batch([item], **options)
     batch.program.chosen_runtime = asked
-    return batch
+
+    def native_repeat(outcome: Outcome) -> Batch | None:
+        successor = captured.successor_after(outcome.error)
+        return None if successor is None else successor.batch([item], **options)
+
+    return batch._replace(native_repeat=native_repeat)
 
 
 def _check_arguments(

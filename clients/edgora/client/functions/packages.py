@@ -85,6 +85,17 @@ class Packages:
         other.imported = dict(self.imported)
         return other
 
+    def natively(self) -> "Packages":
+        """Return a copy for a native environment."""
+        other = self.copy()
+        other.is_native = True
+        return other
+
+    def path_of(self, name: str) -> Path | None:
+        """Return the user's copy of a file that is sent, given its path below `FOLDER`."""
+        found = (package.files.get(name) for package in self._packages.values())
+        return next((path for path in found if isinstance(path, Path)), None)
+
     def add_module(self, module: str, user: str, names: tuple[str, ...] = ()) -> None:
         """Add the package of an installed module, and what that requires. Raises Refused if it cannot run.
 
@@ -198,7 +209,8 @@ def _packed(files: Mapping[str, Path | bytes]) -> LocalFile:
     """To list thousands of files anew would take most of a call's time."""
     known = _packs.get(key := tuple(files.items()))
     if known is None or known.has_changed():
-        known = _packs[key] = LocalFile.pack({f"{FOLDER}/{name}": source for name, source in files.items()})
+        sources = {f"{FOLDER}/{name}": source for name, source in files.items()}
+        known = _packs[key] = LocalFile(sources, trusts_times=True)
     return known
 
 

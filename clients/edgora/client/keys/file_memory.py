@@ -1,11 +1,11 @@
-"""What a client remembers of its files, so that an unchanged one is neither read nor uploaded again.
+"""What a client remembers of its files, so that an unchanged one is neither encrypted nor uploaded again.
 
 Two kinds of note, each a small file of mode 0600 that is named by a hash:
 
-    fingerprint (names, sizes and times of the local files)  ->  digest of the content
+    fingerprint (names, times and checksum of local files)   ->  digest of the content
     digest of the content                                    ->  key and manifest
 
-A file that was only touched or copied is read again, and then found by its content. Other content gets another key, so
+A file that was only touched or copied is hashed again, and then found by its content. Other content gets another key, so
 a server that could read the old version cannot read the new one. A lost note costs an upload and nothing else.
 """
 

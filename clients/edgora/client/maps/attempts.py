@@ -23,6 +23,7 @@ from edgora.client.account.session import (
 from edgora.client.account.session import task as task_state
 from edgora.client.keys.trust import hex0x, newest_epoch
 from edgora.client.maps import spot_checks
+from edgora.client.maps.calls import CallWork
 from edgora.client.maps.memory import ResultFolder, units_field
 from edgora.client.maps.schedule import Attempt, Ending, Seen
 from edgora.client.maps.spot_checks import SpotCheck
@@ -521,6 +522,8 @@ class Attempts:
         elif attempt.is_wanted:
             read = partial(self._read, attempt, ticket, delivery, ending)
             ending = read() if is_last and item_bytes <= _LARGE_ITEM_BYTES else (yield InThread(read))
+            if isinstance(self.work, CallWork) and ticket.offer.runtime_kind.is_repeatable:
+                ending = ending._replace(repeats=(yield from self.work.native_repeats(attempt.units, ending.outcomes)))
         if ticket.offer.runtime_kind.is_paid_by_time:
             yield from self._note_time(ticket, delivery, ending)
         return Ended(attempt, (yield Now()), ending, ticket, delivery)

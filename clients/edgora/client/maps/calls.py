@@ -1,14 +1,16 @@
 """A map of a Python function: one call for each item."""
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
+from functools import partial
 from hashlib import sha256
 from typing import Any, NamedTuple
 
 from edgora.client.account.session import Session
 from edgora.client.functions.calls import CALL_MARK, Batch, Function, Outcome, size_of
+from edgora.client.functions.late_imports import note_not_repeated
 from edgora.client.maps.sizing import Declared, Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed, only
-from edgora.client.network.steps import Flow
+from edgora.client.network.steps import Flow, InThread
 from edgora.client.programs.environments import Wanted
 from edgora.client.programs.ladder import LONG_OUTPUT, AttemptLimits
 from edgora.client.programs.plans import plan_within
@@ -17,7 +19,7 @@ from edgora.client.programs.results import ProgramFailed, result_of
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
-from edgora.wire.errors import Refused
+from edgora.wire.errors import NoLiveRuntime, Refused
 
 __all__ = ["Call", "CallWork", "FunctionWork"]
 
@@ -82,6 +84,8 @@ class CallWork:
             return Unit(unit.place, error, 0, bytes(32), group=None)
 
     def _unit(self, index: int, call: Call) -> Unit:
+        if call.function.successor is not None:
+            call = call._replace(function=call.function.successor)
         function, arguments = call
         wanted, digest = _plan_key(function, arguments), sha256(arguments).digest()
         kind = function.name if wanted is None else f"{function.name} {hash(wanted)}"
@@ -116,7 +120,10 @@ class CallWork:
         work, program = self._plans[_plan_key(*units[0].payload)]
         try:
             work.checked(program, ticket, delivery)
-            batch: Batch = units[0].payload.function.batch([unit.payload.arguments for unit in units])
+            function: Function = units[0].payload.function
+            if not (work.plan.environment or ticket.offer.runtime_kind.is_repeatable):  # an interrupted run's repeat
+                function = function.natively(Wanted())
+            batch = function.batch([unit.payload.arguments for unit in units], has_run=True)
             return batch.outcomes(result_of(ticket, delivery))
         except (TaskFailed, ProgramFailed) as error:
             failed = error if isinstance(error, TaskFailed) else TaskFailed(error)
@@ -124,6 +131,26 @@ class CallWork:
             if marks and failed.met in {"fuel", None}:  # memory and output are used up by all calls together
                 failed.culprit = min(int(marks[-1]), len(units) - 1)
             raise failed from None
+
+    def native_repeats(self, units: Sequence[Unit], outcomes: Sequence[Outcome]) -> Flow[Sequence[Unit]]:
+        """Return the units to run in place of these, if a library has imported what the sandbox lacks. Else nothing.
+
+        The whole task is repeated, because its files cannot be told apart by call. Later calls go straight there.
+        """
+        function, arguments = units[0].payload
+        errors = [each.error for each in outcomes if isinstance(each.error, ImportError)]
+        for error in {str(each): each for each in errors}.values():
+            if successor := (yield InThread(partial(function.successor_after, error))):
+                try:
+                    if function.successor is None:
+                        yield from self._plan_for(successor, [arguments])
+                        function.successor = successor
+                    return [self._unit(unit.place.item, unit.payload) for unit in units]
+                except (Refused, NoLiveRuntime) as refusal:
+                    for each in errors:
+                        note_not_repeated(each, refusal)
+                    break
+        return ()
 
     def value(self, outcomes: Sequence[Outcome | Exception]) -> Any:
         return only(outcomes).unwrap()
@@ -142,6 +169,12 @@ class FunctionWork(CallWork):
     def open(self, session: Session, _first: Any, /) -> Flow[None]:
         self._session = session
         yield from self._plan_for(self._function, [])
+
+    def value(self, outcomes: Sequence[Outcome | Exception]) -> Any:
+        error = only(outcomes).error
+        if self.is_channel and error is not None and self._function.successor_after(error):
+            error.add_note('fix: the sandbox lacks this module; open the channel with runtime="native"')
+        return super().value(outcomes)
 
     def read(self, args: tuple[Any, ...], kwargs: Mapping[str, Any] | None = None) -> Call | Exception:
         """Return an item with the arguments as they are now. If they cannot be sent, `units` raises why."""

@@ -27,6 +27,7 @@ class ModuleWork(ProgramWork):
     surcharge = START_FUEL
 
     def __init__(self, program: Program, *, inline: bool = False) -> None:
+        program = program.current() if program.may_change else program
         self._program, self._inline = program, inline
         self.name, self.fingerprint = program.name, f"{program.fingerprint()} {program.verify}"
         self.may_repeat = may_repeat(program.patience_ms, lock=program.lock)

@@ -128,6 +128,8 @@ class Ending(NamedTuple):
     """The most that it can cost, fees included."""
     culprit: int | None = None
     """The place of the unit at fault among several, if that is known."""
+    repeats: Sequence[Unit] = ()
+    """The same work for another runtime, which is to take the place of its units. Its outcomes are then dropped."""
 
 
 class Seen(NamedTuple):
@@ -455,6 +457,10 @@ class Schedule:
                 return 0
             return self._finish(span.start, [ending.failure] * len(units), 0)
         self._drop_rivals(span)
+        if ending.repeats:
+            self._units.update(enumerate(ending.repeats, span.start))
+            self._requeue(_Span(span.start, span.end))
+            return 0
         sizer = self._sizer(units[0])
         if ending.needs is not None and (ending.outcomes or ending.met):
             # Output beyond the limit is the executor's word. It would make tasks small, and each pays for its start.

@@ -64,6 +64,10 @@ class ModelProgram(Program):
     def _runtime_for(self, _module: AnyPath | bytes, _named: str | None) -> str:
         return ONNX if self._class is None else self._class.runtime
 
+    def current(self) -> "ModelProgram":
+        """A model stays the one that was opened and checked. `Caller.has_changed` says when to open it anew."""
+        return self
+
     def on(self, arrays: Arrays, outputs: Sequence[str] = ()) -> "ModelProgram":
         """Raises Refused if the arrays are too large."""
         other, packed = copy(self), pack(arrays)

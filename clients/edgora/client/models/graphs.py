@@ -178,7 +178,7 @@ def without_zipmap(path: Path) -> bytes | None:
 
 def _version(path: Path) -> bytes | None:
     try:
-        return LocalFile.open(path).fingerprint
+        return LocalFile.open(path).stamp
     except Refused:
         return None
 

@@ -1,7 +1,7 @@
 """A program of the user's own with its arguments, files and limits. All that can be checked offline is checked here."""
 
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
 from hashlib import sha256
 from importlib.util import decode_source
@@ -11,6 +11,8 @@ from weakref import WeakKeyDictionary
 from edgora.client.account.orders import Price, exact_limit
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.files import LocalFile
+from edgora.client.files.databases import is_journal
+from edgora.client.files.local import Databases
 from edgora.client.keys.trust import hex0x
 from edgora.client.programs.environments import Wanted, checked_cores
 from edgora.client.programs.history import Entries, Known, known_needs
@@ -147,8 +149,11 @@ class Program:
         """What the first attempt gets besides its usual fuel."""
         self._checked: object = None
         self.stdin = _open_stdin(stdin)
+        self._stdin_path = _regular_file(stdin)
         mentioned = "\0".join((*self.args, *self.env))
-        self._named = _open_files(private, mentioned, public=False) + _open_files(public, mentioned, public=True)
+        databases: Databases = "all" if self.runtime == PYTHON else "open"
+        self._named = _open_files(private, mentioned, databases, public=False)
+        self._named += _open_files(public, mentioned, databases, public=True)
         self.files = tuple(file for _, file in self._named)
         """What is uploaded. If stdin travels as a file, it is the last."""
         if isinstance(self.stdin, LocalFile):
@@ -196,13 +201,32 @@ class Program:
             )
             raise TooLarge(detail, field="memory", fix=fix)
 
-    def attach(self, uploads: Sequence[LocalFile]) -> None:
-        """Add files that are already packed under their names in the sandbox. Raises Refused."""
+    def attach(self, uploads: Sequence[LocalFile], names: Sequence[str] = ("",)) -> None:
+        """Add files that are already packed under their names in the sandbox, or one with `names`. Raises Refused."""
         if uploads:
             self.files = (*self.files[: len(self._named)], *uploads, *self.files[len(self._named) :])
-            self._named += [(("",), upload) for upload in uploads]
+            self._named += [(names, upload) for upload in uploads]
             self._check_files()
             self.plaintext()  # raises Refused for a name that is taken
+
+    @property
+    def may_change(self) -> bool:
+        """Whether it is given files from the user's disk."""
+        return self._stdin_path is not None or any(file.may_change for file in self.files)
+
+    def current(self) -> "Program":
+        """Return it with its files as they are now. This reads them. Raises Refused."""
+        is_read_already = self._stdin_path is not None and isinstance(self.stdin, bytes) and self._stdin_path.exists()
+        return (self.given(self._stdin_path) if is_read_already else self).with_files(LocalFile.current)
+
+    def with_files(self, replacement: Callable[[LocalFile], LocalFile]) -> "Program":
+        """Return a copy that has another upload in the place of each. Raises Refused."""
+        other = copy(self)
+        other.files = tuple(map(replacement, self.files))
+        other.stdin = other.files[-1] if isinstance(self.stdin, LocalFile) else self.stdin
+        other._named = [(names, other.files[at]) for at, (names, _) in enumerate(self._named)]  # noqa: SLF001 - of the same class
+        other._check_files()  # noqa: SLF001 - of the same class
+        return other
 
     def run_natively(self, wanted: Wanted) -> None:
         """Have a Python program run in an environment. What it has needed in the sandbox says nothing there."""
@@ -237,6 +261,7 @@ class Program:
         other.args += tuple(map(str, args))
         if stdin is not None:
             other.stdin = _open_stdin(stdin, MAX_INPUT // 2 if inline else _MAX_INLINE_STDIN)
+            other._stdin_path = _regular_file(stdin)  # noqa: SLF001 - of the same class
             other.files = tuple(file for _, file in self._named)
             if isinstance(other.stdin, LocalFile):
                 other.files += (other.stdin,)
@@ -345,6 +370,10 @@ def _variable(name: str, value: str) -> str:
     return f"{name}={value}"
 
 
+def _regular_file(stdin: os.PathLike[str] | bytes) -> Path | None:
+    return Path(stdin).absolute() if isinstance(stdin, os.PathLike) and Path(stdin).is_file() else None
+
+
 def _open_stdin(stdin: os.PathLike[str] | bytes, inline_bytes: int = _MAX_INLINE_STDIN) -> bytes | LocalFile:
     if isinstance(stdin, str):
         raise Refused("stdin is a str", field="stdin", fix="give text.encode(), or Path(name) for a file")
@@ -374,7 +403,9 @@ def _inside(argument: str, files: _Listed) -> str:
     return argument
 
 
-def _open_files(files: _Listed, mentioned: str, *, public: bool) -> list[tuple[Sequence[str], LocalFile]]:
+def _open_files(
+    files: _Listed, mentioned: str, databases: Databases, *, public: bool
+) -> list[tuple[Sequence[str], LocalFile]]:
     """Return each upload with the names under which the program sees it.
 
     Each path is an upload of its own, so that other tasks can use it. If there are too many, the smallest share one.
@@ -382,7 +413,9 @@ def _open_files(files: _Listed, mentioned: str, *, public: bool) -> list[tuple[S
     named: dict[Path, list[str]] = {}
     for name, path in files:
         named.setdefault(path, []).extend(_names_of(path, mentioned) if name is None else [_plain_name(PurePath(name))])
-    opened = [(names, path, LocalFile.open(path, public=public)) for path, names in named.items()]
+    # The copy of a database has what its journal holds.
+    merged = {path for path in named if is_journal(path) and Path(str(path).rpartition("-")[0]) in named}
+    opened = [(named[path], path, LocalFile.open(path, public, databases)) for path in named if path not in merged]
     most = (MAX_FILES - 1) // 2  # private and public files, and stdin
     if len(opened) <= most:
         return [(names, file) for names, _, file in opened]
@@ -392,7 +425,10 @@ def _open_files(files: _Listed, mentioned: str, *, public: bool) -> list[tuple[S
         for name in names:
             if rest.setdefault(name, path) != path:
                 raise Refused(f"{rest[name]!s} and {path} would both be {name}", field="files", fix="give each a name")
-    return [*((names, file) for names, _, file in opened[: most - 1]), (("",), LocalFile.pack(rest, public=public))]
+    return [
+        *((names, file) for names, _, file in opened[: most - 1]),
+        (("",), LocalFile(rest, public=public, databases=databases)),
+    ]
 
 
 def _names_of(path: Path, mentioned: str) -> Sequence[str]:

@@ -6,7 +6,7 @@ import io
 import os
 from typing import Any
 
-from edgora.client.functions.guest.calls import choices
+from edgora.client.functions.guest.calls import choices, part
 
 MOVED = ".edgora/written"
 """Servers return nothing below /tmp, so what the caller may want from there is moved to this folder."""
@@ -55,9 +55,13 @@ def prepare() -> None:
         os.makedirs(folder or ".", exist_ok=True)
     os.chdir(choices["root"] + choices["folders"][0])
     _given.update(_versions())
+    if "outputs" in choices:
+        choices["watcher"] = part("outputs").Watcher()
 
 
 def collect() -> None:
+    if "watcher" in choices:
+        choices["watched"] += [name for name in choices["watcher"].finish() if name.startswith("tmp/")]
     for path, version in _versions().items():
         if _given.get(path) != version:
             target = f"{choices['root']}{MOVED}/{path.removeprefix(choices['root'])}"
