@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
+from edgora.client.channels.differences import Differences
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.functions.calls import Outcome, fix_shown
 from edgora.client.maps.calls import FunctionWork
@@ -23,6 +24,7 @@ MAX_UNDER_WAY = 256
 
 class ChannelBase:
     def __init__(self, calls: Dispatcher, open_channels: set[Any]) -> None:
+        self._differences = Differences(calls.work)
         self._open_channels = open_channels
         open_channels.add(self)
         self._calls, self.work = calls, calls.work
@@ -60,6 +62,9 @@ class ChannelBase:
         work = self.work
         return list(work.units(0, item, kwargs) if isinstance(work, FunctionWork) else work.units(0, item))
 
+    def _unwrap(self, outcomes: Sequence[Any]) -> Any:
+        return self.work.value([self._differences.after_call(outcome) for outcome in outcomes])
+
     def _save_proof(self, path: str | os.PathLike[str] | None) -> Path:
         first = b"".join(self.tasks[:1]).hex()[:8]
         return self._calls.checks.proof.save(Path(path or f"channel-{first}.proof.json"))
@@ -75,6 +80,7 @@ class AsyncChannel(ChannelBase):
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         """Return what to await. For a generator, return what to iterate over with `async for`."""
+        self._differences.before_call()
         item = self.work.read(args, kwargs) if isinstance(self.work, FunctionWork) else self._item(args, kwargs)
         return (self._values if self._yields else self._value)(item, kwargs)
 
@@ -88,7 +94,7 @@ class AsyncChannel(ChannelBase):
             async with self._under_way:
                 encode = partial(self._units, item, kwargs)
                 units = await asyncio.to_thread(encode) if self.work.reads_files else encode()
-                return self.work.value(await self._calls.call(units, on_piece))
+                return self._unwrap(await self._calls.call(units, on_piece))
 
     @contextmanager
     def _counted(self) -> Iterator[None]:
@@ -107,7 +113,7 @@ class AsyncChannel(ChannelBase):
         whole.add_done_callback(lambda _: pieces.put_nowait(None))
         try:
             while (piece := await pieces.get()) is not None:
-                yield piece.unwrap()
+                yield self._differences.after_call(piece).unwrap()
             await whole
         finally:
             if not whole.cancel() and not whole.cancelled():
@@ -134,6 +140,8 @@ class AsyncChannel(ChannelBase):
             await self._calls.close(is_interrupted=is_interrupted)
         finally:  # not earlier, so that a client which closes meanwhile waits for its checks
             self._open_channels.discard(self)
+        if not is_interrupted:
+            self._differences.after_close()
 
     async def __aenter__(self) -> Self:
         return self

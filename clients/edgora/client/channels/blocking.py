@@ -72,7 +72,7 @@ class Channel(ChannelBase):
         if self._yields:
             return self._values(args, kwargs)
         with fix_shown():
-            return self.work.value(_awaited(self._send(args, kwargs, self._calls.call)))
+            return self._unwrap(_awaited(self._send(args, kwargs, self._calls.call)))
 
     def submit(self, /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Send a call, and return the future of its answer. It waits only while 256 others are under way."""
@@ -80,7 +80,7 @@ class Channel(ChannelBase):
             raise Refused(f"{self.work.name} is a generator", field="function", fix="iterate over what a call returns")
 
         async def value(units: Sequence[Unit]) -> Any:
-            return self.work.value(await self._calls.call(units))
+            return self._unwrap(await self._calls.call(units))
 
         return self._send(args, kwargs, value)
 
@@ -127,6 +127,8 @@ class Channel(ChannelBase):
             finally:
                 self._has_stopped = True
                 self._loop.stop()
+            if not is_interrupted:
+                self._differences.after_close()
 
     def __enter__(self) -> Self:
         return self
@@ -141,6 +143,7 @@ class Channel(ChannelBase):
     def _send(
         self, args: tuple[Any, ...], kwargs: Mapping[str, Any], call: Callable[[Sequence[Unit]], Coroutine[Any, Any, T]]
     ) -> Future[T]:
+        self._differences.before_call()
         item = self._item(args, kwargs)
         if not self._calls.is_open:
             _awaited(self._start(partial(self._calls.open, item)))
@@ -156,8 +159,8 @@ class Channel(ChannelBase):
         whole.add_done_callback(lambda _: pieces.put(None))
         try:
             while (piece := pieces.get()) is not None:
-                yield piece.unwrap()
-            self.work.value(whole.result())
+                yield self._differences.after_call(piece).unwrap()
+            self._unwrap(whole.result())
         finally:
             whole.cancel()
 

@@ -15,14 +15,14 @@ import random
 import re
 import sys
 from collections import defaultdict, deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, is_dataclass
 from datetime import date
 from enum import Enum
 from importlib import import_module
 from importlib.util import resolve_name
-from operator import attrgetter
+from operator import attrgetter, getitem
 from pathlib import Path, PurePath
 from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType, SimpleNamespace, UnionType
 from typing import Any
@@ -38,7 +38,7 @@ from edgora.client.functions.classes import (
     reduce_class,
     registrations,
 )
-from edgora.client.functions.guest import calls, classes, pickles
+from edgora.client.functions.guest import calls, classes, pickles, states
 from edgora.client.functions.guest.instances import fields_of
 from edgora.client.functions.handed import Handed, is_of_sklearn
 from edgora.client.functions.imports import (
@@ -51,16 +51,17 @@ from edgora.client.functions.imports import (
     not_installed,
     origin_of,
 )
-from edgora.client.functions.opaque import Opaque
+from edgora.client.functions.opaque import Opaque, part_of
 from edgora.client.functions.packages import Packages
 from edgora.client.functions.reducers import Call, by_name, needs_taking_apart, reduce_instance, reduce_known
 from edgora.client.functions.science.sending import (
     changed_numpy_settings,
     is_generator,
     library_settings,
+    plot_settings,
     reduce_native,
 )
-from edgora.client.functions.settings import assigned_settings, known_settings, seeds_random
+from edgora.client.functions.settings import assigned_settings, known_settings, seeds_random, unsent_settings
 from edgora.client.functions.sharing import SentObjects
 from edgora.client.functions.sources import Definition, Source, definition_of, with_callers_maxsize, without_salted_hash
 from edgora.client.functions.surroundings import check_surroundings, warn
@@ -199,6 +200,7 @@ class Capture(pickle.Pickler):
         self._unchanged: set[int] = set()
         self._is_taken_apart: dict[type, bool] = {}
         self._user = ""
+        self._value: object = None
         self._has_shared_memory = False
 
     def take(self, *, is_inline: bool = False, may_borrow: bool = False) -> list[bytes | InMemory]:
@@ -219,6 +221,7 @@ class Capture(pickle.Pickler):
         self, value: object, label: str, data: tuple[object, ...] = (), apart: Sequence[object] = ()
     ) -> "Capture":
         if not self.streams:  # the function itself, which the guest only calls
+            self._value = value
             self.handed.note_variable("", value.func if isinstance(value, functools.partial) else value)
         for each in apart:
             self._dump((each,), f"an argument of {label}" if data else label)
@@ -229,7 +232,9 @@ class Capture(pickle.Pickler):
             extras = {name: extra for name, extra in self._extras() if name not in self._sent.extras}
             self._sent.extras.update(extras)
             for name, extra in extras.items():
-                if isinstance(name, str) or self._can_send(extra):  # a setting must go
+                if extra.function is classes.refill and not self._can_send(extra, may_add_packages=True):
+                    warn(f"your change to {name} cannot be sent; make it inside the function")
+                elif isinstance(name, str) or self._can_send(extra):  # a setting must go
                     self._dump_with_variables((calls.same, _IMPORTED, extra), name if isinstance(name, str) else label)
             if not extras:
                 self._check(label)
@@ -245,20 +250,29 @@ class Capture(pickle.Pickler):
         self.clear_memo()
         return self.streams[-1]
 
+    def variables(self) -> Iterator[tuple[str, Callable[[], object]]]:
+        """Yield a label for each variable that went with the function, and what reads its present value at home."""
+        homes = {id(home): home for home in self._sent.homes.values()}
+        for key, name in sorted(self._sent.variables):
+            yield f"the variable {name}", functools.partial(homes[key].variables.get, name)
+        for definition, _ in self._sent.definitions:
+            yield from states.variables_of(definition)
+        if states.changeable([self._value]):
+            yield states.FIXED, lambda: self._value
+
     def _dump_with_variables(self, value: object, label: str) -> None:
         self._dump(value, label)
         while self._pending or self._add_attributes():
             variable = self._pending.popleft()
             self._dump(variable, label if variable[1] == _IMPORTED else f"the variable {variable[1]} of {label}")
 
-    def _can_send(self, value: object) -> bool:
-        """Whether a value can go along without another package."""
+    def _can_send(self, value: object, *, may_add_packages: bool = False) -> bool:
         trial = Capture(self, is_item=False, spares=self._spares)
         try:
             trial._dump_with_variables(value, "")
-        except Refused:
-            return False
-        return trial.packages.modules == self.packages.modules
+        except Refused as refusal:
+            return may_add_packages and isinstance(refusal, NeedsNative)
+        return may_add_packages or trial.packages.modules == self.packages.modules
 
     def _check(self, label: str) -> None:
         for name, refusal in self._sent.left_out.items():
@@ -271,6 +285,10 @@ class Capture(pickle.Pickler):
             warn(
                 f"{label} has arrays that share memory, and each arrives as a copy: a change to one will not show in the other"
             )
+        scripts = vars(sys.modules["__main__"]), *(home.variables for home in self._sent.homes.values())
+        for setter in sorted({name for each in scripts for name in unsent_settings(each, self.packages.modules)}):
+            if not self.mentions.has_call(setter.rpartition(".")[2]):
+                warn(f"{label} does not get what your script has set with {setter}; call that inside the function")
         draws = "random" in self.libraries and not self.mentions.has_call("seed", "Random")
         draws |= "numpy" in self.packages.modules and not self.mentions.has_call("seed", "default_rng", "RandomState")
         if draws and any(seeds_random(home.variables) for home in self._sent.homes.values()):
@@ -281,6 +299,7 @@ class Capture(pickle.Pickler):
         sent, libraries = self._sent, self.libraries | self.packages.modules
         yield from known_settings(libraries)
         yield from library_settings(self.packages.modules)
+        yield from plot_settings(self.packages.modules, self.mentions)
         for variables in (vars(sys.modules["__main__"]), *(home.variables for home in sent.homes.values())):
             yield from assigned_settings(variables, libraries)
         # A formula may name any imported module.
@@ -372,7 +391,10 @@ class Capture(pickle.Pickler):
     def _instance(self, value: Any) -> Any:
         kind: Any = type(value)
         if kind is Opaque:
-            _, data, own, modules = value.__reduce__()[1]
+            maker, fields = value.__reduce__()
+            if maker is part_of:  # pickle sends the group once, so its parts share their data in the guest too
+                return getitem, fields[1:]
+            _, data, own, modules = fields
             for module in modules:
                 self._need(module)
             return pickles.unpickled, (data, own)

@@ -16,7 +16,7 @@ __all__ = ["BYTECODE", "COMPILED", "Part", "part", "source_of"]
 
 Part = tuple[bytes, bytes, bytes]
 """The compressed source, the magic number of the bytecode, and the compressed bytecode. The last two may be empty."""
-COMPILED = ("calls", "values")
+COMPILED = ("calls", "channel", "states", "values")
 _FOLDER = resources.files("edgora.client.functions.guest")
 BYTECODE = _FOLDER / "bytecode.msgpack"
 """The last two fields of a `Part`, by the SHA-256 of its source. So bytecode of another source is never sent."""

@@ -4,13 +4,14 @@ import os
 import pickle
 from contextvars import ContextVar
 from copy import deepcopy
+from operator import getitem
 from pathlib import Path
 from typing import Any, NoReturn
 
 from edgora.client.functions.forms import UnusableAttribute
 from edgora.client.functions.guest.pickles import unpickled
 
-__all__ = ["Opaque"]
+__all__ = ["Opaque", "part_of"]
 
 _is_loading = ContextVar("is_loading", default=False)
 
@@ -18,11 +19,15 @@ _is_loading = ContextVar("is_loading", default=False)
 class Opaque:
     """A result, or a part of one, that is still pickled. A function that is given it gets the object itself."""
 
-    __slots__ = ("_data", "_modules", "_own", "type_name")
+    __slots__ = ("_data", "_group", "_modules", "_own", "_place", "_unclaimed", "type_name")
 
     def __init__(self, type_name: str, data: bytes, own: tuple[Any, ...] = (), modules: tuple[str, ...] = ()) -> None:
         # The pickle refers to the caller's `own` classes and functions by their places, and needs these `modules`.
         self._data, self._own, self._modules = data, own, modules
+        # Parts that share data are places in a group, which is the opaque tuple of them all.
+        self._group: Opaque | None = None
+        self._place = 0
+        self._unclaimed: dict[int, Any] = {}
         self.type_name = "".join(filter(str.isprintable, type_name[:200]))
         """The name of the object's class, by its server's word."""
 
@@ -30,7 +35,15 @@ class Opaque:
         """Unpickle the object, given `trust=True`. This lets the server that made it run any code on your machine."""
         if not trust:  # a server can put this in the place of any result, and Pillow calls `load()` of every image
             self()
-        return unpickled(self._data, self._own)
+        if self._group is None:
+            return unpickled(self._data, self._own)
+        # One unpickling serves each part once. So the parts share their data, and a second load gives a new object.
+        try:
+            return self._unclaimed.pop(self._place)
+        except KeyError:
+            parts = self._group.load(trust=True)
+        self._unclaimed.update({place: part for place, part in enumerate(parts) if place != self._place})
+        return parts[self._place]
 
     @staticmethod
     def load_all(value: Any) -> Any:
@@ -46,16 +59,24 @@ class Opaque:
 
         To store it without that risk, pickle the `Opaque` itself.
         """
-        Path(path).write_bytes(pickle.dumps(_Loaded(self._data, self._own)) if self._own else self._data)
+        loaded = _Loaded(unpickled, self._data, self._own) if self._own else _Loaded(pickle.loads, self._data)
+        if self._group is not None:
+            loaded = _Loaded(getitem, loaded, self._place)
+        Path(path).write_bytes(pickle.dumps(loaded) if self._own or self._group is not None else self._data)
 
     def __reduce__(self) -> tuple[Any, ...]:
+        if self._group is not None:
+            return part_of, (self.type_name, self._group, self._place)
         return Opaque, (self.type_name, self._data, self._own, self._modules)
 
-    def __deepcopy__(self, _memo: object) -> Any:
-        return self.load(trust=True) if _is_loading.get() else self
+    def __deepcopy__(self, _memo: dict[int, Any]) -> Any:
+        if not _is_loading.get():
+            return self
+        return self.load(trust=True) if self._group is None else deepcopy(self._group, _memo)[self._place]
 
     def __repr__(self) -> str:
-        return f"<opaque {self.type_name}, {len(self._data):,} bytes>"
+        unit = "bytes" if self._group is None else "shared bytes"
+        return f"<opaque {self.type_name}, {len(self._data):,} {unit}>"
 
     def __call__(self, *_args: object, **_kwargs: object) -> NoReturn:
         raise UnusableAttribute(
@@ -73,11 +94,21 @@ class Opaque:
         self()
 
 
+def part_of(type_name: str, group: Opaque, place: int) -> Opaque:
+    """Return one item of an opaque tuple. Pickles of such parts name this function, so it must stay where it is."""
+    maker, fields = group.__reduce__()
+    if maker is not Opaque:  # a server could chain them without end
+        raise TypeError("an opaque part inside another")
+    part = Opaque(type_name, *fields[1:])
+    part._group, part._place, part._unclaimed = group, place, group._unclaimed  # noqa: SLF001 - its second constructor
+    return part
+
+
 class _Loaded:
     """Is pickled as the object for which an `Opaque` stands."""
 
-    def __init__(self, *fields: object) -> None:
-        self._fields = fields
+    def __init__(self, maker: object, *fields: object) -> None:
+        self._maker, self._fields = maker, fields
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return unpickled, self._fields
+        return self._maker, self._fields

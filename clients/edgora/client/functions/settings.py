@@ -4,25 +4,50 @@ import ast
 import csv
 import decimal
 import linecache
+import re
 import sys
 import warnings
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, MutableMapping
 from contextlib import suppress
 from functools import lru_cache, partial, reduce
 from types import ModuleType
-from typing import Any
+from typing import Any, NamedTuple
 
+from edgora.client.functions.guest.classes import refill
 from edgora.client.functions.reducers import Call
+from edgora.client.functions.science.sending import is_rc_params
 from edgora.client.functions.surroundings import warn
 
-__all__ = ["assigned_settings", "known_settings", "seeds_random"]
+__all__ = ["assigned_settings", "known_settings", "seeds_random", "unsent_settings"]
 
 _LARGEST_INT = 2**31 - 1
 _MOST_DIGITS = 425_000_000
 """`decimal.MAX_PREC` and `decimal.MAX_EMAX` with 32 bits."""
 _USUAL_TRAPS = [decimal.DivisionByZero, decimal.InvalidOperation, decimal.Overflow]
 _DIALECT = ("delimiter", "doublequote", "escapechar", "lineterminator", "quotechar", "quoting", "skipinitialspace")
-_OF_THE_PROCESS = frozenset(("sys", "os"))
+_NOT_REPLAYED = frozenset(("sys", "os", "mpmath"))
+"""The first two belong to the process, and `known_settings` has the third."""
+_MUTATORS = frozenset(
+    ("update", "setdefault", "pop", "clear", "append", "extend", "insert", "remove", "add", "discard")
+)
+_SETTER = re.compile(r"\.((set|register|enable|disable)(_\w+)?|configure|config\.update|addfont)$")
+_SENT_SETTER = re.compile(
+    r"numpy\.set_printoptions|pandas\.set_\w+|sklearn\.set_config|torch\.set_(default_dtype|num_\w+)"
+    r"|seaborn\.set(_theme|_style|_context|_palette)?|matplotlib\.pyplot\.set_cmap"
+)
+"""`science.sending` reads what these have set, but for the number of threads, which a task's cores decide."""
+_Path = tuple[str, ...]
+
+
+class _Statements(NamedTuple):
+    """The dotted names in the top-level code of a module, by what it does with them."""
+
+    assigned: list[_Path]
+    indexed: list[_Path]
+    """An item of these is assigned or deleted."""
+    called: list[_Path]
+    aliases: list[tuple[str, str, _Path]]
+    """A variable with the module and the path that it stands for. Without a module, the path begins at a variable."""
 
 
 def known_settings(libraries: Collection[str]) -> Iterator[tuple[str, Call]]:
@@ -52,55 +77,103 @@ def known_settings(libraries: Collection[str]) -> Iterator[tuple[str, Call]]:
 
 def assigned_settings(variables: Mapping[str, Any], libraries: Collection[str]) -> Iterator[tuple[str, Call]]:
     """The same for what the top-level code of a module has assigned in libraries, as by `library.config.depth = 3`."""
-    for first, *between, last in _top_level(variables)[0]:
-        root = variables.get(first)
-        name = root.__name__ if isinstance(root, ModuleType) else root.__module__ if isinstance(root, type) else ""
+    code = _top_level(variables)
+    mutated = [path[:-1] for path in code.called if path[1:] and path[-1] in _MUTATORS]
+    for path in dict.fromkeys((*code.assigned, *code.indexed, *mutated)):
+        name, root, steps = _resolve(path, variables, code)
         library = name.partition(".")[0]
-        if library in libraries and library not in {*_OF_THE_PROCESS, "mpmath"}:
-            with suppress(AttributeError):  # that line has not run
-                value = reduce(getattr, (*between, last), root)
-                if callable(value) and getattr(value, "__module__", None) == variables.get("__name__"):
-                    warn(f"your own {'.'.join((first, *between, last))} is not sent; replace it inside the function")
-                    continue
-                owner = reduce(lambda outer, inner: Call(getattr, (outer, inner)), between, root)
-                yield ".".join((name, *between, last)), Call(setattr, (owner, last, value))
+        if not steps or library not in libraries or library in _NOT_REPLAYED:
+            continue
+        try:
+            value = reduce(getattr, steps, root)
+        except AttributeError:  # that line has not run
+            continue
+        if is_rc_params(value):
+            continue
+        owner = reduce(lambda outer, inner: Call(getattr, (outer, inner)), steps[:-1], root)
+        if callable(value) and getattr(value, "__module__", None) == variables.get("__name__"):
+            warn(f"your own {'.'.join(path)} is not sent; replace it inside the function")
+        elif path in code.assigned:
+            yield name, Call(setattr, (owner, steps[-1], value))
+        elif isinstance(value, MutableMapping | list | set):
+            plain = list if isinstance(value, list) else set if isinstance(value, set) else dict
+            yield f"the content of {name}", Call(refill, (Call(getattr, (owner, steps[-1])), plain(value)))
+        elif path in code.indexed:
+            warn(f"{name} is sent as a copy, which {library} may not read; change it inside the function")
+            yield name, Call(setattr, (owner, steps[-1], value))
+
+
+def unsent_settings(variables: Mapping[str, Any], packages: Collection[str]) -> Iterator[str]:
+    """Yield the functions of packages that top-level code calls, and that by their names set what is not sent."""
+    code = _top_level(variables) if packages else _statements("")
+    for path in set(code.called):
+        name, root, steps = _resolve(path, variables, code)
+        if name.partition(".")[0] in packages and _SETTER.search(name) and not _SENT_SETTER.fullmatch(name):
+            with suppress(AttributeError):  # that line has not run, or the name has a call in it
+                if not (path[-1] in _MUTATORS and isinstance(reduce(getattr, steps[:-1], root), MutableMapping)):
+                    reduce(getattr, steps, root)
+                    yield name
+
+
+def _resolve(path: _Path, variables: Mapping[str, Any], code: _Statements) -> tuple[str, Any, _Path]:
+    """Return the full name of a path, the module or class at which it begins, and the attributes from there on."""
+    root, steps = variables.get(path[0]), path[1:]
+    for alias, module, origin in () if isinstance(root, ModuleType | type) else code.aliases:
+        if alias == path[0]:
+            start, between = (sys.modules.get(module), origin) if module else (variables.get(origin[0]), origin[1:])
+            with suppress(AttributeError):
+                if isinstance(start, ModuleType | type) and reduce(getattr, between, start) is root:
+                    root, steps = start, (*between, *steps)
+                    break
+    if isinstance(root, type):
+        return ".".join((str(root.__module__), root.__name__, *steps)), root, steps
+    return ".".join((root.__name__, *steps)) if isinstance(root, ModuleType) else "", root, steps
 
 
 def seeds_random(variables: Mapping[str, Any]) -> bool:
     """Whether the top-level code of a module calls `random.seed`, or numpy's."""
     seed = sys.modules["random"].seed
-    for first, *rest in _top_level(variables)[1]:
+    for first, *rest in _top_level(variables).called:
         root = variables.get(first)
         if root is seed or rest == ["random", "seed"] or (root is sys.modules["random"] and rest == ["seed"]):
             return True
     return False
 
 
-_Paths = tuple[tuple[str, ...], ...]
-
-
-def _top_level(variables: Mapping[str, Any]) -> tuple[_Paths, _Paths]:
-    """Return the dotted names that are assigned, and those that are called. IPython keeps its cells in `_ih`."""
+def _top_level(variables: Mapping[str, Any]) -> _Statements:
+    """IPython keeps its cells in `_ih`."""
     texts = variables.get("_ih") or ["".join(linecache.getlines(variables.get("__file__") or ""))]
-    found = list(map(_statements, texts))
-    return tuple(path for each, _ in found for path in each), tuple(path for _, each in found for path in each)
+    fields = zip(*map(_statements, texts), strict=True)
+    return _Statements(*([entry for each in field for entry in each] for field in fields))
+
+
+def _path(node: ast.expr) -> _Path:
+    """Return a dotted name, up to its first index."""
+    return tuple(ast.unparse(node).partition("[")[0].split("."))
 
 
 @lru_cache(maxsize=1024)
-def _statements(text: str) -> tuple[_Paths, _Paths]:
-    assigned, called, pending = [], [], list[ast.AST]()
+def _statements(text: str) -> _Statements:
+    found, pending = _Statements([], [], [], []), list[ast.AST]()
     with suppress(SyntaxError, ValueError), warnings.catch_warnings(action="ignore"):
         pending.append(ast.parse(text))
     for node in pending:
-        if isinstance(node, ast.Attribute | ast.Subscript) and isinstance(node.ctx, ast.Store):
-            target: ast.expr = node
-            while isinstance(target, ast.Subscript):
-                target = target.value
-            if isinstance(target, ast.Attribute):
-                assigned.append(tuple(ast.unparse(target).split(".")))
-        elif isinstance(node, ast.Expr) and isinstance(node.value, ast.Call) and node.value.args:
-            called.append(tuple(ast.unparse(node.value.func).split(".")))
+        match node:
+            case ast.Attribute(ctx=ast.Store()):
+                (found.indexed if "[" in ast.unparse(node) else found.assigned).append(_path(node))
+            case ast.Subscript(ctx=ast.Store() | ast.Del()):
+                found.indexed.append(_path(node))
+            case ast.Expr(ast.Call(function, args, keywords)):
+                path = (
+                    (*_path(function.value), function.attr) if isinstance(function, ast.Attribute) else _path(function)
+                )
+                if args or keywords or path[-1] != "seed":  # a bare `seed()` fixes no numbers
+                    found.called.append(path)
+            case ast.ImportFrom(str(module), names, 0):
+                found.aliases.extend((each.asname or each.name, module, (each.name,)) for each in names)
+            case ast.Assign([ast.Name(alias)], ast.Attribute() as origin):
+                found.aliases.append((alias, "", _path(origin)))
         is_function = isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda)
         if not is_function or getattr(node, "name", "") == "main":
             pending += ast.iter_child_nodes(node)
-    return tuple(assigned), tuple(called)
+    return found

@@ -33,7 +33,7 @@ from edgora.client.functions.guest.objects import harmless
 from edgora.client.functions.guest.science import LIBRARIES
 from edgora.client.functions.guest.values import MAX_DEPTH
 from edgora.client.functions.handed import Handed, is_of_sklearn, parts_of
-from edgora.client.functions.opaque import Opaque
+from edgora.client.functions.opaque import Opaque, part_of
 from edgora.client.functions.science.estimators import check_estimator
 from edgora.client.functions.science.values import build, is_shareable, is_zone
 from edgora.client.functions.sharing import SentObjects
@@ -55,7 +55,7 @@ _STEPS_PER_PATTERN_LETTER, _STEPS_PER_WIDE_RANGE = 1000, 200_000
 _WIDE_RANGE = re.compile(r"-(\\[uUN]|[^\0-\xff])")
 _CHANGEABLE = {kind.__name__: kind for kind in (*instances.MUTABLE, Counter)}
 _HARMLESS = harmless()
-_HOLDERS = frozenset(("tuple", "set", "frozenset", "method", "builtins.slice", "collections.ChainMap"))
+_HOLDERS = frozenset(("tuple", "set", "frozenset", "method", "opaque part", "builtins.slice", "collections.ChainMap"))
 """These keep their fields as they are. All others copy from them."""
 _EXCEPTION_MODULES = frozenset(
     (
@@ -253,6 +253,8 @@ class _Reader:
                 return self._science(*fields)
             case "opaque":
                 return self._opaque(*fields)
+            case "opaque part":
+                return self._opaque_part(*fields)
             case "new":
                 return self._new(*fields)
             case "shared":
@@ -305,6 +307,12 @@ class _Reader:
         except Exception as error:  # it is paid for, and another call may still read it
             warn(f"{value!r} cannot be unpickled here: {error!r}")
             return value
+
+    def _opaque_part(self, name: str, group: Any, place: int) -> Any:
+        require(of(int, place) >= 0, "an opaque part without a place")
+        if self._sent.unpickle and type(group) is tuple:
+            return group[place]
+        return part_of(of(str, name), of(Opaque, group), place)
 
     def _science(self, name: str, *fields: Any) -> Any:
         value = self._noted(build(of(str, name), fields, self._allowance))

@@ -8,7 +8,9 @@ import io
 import os
 import pickle
 import sys
-from types import FunctionType
+from functools import partial
+from itertools import islice
+from types import FunctionType, ModuleType
 from typing import Any
 
 from edgora.client.functions.guest.calls import (
@@ -16,12 +18,19 @@ from edgora.client.functions.guest.calls import (
     answer,
     load_function,
     loaded,
+    made,
     output_of,
     part,
+    parts,
     referred,
     set_clock,
 )
 
+STATE_MARK = "\x1cchanged\x1c"
+"""At the end of a call's standard error, before the label of a state that the function has changed."""
+_SANDBOX_BYTES, _NATIVE_BYTES = 2**18, 2**22
+"""Of a larger variable, only the identity and the length are compared."""
+_BYTES_PER_CALL, _MAX_STRIDE = 256, 32
 _GENERATOR, _GROUP = 1, 2
 _NO_ARGUMENTS = pickle.dumps(((), {}))
 
@@ -33,13 +42,8 @@ def frame(outcome: Answer, *, more: bool) -> bytes:
     return more.to_bytes() + len(output).to_bytes(4) + output
 
 
-def write(outcome: Answer, *, more: bool) -> None:
-    os.write(1, frame(outcome, more=more))
-    if more:
-        os.fsync(1)
-
-
-def stream(call: Any, item: bytes) -> None:
+def stream(call: Any, item: bytes, reporter: "Reporter") -> Answer:
+    """Write what a generator yields, and return the answer that ends it."""
     running: list[Any] = []
 
     def step(*args: Any, **kwargs: Any) -> Any:
@@ -49,15 +53,18 @@ def stream(call: Any, item: bytes) -> None:
             return value
         return None
 
-    write(answer(step, item), more=bool(running))
+    outcome = answer(step, item)
     while running:
-        write(answer(step, _NO_ARGUMENTS), more=bool(running))
+        os.write(1, frame(reporter.marked(outcome), more=True))
+        os.fsync(1)
+        outcome = answer(step, _NO_ARGUMENTS)
+    return outcome
 
 
 class Given:
     """Calls the function, and watches what all calls are given alike: its object, its defaults and its fixed arguments.
 
-    Its global variables and its closure are not watched, because a channel may keep a cache there.
+    Its global variables and its closure are left to `Reporter`, because a channel may keep a cache there.
     """
 
     def __init__(self) -> None:
@@ -68,7 +75,7 @@ class Given:
         )
         self._arguments = self._noted([])
 
-    def _noted(self, values: list[Any]) -> tuple[list[Any], object]:
+    def _noted(self, values: list[Any]) -> tuple[list[Any], Any]:
         data = part("states").changeable(values) if values else []
         return data, data and part("states").checksum(data)
 
@@ -79,9 +86,101 @@ class Given:
     def has_changed(self) -> bool:
         return any(data and part("states").checksum(data) != before for data, before in (self._own, self._arguments))
 
+    def changed_label(self) -> str:
+        """Return what the function has changed of its own, if anything. What cannot be pickled only may have changed."""
+        (data, before), states = self._own, part("states")
+        if not (data and before[0]) or states.checksum(data) == before:
+            return ""
+        return f"a default of {self._call.__name__}" if type(self._call) is FunctionType else str(states.FIXED)
+
+
+class Variable:
+    """A variable that lasts as long as the pack. A cache is no change: a dict may gain keys, and None become a value."""
+
+    def __init__(self, label: str, read: Any) -> None:
+        self.label, self._read, self.due = label, read, 1
+        self._most_bytes = _NATIVE_BYTES if "science" in parts else _SANDBOX_BYTES
+        self._note(read())
+
+    def _note(self, value: Any) -> None:
+        self._value, self._length = value, _length(value)
+        self.size, self._sum = self._checksum(value)
+        if not self.size:
+            self._most_bytes = 0
+
+    def _checksum(self, value: Any) -> Any:
+        if not self._most_bytes or self._length > self._most_bytes // 4:
+            return 0, 0
+        if isinstance(value, dict):
+            value = [list(islice(view(value), self._length)) for view in (dict.keys, dict.values)]
+        return part("states").checksum([value], self._most_bytes)
+
+    def has_changed(self) -> bool:
+        value = self._read()
+        if self._value is not None:
+            if self._checksum(value) != (self.size, self._sum) if self.size else not _is_same(value, self._value):
+                return True
+            if _length(value) == self._length:
+                return False
+            if not isinstance(value, dict) or _length(value) < self._length:
+                return True
+        self._note(value)
+        return False
+
+
+def _length(value: Any) -> int:
+    return len(value) if isinstance(value, dict | list | set | bytearray) else 0
+
+
+def _is_same(value: object, before: object) -> bool:
+    """A function's defaults are read as a new pair each time."""
+    if value is not before and type(value) is tuple and type(before) is tuple:
+        return list(map(id, value)) == list(map(id, before))
+    return value is before
+
+
+class Reporter:
+    """Tells the caller, once in a pack, of a change that the channel will forget.
+
+    Variables are compared after 1, 2, 4, ... answers, and large ones more rarely. No clock decides that, because an audit
+    must give the same output.
+    """
+
+    def __init__(self) -> None:
+        self._count, self._has_told = 0, False
+        self.watch()
+
+    def watch(self) -> None:
+        """Note the variables of the function that was just loaded."""
+        found = []
+        for each in () if self._has_told else made.values():
+            if type(each) is ModuleType:
+                names = [name for name in vars(each) if not name.endswith("__") and name != "_edgora"]
+                found += [(f"the variable {name}", partial(vars(each).get, name)) for name in names]
+            elif isinstance(each, type | FunctionType):
+                found += part("states").variables_of(each)
+        code = type | FunctionType | ModuleType
+        self._variables = [Variable(label, read) for label, read in found if not isinstance(read(), code)]
+
+    def marked(self, outcome: Answer, changed: Given | None = None) -> Answer:
+        if self._has_told or not (label := (changed and changed.changed_label()) or self._changed_variable()):
+            return outcome
+        self._has_told, self._variables = True, []
+        out, err = outcome[3] or ("", "")
+        return *outcome[:3], [out, err + STATE_MARK + label], outcome[4]
+
+    def _changed_variable(self) -> str:
+        self._count = count = self._count + 1
+        for variable in self._variables if count.bit_count() == 1 or count % _MAX_STRIDE == 0 else ():
+            if variable.due <= count:
+                variable.due = count + variable.size // _BYTES_PER_CALL
+                if variable.has_changed():
+                    return variable.label
+        return ""
+
 
 def serve() -> None:
-    call = Given()
+    call, reporter = Given(), Reporter()
     # The real streams carry the calls and their answers.
     vars(sys).update(stdin=io.StringIO(), __stdout__=sys.stdout)
     while True:
@@ -90,11 +189,13 @@ def serve() -> None:
         frames, is_group = [], given[0] == _GROUP
         for item in pickle.loads(given[7:]) if is_group else (given[7:],):  # noqa: S301 - from the task's owner
             if given[0] == _GENERATOR and callable(loaded[0]):
-                stream(call, item)
+                outcome = stream(call, item, reporter)
             else:
-                frames.append(frame(answer(call if callable(loaded[0]) else loaded[0], item), more=is_group))
-            if call.has_changed():
+                outcome = answer(call if callable(loaded[0]) else loaded[0], item)
+            has_changed = call.has_changed()
+            frames.append(frame(reporter.marked(outcome, call if has_changed else None), more=is_group))
+            if has_changed:
                 load_function()
                 call = Given()
-        if frames:
-            os.write(1, b"".join(frames))
+                reporter.watch()
+        os.write(1, b"".join(frames))

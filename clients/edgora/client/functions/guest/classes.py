@@ -167,3 +167,20 @@ def bound(function: Any, owner: object) -> Any:
 
 def read_only(mapping: dict[Any, Any]) -> Any:
     return types.MappingProxyType(mapping)
+
+
+def refill(target: Any, content: Any) -> None:
+    """Give a library's mapping, list or set the caller's content. Its other modules may hold it under their own names."""
+    if type(content) is list:
+        target[:] = content
+    elif type(content) is set:
+        target.clear()
+        target.update(content)
+    else:
+        for key in [key for key in target if key not in content]:
+            del target[key]
+        for key, value in content.items():
+            if type(value) in {dict, list, set} and type(target.get(key)) is type(value):
+                refill(target[key], value.copy())
+            else:
+                target[key] = value

@@ -16,8 +16,10 @@ from edgora.client.functions.guest.calls import compiled, kept_data, made, parts
 
 _CONSTANTS = frozenset((type(None), bool, int, float, complex, str, bytes))
 _CODE = (type, FunctionType, ModuleType)
-_STATELESS = frozenset(("_lru_cache_wrapper", "lock", "RLock", "Struct", "SystemRandom", "TypeVar", "TextIOWrapper"))
+STATELESS = frozenset(("_lru_cache_wrapper", "lock", "RLock", "Struct", "SystemRandom", "TypeVar", "TextIOWrapper"))
 """Names of types that pickle refuses, and through which no call changes the result of another."""
+FIXED = "the object or a fixed argument"
+"""The label of what a method, a partial or another callable object brings to each call."""
 _SMALL_BYTES, _WATCHED_BYTES, _MOST_PARTS = 8192, 1024, 32
 
 
@@ -38,7 +40,7 @@ class _Checksum(pickle.Pickler):
         self.size, self.crc = self.size + len(view), zlib.crc32(view, self.crc)
 
     def reducer_override(self, value: Any) -> Any:
-        if value is not slice and (isinstance(value, _CODE) or type(value).__name__ in _STATELESS):
+        if value is not slice and (isinstance(value, _CODE) or type(value).__name__ in STATELESS):
             return slice, (id(value),)
         if type(value) in {MethodType, MappingProxyType}:
             return slice, (gc.get_referents(value),)
@@ -121,6 +123,22 @@ def _parts_of(value: Any) -> Any:
         return (value.__self__,)
     fields = getattr(value, "__dict__", None) if type(value) in made.values() else value
     return fields.values() if type(fields) is dict else ()
+
+
+def variables_of(owner: Any) -> list[tuple[str, Any]]:
+    """Return a label and a reader for each variable that a function or a class holds itself."""
+    title, fields = owner.__name__, vars(owner)
+    found: list[tuple[str, Any]] = [
+        (f"the variable {title}.{name}", partial(fields.get, name))
+        for name, held in fields.items()
+        if _is_class_variable(name, held)
+    ]
+    if type(owner) is FunctionType:
+        for name, cell in zip(owner.__code__.co_freevars, owner.__closure__ or (), strict=True):
+            found.append((f"the variable {name}", lambda cell=cell: next(iter(gc.get_referents(cell)), None)))
+        if owner.__defaults__ or owner.__kwdefaults__:
+            found.append((f"a default of {title}", lambda: (owner.__defaults__, owner.__kwdefaults__)))
+    return found
 
 
 def _is_class_variable(name: str, value: object) -> bool:

@@ -78,13 +78,19 @@ class Meetings:
     changes = 0
     """How many parts of all results have become opaque, or have got a note."""
 
-    def __init__(self, numbers: dict[int, int]) -> None:
+    def __init__(self, numbers: dict[int, int], *, is_first: bool = False) -> None:
         self.met: dict[int, object] = {}
         self.numbers = numbers
         """Of those that occur more than once."""
         self.dropped: list[object] = []
         """Those inside a part that is left out. They are kept, so that no other gets one of their ids."""
         self.pickled: set[int] = set()
+        self.owners: dict[int, tuple[int, object]] | None = {} if is_first else None
+        """In the first pass: each object inside an opaque part, after that part's place in `links`."""
+        self.links: list[tuple[object, set[int]]] = []
+        """Each opaque part, with the earlier ones that have some of its objects."""
+        self.groups: dict[int, tuple[tuple[object, ...], int]] = {}
+        """In the second pass: for an opaque part, all that share its pickle, and its place among them."""
         self.notes: dict[str, None] = {}
 
 
@@ -102,7 +108,7 @@ def within(meetings: Meetings | None, value: object, depth: int) -> Any:
 
 def whole(value: object) -> Any:
     """Encode a result. That takes a second pass if it has an object twice."""
-    mark, first, changes = len(blobs), Meetings({}), Meetings.changes
+    mark, first, changes = len(blobs), Meetings({}, is_first=True), Meetings.changes
     encoded = within(first, value, 0)
     if "unpickle" in choices and changes != Meetings.changes:  # in one pickle, its parts stay exact and share objects
         end = len(blobs)
@@ -111,10 +117,13 @@ def whole(value: object) -> Any:
             del blobs[mark:end]
             return encoded
     sys.stderr.writelines(f"edgora: warning: {text}\n" for text in first.notes)
-    if not first.numbers:
+    second = Meetings(first.numbers)
+    if any(linked for _, linked in first.links):
+        part("pickles").group_parts(first, second)
+    elif not first.numbers:
         return encoded
     del blobs[mark:]
-    return within(Meetings(first.numbers), value, 0)
+    return within(second, value, 0)
 
 
 def shared(value: object, kind: str | int, depth: int, encoder: Any) -> Any:

@@ -4,12 +4,29 @@ import sys
 from collections.abc import Collection, Iterator
 from contextvars import Context
 from functools import partial
+from operator import setitem
 from typing import Any
 
 from edgora.client.functions.forms import private
+from edgora.client.functions.imports import Mentions
 from edgora.client.functions.reducers import Call
+from edgora.client.functions.surroundings import warn
 
-__all__ = ["changed_numpy_settings", "is_generator", "library_settings", "reduce_native"]
+__all__ = [
+    "changed_numpy_settings",
+    "is_generator",
+    "is_rc_params",
+    "library_settings",
+    "plot_settings",
+    "reduce_native",
+]
+
+_OF_THE_SCREEN = ("backend", "interactive", "toolbar", "keymap.", "webagg.", "macosx.", "tk.", "savefig.directory")
+"""How the keys of `rcParams` begin that only concern windows."""
+
+
+def is_rc_params(value: object) -> bool:
+    return value is not None and value is getattr(sys.modules.get("matplotlib"), "rcParams", None)
 
 
 def is_generator(value: object) -> bool:
@@ -24,8 +41,12 @@ def reduce_native(value: Any) -> Any:
         return getattr, (sys.modules["numpy.random.mtrand"], "_rand")
     if kind.__name__ == "memmap" and kind.__module__ == "numpy":
         return sys.modules["numpy"].asarray, (sys.modules["numpy"].asarray(value),)
+    if is_rc_params(value):
+        return getattr, (sys.modules["matplotlib"], "rcParams")
     if (pandas := sys.modules.get("pandas")) is None:
         return None
+    if value is pandas.options:
+        return getattr, (pandas, "options")
     # pandas keeps text in pyarrow wherever that happens to be installed.
     if kind is pandas.StringDtype:
         return pandas.api.types.pandas_dtype, (value.name,)
@@ -58,3 +79,18 @@ def library_settings(libraries: Collection[str]) -> Iterator[tuple[str, Call]]:
                 yield f"the option {name} of pandas", Call(pandas.set_option, (name, value))
     if torch := loaded.get("torch"):
         yield "torch's default type", Call(torch.set_default_dtype, (torch.get_default_dtype(),))
+
+
+def plot_settings(libraries: Collection[str], code: Mentions) -> Iterator[tuple[str, Call]]:
+    """The same for matplotlib's `rcParams`, however they were set. pandas imports matplotlib only when it draws."""
+    pandas_draws = "pandas" in libraries and code.has_name("plot", "plotting", "hist", "boxplot")
+    matplotlib = sys.modules.get("matplotlib")
+    if matplotlib is None or not (pandas_draws or "matplotlib" in libraries or "seaborn" in libraries):
+        return
+    # Read as plain dicts, because to ask for the backend would choose one.
+    now, usual = dict(dict.items(matplotlib.rcParams)), dict(dict.items(matplotlib.rcParamsDefault))
+    if now["backend"] in {"cairo", "pdf", "pgf", "ps", "svg"} and not code.has_call("use", "switch_backend"):
+        warn(f"matplotlib's backend is {now['backend']} here, and agg on a server; choose it inside the function")
+    for key, value in sorted(now.items()):
+        if not key.startswith(_OF_THE_SCREEN) and repr(value) != repr(usual.get(key)):  # a colour may be an array
+            yield f"matplotlib.rcParams[{key!r}]", Call(setitem, (matplotlib.rcParams, key, value))
