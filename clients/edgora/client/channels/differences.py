@@ -24,12 +24,12 @@ class Differences:
         # Whoever gives a warning takes its lock for good.
         self._told_stale, self._told_state = threading.Lock(), threading.Lock()
         if isinstance(work, FunctionWork):
-            function = work._function  # noqa: SLF001 - only read
+            function = work.function
             self._labels = {label for label, _ in function.captured.variables()}
             self._watch.add_variables(function.captured)
-            self._watch.add_paths(path for _, path in function._files)  # noqa: SLF001 - only read
+            self._watch.add_paths(path for _, path in function.files)
         elif isinstance(work, ModuleWork):
-            self._watch.add_files(work._program.files)  # noqa: SLF001 - only read
+            self._watch.add_files(work.program.files)
 
     def before_call(self) -> None:
         self._has_calls = True

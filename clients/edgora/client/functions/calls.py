@@ -114,7 +114,7 @@ class _WrittenFiles:
     """The files of one task. They are saved once, and each of its calls learns if that has failed."""
 
     def __init__(self, places: Places, files: Mapping[str, bytes], function_name: str) -> None:
-        self._places, self._files, self._name = places, files, function_name
+        self._places, self.files, self._name = places, files, function_name
         self._is_tried = False
         self._refusal: Refused | None = None
 
@@ -122,12 +122,12 @@ class _WrittenFiles:
         if not self._is_tried:
             self._is_tried = True
             try:
-                self._places.save(self._files, self._name)
+                self._places.save(self.files, self._name)
             except Refused as refusal:
                 self._refusal = refusal
         if self._refusal is not None:
             error = Refused(self._refusal.detail, field="outputs", fix=self._refusal.fix)
-            vars(error).update(value=outcome.value, files=self._places.without_report(self._files))
+            vars(error).update(value=outcome.value, files=self._places.without_report(self.files))
             error.add_note("nothing is lost: this error has the call's `value` and its `files`")
             with fix_shown():
                 raise error from outcome.error
@@ -250,8 +250,8 @@ class Function:
             )
         if outputs and may_yield:
             raise Refused("a channel returns no files", field="outputs", fix="use call or map, or return their content")
-        self._files, self._is_channel, self._unpickle = listed_files(files), may_yield, unpickle
-        self._places = Places(self._files, outputs or ()) if self._files or outputs else None
+        self.files, self._is_channel, self._unpickle = listed_files(files), may_yield, unpickle
+        self._places = Places(self.files, outputs or ()) if self.files or outputs else None
         self._uploads: Sequence[LocalFile] = ()
         """Those of its latest task."""
         self._latest_values: set[bytes] = set()
@@ -399,7 +399,7 @@ class Function:
                 warn(f"{self.name} writes {path}, which stays on the server; name it in outputs= of a call or a map")
         if looks_for_files(captured.mentions, captured.libraries):
             texts = {argument for argument in arguments if type(argument) is str}
-            check_paths(captured.mentions, texts | captured.texts, self._files, self.name)
+            check_paths(captured.mentions, texts | captured.texts, self.files, self.name)
 
     def _is_output(self, path: str) -> bool:
         return self._places is not None and self._places.is_output(path)
@@ -479,7 +479,7 @@ class Function:
         ]
         # Imports that are made ahead would see neither the task's files, nor a variable that the function sets.
         is_native = packages.is_native or self._late_wanted
-        if ahead and not (is_native or self._files or last.capture.mentions.has_name("environ", "putenv")):
+        if ahead and not (is_native or self.files or last.capture.mentions.has_name("environ", "putenv")):
             variables[IMPORTS] = " ".join(ahead)
         return variables
 

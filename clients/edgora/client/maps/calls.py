@@ -162,24 +162,24 @@ class FunctionWork(CallWork):
     def __init__(self, function: Function, limits: Mapping[str, Any]) -> None:
         super().__init__(limits)
         function.batch([], **limits)  # raises Refused for a wrong limit
-        self._function = function
+        self.function = function
         self.is_generator = function.is_generator
         self.name, self.fingerprint = function.name, f"{function.fingerprint} {limits.get('verify', False)}"
 
     def open(self, session: Session, _first: Any, /) -> Flow[None]:
         self._session = session
-        yield from self._plan_for(self._function, [])
+        yield from self._plan_for(self.function, [])
 
     def value(self, outcomes: Sequence[Outcome | Exception]) -> Any:
         error = only(outcomes).error
-        if self.is_channel and error is not None and self._function.successor_after(error):
+        if self.is_channel and error is not None and self.function.successor_after(error):
             error.add_note('fix: the sandbox lacks this module; open the channel with runtime="native"')
         return super().value(outcomes)
 
     def read(self, args: tuple[Any, ...], kwargs: Mapping[str, Any] | None = None) -> Call | Exception:
         """Return an item with the arguments as they are now. If they cannot be sent, `units` raises why."""
         try:
-            return Call(*self._function.route(args, kwargs))
+            return Call(*self.function.route(args, kwargs))
         except Exception as error:
             return error
 

@@ -28,28 +28,28 @@ class ModuleWork(ProgramWork):
 
     def __init__(self, program: Program, *, inline: bool = False) -> None:
         program = program.current() if program.may_change else program
-        self._program, self._inline = program, inline
+        self.program, self._inline = program, inline
         self.name, self.fingerprint = program.name, f"{program.fingerprint()} {program.verify}"
         self.may_repeat = may_repeat(program.patience_ms, lock=program.lock)
 
     def open(self, session: Session, _first: Any, /) -> Flow[None]:
-        yield from self.make_plan(session, self._program)
+        yield from self.make_plan(session, self.program)
 
     def units(self, index: int, item: Any) -> Iterator[Unit]:
         program = self._given(item)
         plaintext = program.plaintext()
         digest = sha256(b"".join((plaintext, *(file.fingerprint for file in program.files)))).digest()
-        may_share = self.plan.seconds is not None and program.files == self._program.files
+        may_share = self.plan.seconds is not None and program.files == self.program.files
         yield Unit(Place(index), program, len(plaintext), digest, "" if may_share else None)
 
     def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
         enough_fuel = rung.fuel * 3 // 4 if self.plan.environment else rung.fuel // 2
-        if self.plan.environment and (self._program.verify or self.plan.may_be_verified):
+        if self.plan.environment and (self.program.verify or self.plan.may_be_verified):
             enough_fuel = 2**63  # servers that verify a native pack would not stop at the same run
         return self.packed([unit.payload for unit in units], rung, enough_fuel, {"run": run, "name": self.name})
 
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Result]:
-        self.checked(self._program, ticket, delivery)
+        self.checked(self.program, ticket, delivery)
         return unpacked_results(len(units), ticket, delivery)
 
     def value(self, outcomes: Sequence[Result | Exception]) -> Result:
@@ -58,9 +58,9 @@ class ModuleWork(ProgramWork):
 
     def _given(self, item: Any) -> Program:
         if isinstance(item, bytes | bytearray | memoryview):
-            return self._program.given(stdin=bytes(item), inline=self._inline)
+            return self.program.given(stdin=bytes(item), inline=self._inline)
         if isinstance(item, os.PathLike):
-            return self._program.given(stdin=item, inline=self._inline)
+            return self.program.given(stdin=item, inline=self._inline)
         words = item if isinstance(item, list | tuple) else [item]
         if not all(isinstance(word, str | int | float | os.PathLike) for word in words):
             raise Refused(
@@ -68,4 +68,4 @@ class ModuleWork(ProgramWork):
                 field="items",
                 fix="give bytes or a Path as its standard input, or a word or a list of words as further arguments",
             )
-        return self._program.given(args=words)
+        return self.program.given(args=words)
