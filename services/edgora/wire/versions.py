@@ -122,6 +122,15 @@ class RuleSet:
     owing_pays_in_full: bool = False
     """All results of an executor that owes its auditors something are audited, and that does not lower their pay."""
 
+    # ---- version 7
+
+    standings: bool = False
+    """A server with a recent fault comes last, and a task that a stranger has failed goes to a member."""
+    bounded_search: bool = False
+    """A block examines a limited number of waiting tasks, and the account that was served longest ago goes first."""
+    members_only: bool = False
+    """An offer may keep its task from all servers but validators and admitted ones."""
+
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
 
@@ -231,7 +240,16 @@ _SIXTH = replace(
     searches_every_block=True,
     blank_unconfirmed_leaves=True,
 )
-_RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: _FIFTH, 6: _SIXTH}
+_SEVENTH = replace(
+    _SIXTH,
+    changes="A server that was late, absent or lost an audit comes last for a while, and a task that a seller has failed "
+    "goes to a validator or an admitted server. A user can keep a task from all other servers. "
+    "Accounts get their turns whatever others offer, and a block's cost does not grow with the queue.",
+    standings=True,
+    bounded_search=True,
+    members_only=True,
+)
+_RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: _FIFTH, 6: _SIXTH, 7: _SEVENTH}
 
 VERSIONS: Mapping[int, str] = {version: rules.changes for version, rules in _RULES.items()}
 """What each version changed."""

@@ -300,6 +300,8 @@ class Execution:
         bans = () if self.rules.contained_failures else self.state.bans.ordered()  # `soonest` then weighs them
         excluded = {executor for source, executor in bans if source == offer.source}
         excluded.update(task.excluded)
+        if offer.flags & OfferFlag.MEMBERS.value:
+            excluded.update(server.id for server in self.live() if not self.counts(server.id))
         leading = (
             task.offer_id,
             offer.ue,

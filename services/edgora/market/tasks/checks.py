@@ -111,6 +111,7 @@ def task(execution: Execution, sender: bytes, payload: TaskPayload) -> CheckedOf
     source = execution.state.servers.get(offer.source)
     if source is None or not source.registered:
         raise Refusal(Code.SOURCE_UNKNOWN, offer.source)
+    require(not offer.flags & OfferFlag.MEMBERS.value or execution.counts(source.id), Code.FLAGS, offer.flags)
     require(full_table.has_room(execution, offer.ue), Code.TASKS_FULL, len(execution.state.open))
     if (open_tasks := execution.state.open_of.get(offer.ue, 0)) >= MAX_OPEN_PER_UE:
         raise Refusal(Code.UE_TASKS_FULL, open_tasks)
@@ -143,7 +144,8 @@ def _check_limits(execution: Execution, offer: Offer) -> None:
         require(offer.output_octets <= MAX_OUTPUT, Code.OUTPUT_SIZE, offer.output_octets)
         require(offer.memory_pages <= MAX_PAGES, Code.MEMORY, offer.memory_pages)
         dear_gas = int(OfferFlag.DEAR_GAS) if execution.rules.measured_gas else 0
-        require(not offer.flags & ~(_ALL_FLAGS | dear_gas), Code.FLAGS, offer.flags)
+        members = int(OfferFlag.MEMBERS) if execution.rules.members_only else 0
+        require(not offer.flags & ~(_ALL_FLAGS | dear_gas | members), Code.FLAGS, offer.flags)
     if offer.deadline_ms > execution.now_ms + MAX_DEADLINE_MS:
         raise Refusal(Code.DEADLINE_TOO_FAR, offer.deadline_ms, execution.now_ms + MAX_DEADLINE_MS)
     earliest_ms = execution.now_ms + execution.params.slack_ms + execution.quickest_ms(offer)
@@ -163,6 +165,7 @@ def _check_long_offer(execution: Execution, offer: LongOffer) -> None:
     require(1 <= offer.run_ms <= MAX_RUN_MS, Code.RUN_TIME, offer.run_ms, MAX_RUN_MS)
     require(offer.price == whole_price(offer.fine_price), Code.PRICE_FORM, offer.price, whole_price(offer.fine_price))
     long_flags = OfferFlag.VERIFY | OfferFlag.DEAR_GAS | OfferFlag.AT_SOURCE
+    long_flags |= OfferFlag.MEMBERS * execution.rules.members_only
     long_flags |= OfferFlag.CHANNEL * execution.rules.channels
     long_flags |= OfferFlag.SHARED * (execution.rules.shared_tasks and kind.is_sandboxed and not offer.is_channel)
     require(not offer.flags & ~(_ALL_FLAGS | int(long_flags)), Code.FLAGS, offer.flags)
@@ -208,7 +211,7 @@ def _check_placeable(execution: Execution, offer: Offer) -> None:
     If no server is live, the offer passes and the task waits for one.
     """
     sellers = execution.sellers()
-    if offer.flags & OfferFlag.VERIFY.value:
+    if offer.flags & (OfferFlag.VERIFY | OfferFlag.MEMBERS).value:
         sellers = [seller for seller in sellers if execution.counts(seller.id)]
     if not sellers:
         return

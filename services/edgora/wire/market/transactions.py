@@ -267,6 +267,8 @@ class OfferFlag(IntFlag):
     """The task is a pack of a channel: its inputs go straight to the executor, one by one (since version 4)."""
     SHARED = 64
     """The task is several calls, each with its own limits (`tasks.shares`). Only in a sandbox (since version 5)."""
+    MEMBERS = 128
+    """Only validators and admitted servers may be the task's source or executor (since version 7)."""
 
 
 _CHANNEL, _SHARED = int(OfferFlag.CHANNEL), int(OfferFlag.SHARED)
