@@ -360,6 +360,14 @@ class Server:
     """Whether a quorum has admitted it for that."""
     admission_votes: list[int] = field(default_factory=list)
     """The server ids of the validators that have voted to change `admitted`."""
+    last: bool = False
+    """Whether its record puts it last, so that it gets only work that no other server can take."""
+    may_sell: bool = True
+    """False if the consortium has not approved it, or has removed it. It is then neither live nor a source."""
+    hindrance: str = ""
+    """Why it gets no work or comes last, as a code such as NOT_APPROVED or LAST_LATE. Empty if nothing hinders it."""
+    hindrance_sentence: str = ""
+    """The same in words, as "cause; fix"."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
