@@ -6,6 +6,7 @@ import os
 import random
 import shutil
 import sqlite3
+import struct
 import warnings
 from contextlib import closing
 from pathlib import Path
@@ -17,6 +18,7 @@ import pytest
 from api.file_uses import NEED_NO_CONTENT, WAYS, insert, perform, rotate
 from api.test_environments import science, start  # noqa: F401 - a fixture
 from edgora import Program, Refused
+from edgora.client.files.places import Places
 from science import MARKS
 from sizes import sized
 from virtual import Virtual
@@ -130,6 +132,8 @@ def test_files_beyond_the_stand_ins_are_safe_too(edge, log, monkeypatch):
     for name in "a", "x", "read_and_rewrite", "write_if_missing":
         with pytest.raises(Refused, match="reads or updates 'data/log'"):
             edge.call(perform, [(WAYS[name], "data/log")], outputs="data")
+    with pytest.raises(Refused, match="reads or updates 'data/log'"):
+        edge.call(lambda: log in log.parent.iterdir() or log.write_text("new"), outputs="data")
     edge.call(WAYS["w"], log, "new", outputs="data")
     assert log.read_text() == "new"
 
@@ -141,7 +145,7 @@ def test_each_call_that_updates_a_common_file_is_saved_once_or_refused(edge, nam
     def note(number):
         if number % 7 == 6:
             seen.reverse()  # a pack would rather find this late, and make some calls again
-        way(path, "same\n")
+        way(path, "same\n" if name == "a" else f"same {number}\n")
 
     way = WAYS[name]
     results = list(edge.map(note, range(30), return_exceptions=True, files="data/log", outputs="data"))
@@ -182,6 +186,50 @@ def test_a_file_stays_if_its_new_place_is_not_an_output(edge, runtime, log):
     with pytest.warns(UserWarning, match="removed 'data/log', which stays"):
         edge.call(os.remove, log, outputs="data", runtime=runtime)
     assert log.read_text() == "old\n"
+
+
+def test_rows_are_not_lost_to_an_exception_an_unsaved_archive_or_a_false_size(edge, log):
+    def fail():
+        log.write_text(log.read_text()[:1])
+        raise KeyError
+
+    def archive():
+        Path("archive").write_text(log.read_text()[1:])
+        log.write_text("o")
+
+    with pytest.raises(KeyError, match="half written") as raised:
+        edge.call(fail, **BOTH)
+    assert raised.value.files == {"data/log": b"o"}
+    for function in archive, lambda: shutil.copy(log, "tmp/copy") and log.unlink():
+        with pytest.raises(Refused, match="may have moved"):
+            edge.call(function, **BOTH)
+    with pytest.raises(Refused, match="was not sent"):
+        edge.call(lambda: log.open("w" if log.stat().st_size > 99 else "a").close(), outputs="data")
+    assert log.read_text() == "old\n"
+
+
+def test_all_calls_may_make_the_same_missing_file(edge):
+    with pytest.warns(UserWarning, match="several calls"):
+        list(edge.map(WAYS["write_if_missing"], ["data/new"] * 5, "aaaaa", outputs="data"))
+    assert Path("data/new").read_text() == "a"
+
+
+def test_a_forged_journal_or_report_is_refused():
+    journal = bytes.fromhex("d9d505f920a163d7") + struct.pack(">5I", 0, 0, 2**20, 512, 4096) + bytes(1000)
+    database = {"data/new": Path("data/log.db").read_bytes(), "data/new-journal": journal}
+    for files in database, {".edgora/report": b'{"removed": ["%s"]}' % (b"a/" * 10**6)}:
+        with pytest.raises(Refused, match=r"more pages|cannot be read"):
+            Places((), "data").save(files, "f")
+
+
+def test_a_channel_notices_a_row_in_the_log_of_an_open_database(edge):
+    with closing(sqlite3.connect("data/log.db", isolation_level=None)) as mine:
+        mine.executescript("pragma journal_mode=wal; insert into lines values('a')")
+        near = edge.channel(rows, files="data/log.db")
+        assert near("data/log.db") == ["old", "a"]
+        mine.execute("insert into lines values('b')")
+        with pytest.warns(UserWarning, match=r"log\.db has changed"), near:
+            near("data/log.db")
 
 
 def test_a_namesake_from_elsewhere_does_not_replace_an_output(edge, log):

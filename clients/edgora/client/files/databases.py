@@ -108,13 +108,23 @@ def merge_journals(files: Mapping[str, bytes]) -> dict[str, bytes]:
         journals = {suffix: merged.pop(name + suffix) for suffix in suffixes}
         if journals.get("-journal", b"").endswith(_JOURNAL_MAGIC[0]):  # SQLite would delete the file that it names
             raise sqlite3.DatabaseError("a journal refers to another file")
+        most_bytes = len(content) + sum(map(len, journals.values()))
+        if _size_before(journals.get("-journal", b"")) > most_bytes:
+            raise sqlite3.DatabaseError("a journal names more pages than there are")
         with tempfile.TemporaryDirectory(prefix="edgora-") as folder:
             for suffix, data in {**journals, "": content}.items():
                 Path(folder, f"database{suffix}").write_bytes(data)
             with closing(sqlite3.connect(path := Path(folder, "database"))) as connection:
                 connection.execute("pragma schema_version").fetchall()  # the first read applies the journal
+            if path.stat().st_size > most_bytes:
+                raise sqlite3.DatabaseError("a journal names more pages than there are")
             merged[name] = path.read_bytes()
     return merged
+
+
+def _size_before(journal: bytes) -> int:
+    """The size to which a rollback journal would bring its database: its count of pages, times their size."""
+    return int.from_bytes(journal[16:20]) * int.from_bytes(journal[24:28])
 
 
 def _uri(path: Path, query: str = "mode=rw") -> str:

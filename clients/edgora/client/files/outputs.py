@@ -15,18 +15,18 @@ from contextlib import suppress
 from hashlib import sha256
 from itertools import islice
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Annotated, Literal, NamedTuple
 
 import msgspec
 
 from edgora.client.files import databases
 from edgora.client.files.local import LocalFile, Version, wait_for_next_tick
-from edgora.client.files.saving import checked_path, has_content, is_unsafe, replace_file, update_file
+from edgora.client.files.saving import checked_path, has_content, is_start_of, is_unsafe, replace_file, update_file
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.imports import PACKAGES
-from edgora.wire.tasks.inputs import TEMP_FOLDER
+from edgora.wire.tasks.inputs import MAX_PATH_BYTES, MAX_PATHS, TEMP_FOLDER
 
-__all__ = ["OURS", "STAND_IN", "Outputs", "Report", "enclosing", "some"]
+__all__ = ["OURS", "STAND_IN", "Outputs", "Report", "Unfinished", "enclosing", "some"]
 
 OURS = (".edgora", PACKAGES, TEMP_FOLDER)
 """The folders at a task's root that are not the user's."""
@@ -41,17 +41,28 @@ _saved = OrderedDict[Path, Version | None]()
 """The files that calls of this process have saved last."""
 
 
+_Name = Annotated[str, msgspec.Meta(max_length=MAX_PATH_BYTES)]
+_FEW = msgspec.Meta(max_length=MAX_PATHS)
+_MAX_DEPTH = 128
+
+
 class Report(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """What a function has done to its outputs, by its server's word (`functions.guest.outputs`)."""
 
-    first_uses: dict[str, Literal["replaced", "read", "lacked"]] = {}
-    """Whether it began by discarding a file, by reading it or looking for it, or by reading a stand-in."""
-    removed: frozenset[str] = frozenset()
+    first_uses: dict[_Name, Literal["replaced", "missed", "read", "lacked"]] = {}
+    """Whether it began by discarding a file, by looking for it in vain, by reading it, or by reading a stand-in."""
+    removed: Annotated[frozenset[_Name], _FEW] = frozenset()
     """What it has deleted or moved away. It may have written a new file there."""
-    moved: frozenset[str] = frozenset()
+    moved: frozenset[_Name] = frozenset()
     """The files that it has moved into place."""
-    folders: tuple[str, ...] = ()
-    links: tuple[str, ...] = ()
+    folders: Annotated[tuple[_Name, ...], _FEW] = ()
+    links: tuple[_Name, ...] = ()
+    has_listed: bool = False
+    """Whether it has asked which files a folder of the outputs has."""
+
+
+class Unfinished(Refused):
+    """A call has raised an exception, and so may have left a file half rewritten."""
 
 
 class _Earlier(NamedTuple):
@@ -110,7 +121,7 @@ class Outputs:
 
     def _path(self, name: str) -> Path | None:
         """Return where a name lies at home, or None if that is outside the outputs."""
-        top = enclosing(name, self._paths)
+        top = enclosing(name, self._paths) if name.count("/") < _MAX_DEPTH else None
         if top is None or (name != top and any(map(is_unsafe, name.split("/")))):
             return None
         return self._paths[top] / name.removeprefix(top).lstrip("/")
@@ -125,18 +136,22 @@ class Outputs:
         inside = (path, *path.parents)[: rest.count("/") + 1]
         return path, any(each.name.startswith(".") and each.exists() for each in inside)
 
-    def save(self, written: Mapping[str, bytes], report: Report, unasked: Mapping[str, bytes], user: str) -> None:
+    def save(
+        self, written: Mapping[str, bytes], report: Report, unasked: Mapping[str, bytes], user: str, *, has_raised: bool
+    ) -> None:
         """Make a task's changes. `unasked` are its files outside the outputs, as they are shown. Raises Refused."""
         try:
             with _saving:
-                notices = self._save(databases.merge_journals(written), report, unasked, user)
+                notices = self._save(databases.merge_journals(written), report, unasked, user, has_raised=has_raised)
         except (OSError, sqlite3.Error) as error:
             fix = "check the rights and the disk's space, and end open transactions"
             raise Refused(f"the files of {user} cannot be saved: {error}", field="outputs", fix=fix) from None
         for notice in notices:
             warnings.warn(notice, stacklevel=1)
 
-    def _save(self, written: Mapping[str, bytes], report: Report, unasked: Mapping[str, bytes], user: str) -> list[str]:
+    def _save(
+        self, written: Mapping[str, bytes], report: Report, unasked: Mapping[str, bytes], user: str, *, has_raised: bool
+    ) -> list[str]:
         targets, hidden = dict[str, Path](), dict[str, bytes]()
         for name, content in written.items():
             if enclosing(name.rpartition("/")[0], written) is not None:
@@ -150,14 +165,16 @@ class Outputs:
         removed = [name for name in sorted(report.removed - written.keys(), reverse=True) if self._path(name)]
         deleted = {name: gone for name in removed if (gone := self._removable(name))}
         overwritten = self._require_unchanged({**targets, **deleted}, written, report, user)
-        if unsaved := {**unasked, **hidden}:
-            self._require_no_move({**targets, **deleted}, written, report, unsaved, user)
+        if has_raised or unasked or hidden:
+            rewritten = self._rewritten({**targets, **deleted}, written)
+            self._require_no_move(rewritten, report, [*unasked, *hidden], user)
+            self._require_finished(rewritten if has_raised else {}, written, user)
         folders = [self._checked(name, is_folder=True) for name in report.folders if self._path(name)]
 
         # A database may be locked, so it goes first: then that refusal too leaves all files as they were.
         for name in sorted(targets, key=lambda name: not written[name].startswith(databases.MAGIC)):
             is_same_file = name in self._earlier and name not in report.removed and name not in report.moved
-            _write(targets[name], written[name], in_place=is_same_file and report.first_uses.get(name) != "replaced")
+            _write(targets[name], written[name], in_place=is_same_file and targets[name].exists())
         for path in deleted.values():
             path.unlink(missing_ok=True)
         for name in removed:
@@ -198,7 +215,9 @@ class Outputs:
             use = report.first_uses.get(name)
             if use == "lacked" or _MARK in written.get(name, b""):
                 lacking.append(_shown(path))
-            elif use != "replaced" and self._was_unsent(name, path):
+            elif (use != "replaced" or (report.has_listed and name not in self._earlier)) and self._was_unsent(
+                name, path
+            ):
                 # A task that did not find its stand-in is from an interrupted run, which may have saved its files.
                 is_replayed = name in self._earlier and (name not in written or has_content(path, written[name]))
                 lacking += [] if is_replayed else [_shown(path)]
@@ -236,30 +255,41 @@ class Outputs:
             if path not in _saved or _saved[path] != _version(path):
                 fix = "call it again, and leave the file alone meanwhile"
                 raise _not_saved(f"{_shown(path)!r} has changed here since {user} was sent", fix)
-            if not is_replaced:
+            # Each call may make the same file if it is missing. That cannot be told from a count, so it is warned of.
+            is_same = report.first_uses.get(name) == "missed" and has_content(path, written.get(name, b""))
+            if not (is_replaced or is_same):
                 fix = "give each call a file of its own, or make one call after the other with the file in files="
                 raise _not_saved(f"{user} updates {_shown(path)!r}, which another call has written meanwhile", fix)
             overwritten.append(_shown(path))
         return overwritten
 
+    def _rewritten(self, paths: Mapping[str, Path], written: Mapping[str, bytes]) -> dict[str, Path]:
+        """Return those of the earlier files that would lose some of their content."""
+        return {
+            name: path
+            for name, path in paths.items()
+            if name in self._earlier and path.exists()
+            if databases.has_journal(path) or not is_start_of(path, written.get(name, b""))
+        }
+
     def _require_no_move(
-        self,
-        paths: Mapping[str, Path],
-        written: Mapping[str, bytes],
-        report: Report,
-        unsaved: Mapping[str, bytes],
-        user: str,
+        self, rewritten: Mapping[str, Path], report: Report, unsaved: Sequence[str], user: str
     ) -> None:
         """Raise Refused if a file's old content may live on only in one that is not saved, as after a log's rotation."""
-        sizes = set(map(len, unsaved.values())) - {0}
-        for name, path in paths.items():
-            if name not in self._earlier or not self._earlier[name].is_sent or not path.exists():
-                continue
-            is_copied = path.stat().st_size in sizes and any(has_content(path, each) for each in unsaved.values())
-            is_emptied = name in report.removed or not written[name]
-            if is_copied or (is_emptied and report.first_uses.get(name) != "replaced"):
-                detail = f"{user} may have moved {_shown(path)!r} to {some(list(unsaved))}, which would not be saved"
+        for name, path in rewritten.items():
+            if unsaved and self._earlier[name].is_sent and report.first_uses.get(name) != "replaced":
+                detail = f"{user} may have moved {_shown(path)!r} to {some(unsaved)}, which would not be saved"
                 raise _not_saved(detail, "name that in outputs= too")
+
+    def _require_finished(self, rewritten: Mapping[str, Path], written: Mapping[str, bytes], user: str) -> None:
+        """Raise Unfinished, since the exception may be one that only a server gives. A database is never half written."""
+        for name, path in rewritten.items():
+            content = written.get(name, b"")
+            if not content or (self._earlier[name].is_sent and not content.startswith(databases.MAGIC)):
+                detail = f"{user} has raised an exception, and may have left {_shown(path)!r} half written"
+                raise Unfinished(
+                    f"{detail}; none of its files is saved", field="outputs", fix="mend that, and call it again"
+                )
 
 
 def _write(path: Path, content: bytes, *, in_place: bool) -> None:

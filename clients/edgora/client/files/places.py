@@ -75,7 +75,7 @@ class Places:
     def is_output(self, path: str) -> bool:
         return any(_is_below(self._place(path), place) for place in self._outputs)
 
-    def save(self, written: Mapping[str, bytes], user: str) -> None:
+    def save(self, written: Mapping[str, bytes], user: str, *, has_raised: bool = False) -> None:
         """Save those of a task's files that lie in the outputs, and warn of the others. Raises Refused."""
         asked, unasked = {}, {}
         for given, content in written.items():
@@ -91,7 +91,8 @@ class Places:
             else:
                 asked[name] = content
         try:
-            self.outputs.save(asked, msgspec.json.decode(written.get(_REPORT, b"{}"), type=Report), unasked, user)
+            report = msgspec.json.decode(written.get(_REPORT, b"{}"), type=Report)
+            self.outputs.save(asked, report, unasked, user, has_raised=has_raised)
         except (msgspec.DecodeError, UnicodeError):
             raise Refused(f"the server's report on the files of {user} cannot be read", field="outputs") from None
         except Refused as error:

@@ -8,7 +8,7 @@ from pathlib import Path, PureWindowsPath
 
 from edgora.wire.errors import Refused
 
-__all__ = ["checked_path", "has_content", "is_unsafe", "replace_file", "save_files", "update_file"]
+__all__ = ["checked_path", "has_content", "is_start_of", "is_unsafe", "replace_file", "save_files", "update_file"]
 
 _BLOCK_BYTES = 2**20
 
@@ -75,7 +75,7 @@ def replace_file(target: Path, content: bytes) -> None:
 
 def update_file(target: Path, content: bytes) -> None:
     """Change a file where it lies, so that a program which has it open does not go on writing into a deleted one."""
-    if _is_start_of(target, content):
+    if is_start_of(target, content):
         with target.open("ab") as log:
             log.write(memoryview(content)[log.tell() :])
         return
@@ -91,10 +91,10 @@ def update_file(target: Path, content: bytes) -> None:
 
 
 def has_content(path: Path, content: bytes) -> bool:
-    return path.is_file() and path.stat().st_size == len(content) and _is_start_of(path, content)
+    return path.is_file() and path.stat().st_size == len(content) and is_start_of(path, content)
 
 
-def _is_start_of(path: Path, content: bytes) -> bool:
+def is_start_of(path: Path, content: bytes) -> bool:
     with path.open("rb") as file:
         blocks = enumerate(iter(partial(file.read, _BLOCK_BYTES), b""))
         return all(content.startswith(block, number * _BLOCK_BYTES) for number, block in blocks)

@@ -21,7 +21,7 @@ from typing import Any, Literal, NamedTuple, TextIO
 
 from edgora.client.files import LocalFile
 from edgora.client.files.local import InMemory
-from edgora.client.files.outputs import STAND_IN
+from edgora.client.files.outputs import STAND_IN, Unfinished
 from edgora.client.files.places import OutputPaths, Places
 from edgora.client.files.values import LARGE_BYTES, uploads_of
 from edgora.client.functions.array_uses import array_among, is_writable_map, lacks_numpy
@@ -113,19 +113,23 @@ def _write(stream: TextIO | None, text: str) -> None:
 class _WrittenFiles:
     """The files of one task. They are saved once, and each of its calls learns if that has failed."""
 
-    def __init__(self, places: Places, files: Mapping[str, bytes], function_name: str) -> None:
+    def __init__(self, places: Places, files: Mapping[str, bytes], function_name: str, *, has_raised: bool) -> None:
         self._places, self.files, self._name = places, files, function_name
-        self._is_tried = False
+        self._has_raised, self._is_tried = has_raised, False
         self._refusal: Refused | None = None
 
     def save(self, outcome: Outcome) -> None:
         if not self._is_tried:
             self._is_tried = True
             try:
-                self._places.save(self.files, self._name)
+                self._places.save(self.files, self._name, has_raised=self._has_raised)
             except Refused as refusal:
                 self._refusal = refusal
-        if self._refusal is not None:
+        if isinstance(self._refusal, Unfinished) and outcome.error is not None:
+            fields = vars(outcome.error)  # it may be frozen
+            fields.setdefault("files", self._places.without_report(self.files))
+            fields["__notes__"] = [*fields.get("__notes__", ()), f"{self._refusal.detail}, but they are in `files`"]
+        elif self._refusal is not None:
             error = Refused(self._refusal.detail, field="outputs", fix=self._refusal.fix)
             vars(error).update(value=outcome.value, files=self._places.without_report(self.files))
             error.add_note("nothing is lost: this error has the call's `value` and its `files`")
@@ -153,7 +157,8 @@ class Batch(NamedTuple):
             lines = (line for line in io.BytesIO(written) if not line.endswith((b"\x1e\n", b"\x1f\n")))
             outcomes[0] = outcomes[0]._replace(stderr=outcomes[0].stderr + b"".join(lines).decode(errors="replace"))
         if result.files:
-            files = _WrittenFiles(self.places or Places((), ()), result.files, self.program.name)
+            has_raised = any(each.error is not None for each in outcomes)
+            files = _WrittenFiles(self.places or Places((), ()), result.files, self.program.name, has_raised=has_raised)
             outcomes = [each._replace(save=functools.partial(files.save, each)) for each in outcomes]
         return outcomes
 

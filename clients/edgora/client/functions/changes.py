@@ -4,7 +4,6 @@ import heapq
 import pickle
 import threading
 from collections.abc import Callable, Iterable
-from functools import partial
 from pathlib import Path
 from time import perf_counter
 from types import FunctionType, MethodType, ModuleType
@@ -15,7 +14,6 @@ from edgora.client.functions.capture import PROTOCOL, Capture
 from edgora.client.functions.guest import states
 from edgora.client.functions.reducers import needs_taking_apart, reduce_instance, reduce_known
 from edgora.crypto.files import checksum
-from edgora.wire.errors import EdgoraError
 
 __all__ = ["ChangeWatch"]
 
@@ -53,11 +51,8 @@ class ChangeWatch:
             self._add(f"the content of {file.label}", file.has_changed, file.size / _READ_BYTES_PER_S)
 
     def add_paths(self, paths: Iterable[Path]) -> None:
-        """Like `add_files`, but a new file in a folder is a change too."""
-        for path in paths:
-            file = LocalFile.open(path.absolute())
-            check = partial(_folder_differs, path.absolute(), file) if path.is_dir() else file.has_changed
-            self._add(f"the content of {path}", check, file.size / _READ_BYTES_PER_S)
+        # SQLite itself must read an open database, or the user's connections would lose their locks.
+        self.add_files(LocalFile.open(path, databases="open").current() for path in paths)
 
     def _add(self, label: str, has_changed: Callable[[], bool], cost_s: float) -> None:
         heapq.heappush(self._queue, (cost_s, len(self._checks)))
@@ -85,13 +80,6 @@ class ChangeWatch:
         with self._lock:
             skipped = (check for place, check in enumerate(self._checks) if place not in self._latest)
             return next((label for label, has_changed in skipped if has_changed()), None)
-
-
-def _folder_differs(path: Path, before: LocalFile) -> bool:
-    try:
-        return LocalFile.open(path).fingerprint != before.fingerprint
-    except EdgoraError:
-        return True
 
 
 class _Variable:

@@ -9,7 +9,6 @@ import os
 import pickle
 import sys
 from functools import partial
-from itertools import islice
 from types import FunctionType, ModuleType
 from typing import Any
 
@@ -95,7 +94,7 @@ class Given:
 
 
 class Variable:
-    """A variable that lasts as long as the pack. A cache is no change: a dict may gain keys, and None become a value."""
+    """A variable that lasts as long as the pack. It is no change if None becomes a value, as for a model that is loaded late."""
 
     def __init__(self, label: str, read: Any) -> None:
         self.label, self._read, self.due = label, read, 1
@@ -111,8 +110,6 @@ class Variable:
     def _checksum(self, value: Any) -> Any:
         if not self._most_bytes or self._length > self._most_bytes // 4:
             return 0, 0
-        if isinstance(value, dict):
-            value = [list(islice(view(value), self._length)) for view in (dict.keys, dict.values)]
         return part("states").checksum([value], self._most_bytes)
 
     def has_changed(self) -> bool:
@@ -120,10 +117,7 @@ class Variable:
         if self._value is not None:
             if self._checksum(value) != (self.size, self._sum) if self.size else not _is_same(value, self._value):
                 return True
-            if _length(value) == self._length:
-                return False
-            if not isinstance(value, dict) or _length(value) < self._length:
-                return True
+            return _length(value) != self._length
         self._note(value)
         return False
 

@@ -17,9 +17,11 @@ from edgora.client.functions.guest.calls import choices, library, to_json
 
 REPORT = ".edgora/report"
 _IS_NATIVE = sys.platform != "wasi"
-_EVENTS = frozenset(("open", "sqlite3.connect", "os.truncate", "os.remove", "os.rename", "os.link", "shutil.move"))
+_COPIES, _LISTINGS = ("shutil.move", "shutil.copyfile"), ("os.listdir", "os.scandir")
+_EVENTS = frozenset(("open", "sqlite3.connect", "os.truncate", "os.remove", "os.rename", "os.link", *_COPIES))
 _INCIDENTAL = frozenset(("isdir", "is_dir", "samefile", "_stat", "resolve"))
 """Functions of the standard library that look at a path, but not to learn whether a file is there."""
+_EXISTENCE = frozenset(("exists", "isfile", "is_file", "lstat", "is_symlink"))
 _stat = os.stat
 
 
@@ -73,7 +75,8 @@ class Watcher:
         self._first_uses: dict[str, str] = {}
         self._unlinked: set[str] = set()
         self._destinations: set[str] = set()
-        self._is_watching = True
+        self._copies: set[str] = set()
+        self._is_watching, self._has_listed = True, False
         sys.addaudithook(self._hear)
         for supporters in (os.supports_dir_fd, os.supports_fd, os.supports_follow_symlinks):
             if _stat in supporters:
@@ -84,17 +87,25 @@ class Watcher:
         return {name: kind for top in self._outputs for name, kind in _walk(top)}
 
     def _watched_stat(self, path: Any, **options: Any) -> os.stat_result:
+        caller = sys._getframe(1)  # noqa: SLF001 - `inspect` takes long to import
+        callers = {frame.f_code.co_name for frame in (caller, caller.f_back or caller)}
+        if not self._is_watching or callers & _INCIDENTAL or not isinstance(path, str | bytes | os.PathLike):
+            return _stat(path, **options)
+        if (name := _place(path)) in self._stand_ins and not callers & _EXISTENCE:  # its size and times are false
+            self._use(name, needs_content=True, keeps_stand_in=True)
         try:
             return _stat(path, **options)
         except FileNotFoundError:
-            caller = sys._getframe(1)  # noqa: SLF001 - `inspect` takes long to import
-            if _INCIDENTAL.isdisjoint(frame.f_code.co_name for frame in (caller, caller.f_back or caller)):
-                self._hear("open", (path, None, os.O_RDONLY))
+            if name not in self._stand_ins and _is_below(name, self._outputs):
+                self._first_uses.setdefault(name, "missed")
             raise
 
     def _hear(self, event: str, arguments: tuple[Any, ...]) -> None:
         if event in _EVENTS and self._is_watching and isinstance(arguments[0], str | bytes | os.PathLike):
             self._note(event, *arguments)
+        elif event in _LISTINGS and self._is_watching and not isinstance(arguments[0], int):
+            is_import = "importlib" in sys._getframe(1).f_code.co_filename  # noqa: SLF001 - as above
+            self._has_listed |= not is_import and _is_below(_place(arguments[0] or "."), self._outputs)
 
     def _note(self, event: str, path: Any, second: Any = None, third: Any = None, *_: Any) -> None:
         if event == "sqlite3.connect" and (uri := os.fsdecode(path)).startswith("file:"):
@@ -103,10 +114,10 @@ class Watcher:
         if event == "open":
             if not (third & os.O_EXCL and name in self._stand_ins):  # that fails here as it would at home
                 self._use(name, needs_content=not third & os.O_TRUNC)
-        elif event == "shutil.move":  # it may copy and remove instead of renaming
+        elif event in _COPIES:  # a copy and a removal are a move too
             target = _place(second)
             is_folder = os.path.isdir(choices["root"] + target)
-            self._destinations.add(os.path.join(target, name.rpartition("/")[2]) if is_folder else target)
+            self._copies.add(os.path.join(target, name.rpartition("/")[2]) if is_folder else target)
         elif event == "os.remove":
             if second == -1:  # else the path is relative to a descriptor, and the last listing shows the removal
                 self._use(name, needs_content=False)
@@ -121,6 +132,8 @@ class Watcher:
             self._use(name, needs_content=second != 0)
 
     def _use(self, name: str, *, needs_content: bool, keeps_stand_in: bool = False) -> None:
+        if needs_content and self._first_uses.get(name) == "missed":
+            self._first_uses[name] = "read"
         if name in self._first_uses or not _is_below(name, self._outputs):
             return
         if name not in self._stand_ins:
@@ -159,13 +172,14 @@ class Watcher:
             "first_uses": dict(sorted(self._first_uses.items())),
             "removed": sorted((self._before.keys() - after.keys()) | (self._unlinked & self._before.keys())),
             "moved": moved,
+            "has_listed": self._has_listed,
             "folders": [name for name, kind in new if kind == "folder"],
             "links": [name for name, kind in new if kind == "link"],
         }
         os.makedirs(os.path.dirname(choices["root"] + REPORT), exist_ok=True)
         with open(choices["root"] + REPORT, "wb") as written:
             written.write(to_json(report).encode())
-        return moved if self._unlinked & self._before.keys() else []
+        return [*moved, *sorted(self._copies)] if self._unlinked & self._before.keys() else []
 
 
 def _flush_open_files() -> None:
