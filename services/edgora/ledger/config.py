@@ -75,6 +75,10 @@ class Params(msgspec.Struct, frozen=True, kw_only=True):
     retained_octets: int = 32 * 2**20
     """The memory budget for committed blocks. Blocks below the stable checkpoint stay for lagging peers if they fit."""
 
+    def capped(self, wait_ms: int) -> int:
+        """Return a wait of the primary, but at most T/4, so that its block commits before backups suspect it."""
+        return min(wait_ms, self.timeout_ms // 4)
+
     @property
     def buffer(self) -> int:
         """W_buf: a replica keeps messages for up to this many heights above its last committed block."""

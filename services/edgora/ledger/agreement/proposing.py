@@ -53,7 +53,7 @@ def seal_due(replica: ReplicaState, above: Header) -> int | None:
     """
     if replica.chain.results_height <= above.exec_height and replica.executor.members.next_term is None:
         return None
-    return replica.chain.results_since + replica.params.seal_delay_ms
+    return replica.chain.results_since + replica.params.capped(replica.params.seal_delay_ms)
 
 
 def advance_propose(replica: ReplicaState) -> bool:
@@ -123,7 +123,7 @@ def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header)
     due_times: list[int] = []
     if view.batch_since is not None:
         draw_wait_ms = 0 if awaited else min(params.seal_delay_ms, _DRAW_WAIT_MS)
-        batch_due = view.batch_since + max(params.batch_delay_ms, draw_wait_ms)
+        batch_due = view.batch_since + params.capped(max(params.batch_delay_ms, draw_wait_ms))
         gap_end = view.last_batch_ms + _min_gap_ms(replica)
         due_times.append(batch_due if light_load else max(batch_due, gap_end))
     if not awaited and (seal_ms := seal_due(replica, parent)) is not None:
@@ -141,7 +141,7 @@ def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header)
 
 def _harmless_ms(replica: ReplicaState, gaps: int) -> int:
     """Return so many times `block_gap_ms`, but far less than the wait after which backups suspect the primary."""
-    return min(gaps * replica.params.block_gap_ms, replica.params.timeout_ms // 4)
+    return replica.params.capped(gaps * replica.params.block_gap_ms)
 
 
 def _count_awaited(txs: Iterable[SignedTx]) -> int:
@@ -160,8 +160,8 @@ def _min_gap_ms(replica: ReplicaState) -> int:
     # Near validators are slowed by their processors. On a slow link, a larger block only takes longer still.
     least_ms = min(replica.chain.recent_latencies_ms, default=latency_ms)
     if is_busy and least_ms <= _NEAR_MS and latency_ms > 2 * least_ms:
-        max_gap_ms = max(max_gap_ms, _harmless_ms(replica, 2 * _MAX_GAP_FACTOR))
-    return min(max(_LATENCY_FACTOR * (1 + is_busy) * latency_ms, gap_ms), max_gap_ms)
+        max_gap_ms = 2 * max_gap_ms
+    return replica.params.capped(min(max(_LATENCY_FACTOR * (1 + is_busy) * latency_ms, gap_ms), max_gap_ms))
 
 
 def _build_block(replica: ReplicaState, selection: Selection, parent: Header) -> KnownBlock:

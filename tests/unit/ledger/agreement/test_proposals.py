@@ -235,7 +235,7 @@ def test_results_are_sealed_by_an_empty_block_and_then_all_is_silent():
 
 
 def test_results_wait_for_a_block_that_is_made_anyway():
-    cluster = Cluster(4, seal_delay_ms=5_000)
+    cluster = Cluster(4, seal_delay_ms=5_000, timeout_ms=20_000)
     cluster.order_all(1, at=0)
     cluster.run(1_000)
     assert [len(m.txs) for m in proposals(cluster)] == [1]

@@ -44,11 +44,13 @@ class Pacing:
         is_busy, max_gap_ms = now_ms < self._busy_until_ms, _MAX_GAP_FACTOR * params.block_gap_ms
         usual_max_ms, least_ms = max_gap_ms, min(self._recent_latencies_ms, default=math.inf)
         if is_busy and least_ms <= _NEAR_MS and self._latency_ms > 2 * least_ms:
-            max_gap_ms = max(max_gap_ms, min(2 * max_gap_ms, params.timeout_ms // 4))
-        gap_ms = min(max(_LATENCY_FACTOR * (1 + is_busy) * self._latency_ms, params.block_gap_ms), max_gap_ms)
+            max_gap_ms = 2 * max_gap_ms
+        gap_ms = min(
+            max(_LATENCY_FACTOR * (1 + is_busy) * self._latency_ms, params.block_gap_ms), params.capped(max_gap_ms)
+        )
         is_calm = self._last_batch_size <= 1 and not is_busy
         is_light = is_calm and (not self._in_flight or (self._latency_ms > usual_max_ms and len(pool) <= 1))
-        due_ms = self._batch_since_ms + params.batch_delay_ms if pool else self._seal_ms
+        due_ms = self._batch_since_ms + params.capped(params.batch_delay_ms) if pool else self._seal_ms
         if not is_light:
             due_ms = max(due_ms, (self._last_batch_ms if pool else self._proposed_ms) + gap_ms)
         if self._proposed_ms < self.wake_ms:
@@ -79,4 +81,4 @@ class Pacing:
         self._recent_latencies_ms.append(self._latency_ms)
         if block.has_results:
             self._uncertified.append(block)
-            self._seal_ms = min(self._seal_ms, now_ms + self._params.seal_delay_ms)
+            self._seal_ms = min(self._seal_ms, now_ms + self._params.capped(self._params.seal_delay_ms))
