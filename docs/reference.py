@@ -555,6 +555,8 @@ def reasons_page() -> Iterator[str]:
     yield sentence_table(reasons.SENTENCES)
     yield "## Of a server's standing"
     yield sentence_table(reasons.STANDING_SENTENCES)
+    yield "## Why a server gets no work"
+    yield sentence_table(reasons.HINDRANCE_SENTENCES)
     yield "## Of an allocator that made no proposal"
     yield sentence_table(reasons.SKIPPED_SENTENCES)
     yield "## Refusals"

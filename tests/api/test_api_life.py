@@ -410,6 +410,7 @@ async def test_openapi_names_every_route(platform: Platform) -> None:
         "/v1/servers/{id}",
         "/v1/tolerance",
         "/v1/joining",
+        "/v1/consortium",
         "/v1/dev/coins",
         "/v1/work",
         "/v1/totals",

@@ -63,6 +63,17 @@ def test_healthy_nodes_pass_when_busy_when_idle_and_when_set_to_sell_nothing(pla
     assert [platform.get("/v1/status", node).json()["selling"] for node in (0, 1, SELLER)] == [True, False, True]
 
 
+@pytest.mark.slow
+def test_an_open_consortium_is_warned_of_only_on_a_real_chain(platform: Virtual) -> None:
+    def verdicts() -> list[str]:
+        _, report = edgora(platform, "doctor", "--slots=0", node=0)
+        return [found["verdict"] for found in report["findings"] if "anybody with a stake" in found["sentence"]]
+
+    assert verdicts() == []
+    with mock.patch("edgora.deploy.operate.doctor.is_for_development", return_value=False):
+        assert verdicts() == ["warn"]
+
+
 def test_a_withheld_advert_is_withdrawn_until_the_reason_ends(platform: Virtual) -> None:
     adverts = next(duty for duty in platform.simulated.nodes[SELLER].duties if isinstance(duty, Adverts))
     for reason in ("others cannot reach it; open its port", None):
@@ -154,14 +165,31 @@ def test_finality_that_takes_longer_than_the_margin(platform: Virtual) -> None:
 
 
 @pytest.mark.slow
-def test_a_live_server_whose_runs_never_end(platform: Virtual) -> None:
+def test_a_live_server_whose_runs_never_end() -> None:
+    params = MarketParams(margin_ms=160_000, batch_ms=5_000)
+    with Virtual(version=6, strangers=1, runner=lambda _: EchoRunner(), params=params) as platform:
+        platform.sleep(5)
+        restart(platform, SELLER, ask="0.001", cores=2)
+        platform.runners[SELLER].run = lambda *_, **__: asyncio.Event().wait()
+        with platform.client() as edge:
+            for _ in range(3):
+                assert not failure(platform, "sales", SELLER)
+                edge.compute(spin())
+        assert "it has failed 3 times in a row" in failure(platform, "sales", SELLER)
+
+
+@pytest.mark.slow
+def test_a_late_server_is_said_to_come_last_until_it_has_recovered(platform: Virtual) -> None:
     restart(platform, SELLER, ask="0.001", cores=2)
     platform.runners[SELLER].run = lambda *_, **__: asyncio.Event().wait()
     with platform.client() as edge:
-        for _ in range(3):
-            assert not failure(platform, "sales", SELLER)
-            edge.compute(spin())
-    assert "it has failed 3 times in a row" in failure(platform, "sales", SELLER)
+        edge.compute(spin())
+    for idle_s, verdicts in (2, ["warn"]), (70, []):
+        platform.sleep(idle_s)
+        assert platform.get(f"/v1/servers/{SELLER}").json()["last"] == bool(verdicts)
+        for node in 0, SELLER:
+            _, report = edgora(platform, "doctor", "--slots=0", node=node)
+            assert [found["verdict"] for found in report["findings"] if "it was late" in found["sentence"]] == verdicts
 
 
 def test_what_the_ledger_holds_against_a_server() -> None:

@@ -307,7 +307,10 @@ def test_servers_show_load_earnings_and_reputation(
     truth = platform.json("/v1/servers")["items"]
     for server in truth:
         row = page.locator(f'.servers tr[data-server="{server["id"]}"] td')
-        expect(row.nth(1)).to_have_text("live" if server["live"] else "not live: gets no new work")
+        cause = server["hindrance_sentence"].partition("; ")[0]
+        expect(row.nth(1)).to_have_text(
+            f"{'live, but' if server['live'] else 'not live:'} {cause}" if cause else "live"
+        )
         expect(row.nth(8)).to_have_text(money(server["earned"]))
         score = server["reputation"]["score"]
         expect(row.nth(9)).to_have_text("no task yet" if score is None else f"{score:.3f}")

@@ -10,10 +10,12 @@ from pathlib import Path
 
 import httpx2
 import pytest
+from typer.testing import CliRunner
 
 from e2e.local_platform import EDGORA, platform
 from edgora import Client, Program
 from edgora.adapters.net.loopback import free_port
+from edgora.cli import app
 from edgora.client import Wallet
 from edgora.crypto.sign import SigningKey
 from embedded import binary
@@ -22,7 +24,7 @@ from waiting import until
 pytestmark = pytest.mark.timeout(600)
 
 PAGE = (Path(__file__).parents[2] / "docs/selling.md").read_text()
-(JOIN,), (UNBOND, WITHDRAW, STAKE) = (
+(JOIN,), (UNBOND, WITHDRAW, STAKE), (APPROVE, REMOVE) = (
     [shlex.split(line, comments=True)[1:] for line in block.partition("```")[0].splitlines()]
     for block in PAGE.split("<!-- executed by tests/e2e/test_sellers.py -->\n```sh\n")[1:]
 )
@@ -78,12 +80,19 @@ class Machine:
 def test_sellers_join_sell_and_leave(tmp_path, monkeypatch):
     monkeypatch.setenv("EDGORA_RUNTIMES", "none")
     with ExitStack() as stack:
-        _, urls = stack.enter_context(platform(tmp_path / "run", tmp_path / "log", "--no-allocators"))
+        options = "--no-allocators", "--set", "consortium.sellers=approved"
+        _, urls = stack.enter_context(platform(tmp_path / "run", tmp_path / "log", *options))
         chain = f"http://127.0.0.1:{json.loads((tmp_path / 'run/scenario.json').read_text())['ports']['chain']}"
 
         def rpc(method, *params):
             call = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
             return httpx2.post(chain, json=call, timeout=60).json()["result"]
+
+        def vote(command, who):
+            for validator in range(3):
+                words = {"home": str(tmp_path / f"run/node{validator}"), "WALLET": who, "NUMBER": who}
+                voted = CliRunner().invoke(app, [words.get(word, word) for word in command])
+                assert voted.exit_code == 0, voted.output
 
         def wallet_wei():
             return int(rpc("eth_getBalance", f"0x{OWNER.address.hex()}", "latest"), 16)
@@ -92,6 +101,7 @@ def test_sellers_join_sell_and_leave(tmp_path, monkeypatch):
         cheap, hidden = Machine(tmp_path / "a", urls[1], chain, "0.002"), Machine(tmp_path / "b", urls[2], chain, "0.5")
         declined = cheap.run(*cheap.join, answer="n\n")
         assert (declined.returncode, wallet_wei()) == (1, 10**18), declined.stderr
+        assert "no tasks until a quorum approves" in declined.stderr
         # As if an earlier attempt had paid the seller's key, and fees had risen before it registered.
         stake = json.loads((tmp_path / "run/genesis.json").read_text())["min_stake_gwei"] * 10**9
         signer = SigningKey(bytes.fromhex((tmp_path / "a/seller/signer.key").read_text()))
@@ -105,6 +115,9 @@ def test_sellers_join_sell_and_leave(tmp_path, monkeypatch):
             machine.start(*more)
         cheap.wait_for_number()
         hidden.wait_for_number()
+        until(lambda: "has not approved it" in cheap.said())
+        assert not cheap.is_live()
+        vote(APPROVE, f"0x{OWNER.address.hex()}")
         until(cheap.is_live)
         until(lambda: f"do not reach this server at {urls[0]}" in hidden.said())
         assert not hidden.is_live()
@@ -123,8 +136,15 @@ def test_sellers_join_sell_and_leave(tmp_path, monkeypatch):
             assert (result.stdout, tuple(result.servers)) == (bytes(3_000_000), (cheap.number,))
             assert edge.finish(result.ticket.task).state == "SETTLED"
 
-        assert cheap.run(*UNBOND).returncode == 0
+        vote(REMOVE, str(cheap.number))
+        until(lambda: "a quorum has removed it" in cheap.said())
         until(lambda: not cheap.is_live())
+        assert hidden.is_live()
+        for url in cheap.url, urls[0]:
+            doctor = cheap.run("doctor", "--node", url, "--slots", "0", "--json")
+            assert "a quorum has removed it" in doctor.stdout
+        assert cheap.run(*UNBOND).returncode == 0
+        until(lambda: not httpx2.get(f"{urls[0]}/v1/servers/{cheap.number}", timeout=60).json()["bonded"])
         cheap.stop()
         earnings = cheap.run(*WITHDRAW, "--json", "--yes")
         assert int(json.loads(earnings.stdout)["gained_wei"]) > 0

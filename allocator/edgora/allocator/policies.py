@@ -13,6 +13,7 @@ A server keeps running if its paper cannot be used. In each round it reports why
 built-in greedy plan remains as the fallback.
 """
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -24,7 +25,7 @@ from edgora.allocator.registry import PolicyRunner, policy, user_policy
 from edgora.allocator.solvers import Found, Search, read_table_answer, solver_of, table_of
 from edgora.wire.errors import Refused
 
-__all__ = ["is_available", "live_policy", "paper_of", "policy_runner"]
+__all__ = ["is_available", "is_bundled", "live_policy", "paper_of", "policy_runner"]
 
 _BUILT_IN: Mapping[str, type[Any]] = {"greedy-global": GreedyGlobal, "associated": Associated, "deadline": Deadline}
 
@@ -63,6 +64,11 @@ def paper_of(name: str) -> str | None:
     """Return the paper whose problem the named policy solves. A built-in policy and `module:object` have none."""
     paper, unprefixed = papers.split_policy_name(name, papers.DEFAULT_PAPER)
     return paper if name not in _BUILT_IN and (":" not in name or unprefixed != name) else None
+
+
+def is_bundled(name: str) -> bool:
+    """Return whether a name can only mean a policy of ours or of an installed paper, and no user's module or file."""
+    return re.fullmatch(r"[\w-]+", papers.split_policy_name(name, papers.DEFAULT_PAPER)[1]) is not None
 
 
 def is_available(policy: object) -> bool:

@@ -33,7 +33,7 @@ SUMMARIES = {
     "node": "Run, back up and restore one edge server.",
     "runtime": "List, install and serve the runtimes that nodes on this machine offer.",
     "server": "Register a server, and withdraw its earnings and stake.",
-    "consortium": "Manage the consortium's validators, auditors, rule upgrades, credit and rewards.",
+    "consortium": "Manage the consortium's validators, auditors, sellers, policies, rules, credit and rewards.",
     "doctor": "Check whether this machine is ready to run a node.",
     "fleet": "Send tasks from simulated devices to a running platform.",
     "draw": "Generate a random instance of a problem.",

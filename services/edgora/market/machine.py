@@ -24,7 +24,20 @@ from edgora.market.model.records import Conviction, Server, Task
 from edgora.market.model.rules import Refusal, require
 from edgora.market.payments import facts, settlement, stakes
 from edgora.market.queries import BatchView, MarketView, RoundView
-from edgora.market.tasks import absence, checks, debts, full_table, lifecycle, packs, rounds, standstills
+from edgora.market.tasks import (
+    absence,
+    checks,
+    debts,
+    full_table,
+    lifecycle,
+    packs,
+    permits,
+    preference,
+    rounds,
+    standing,
+    standstills,
+    sweeps,
+)
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.encoding.eip712 import Domain
@@ -56,6 +69,7 @@ from edgora.wire.market.transactions import (
     TaskState,
     VoucherPart,
 )
+from edgora.wire.market.votes import Endorsement, Permit, Preference
 from edgora.wire.market.work import GrantsPayload, WorkPayload
 from edgora.wire.units import Millis
 from edgora.wire.versions import VERSIONS, rules_of
@@ -100,6 +114,9 @@ class Market(MarketView):
             Kind.SILENT: self._with_payload(Silent, self._silent),
             Kind.REFUTE: self._with_payload(Refute, self._refute),
             Kind.UNREACHED: self._with_payload(Absent, self._unreached),
+            Kind.PERMIT: self._with_payload(Permit, self._permit),
+            Kind.ENDORSE: self._with_payload(Endorsement, self._endorse),
+            Kind.PREFER: self._with_payload(Preference, self._prefer),
         }
 
     @classmethod
@@ -116,9 +133,11 @@ class Market(MarketView):
         self._begin_block(block)
         if block.validators:  # empty in the first epoch, whose validators the genesis document names
             execution.set_validators(block.validators)
+            permits.enforce(execution)  # a former validator needs an approval like any seller
         standstills.notice(execution)
         self._lift_sanctions()
         outcomes = [self._execute(tx, dry=False) for tx in txs]
+        sweeps.begin_or_end(execution)
         if self._speeds_changed:
             execution.state.refresh_open()
             self._speeds_changed = False
@@ -140,6 +159,7 @@ class Market(MarketView):
         self._begin_block(block)
         previous_round = execution.state.round
         execution.state.apply_writes(writes)
+        preference.load(execution)
         self._executed_last_block = False
         execution.recount_validators()
         if execution.state.round is not previous_round:
@@ -183,6 +203,7 @@ class Market(MarketView):
         """Load a snapshot. Until the next block, time and height are those of the snapshot's last change."""
         execution = self.execution
         execution.state.restore(state)
+        preference.load(execution)
         self._executed_last_block = False
         execution.recount_validators()
         execution.now_ms, execution.height = execution.state.meta.time_ms, execution.state.meta.height
@@ -358,6 +379,20 @@ class Market(MarketView):
 
     def _admit(self, sender: bytes, vote: Admit, dry: bool) -> bytes:
         admission.vote(self.execution, checks.sender_validator(self.execution, sender).id, vote, dry=dry)
+        if not dry:
+            permits.enforce(self.execution)
+        return b""
+
+    def _permit(self, sender: bytes, vote: Permit, dry: bool) -> bytes:
+        permits.vote(self.execution, checks.sender_validator(self.execution, sender).id, vote, dry=dry)
+        return b""
+
+    def _endorse(self, sender: bytes, endorsement: Endorsement, dry: bool) -> bytes:
+        permits.endorse(self.execution, checks.sender_server(self.execution, sender), endorsement, dry=dry)
+        return b""
+
+    def _prefer(self, sender: bytes, vote: Preference, dry: bool) -> bytes:
+        preference.vote(self.execution, checks.sender_validator(self.execution, sender).id, vote, dry=dry)
         return b""
 
     def _silent(self, sender: bytes, report: Silent, dry: bool) -> bytes:
@@ -382,6 +417,8 @@ class Market(MarketView):
     def _on_timeout(self, task: Task) -> None:
         execution, offer = self.execution, task.offer
         subject = task.offer_id.hex()
+        if task.state == TaskState.ASSIGNED:
+            standing.count_silence(execution, task)
         if task.state == TaskState.OPEN:
             reason = Reason("EXPIRED", subject, (offer.deadline_ms, execution.now_ms))
             lifecycle.end_unpaid(execution, task, TaskState.EXPIRED, reason)
@@ -415,6 +452,8 @@ class Market(MarketView):
             opening_ms = rounds.next_opening_ms(execution, self._placement_cache)
             instants.append(opening_ms)
             if opening_ms is None:  # the end of a ban or of a lowered credit may let a task be placed
+                instants.append(sweeps.next_step_ms(execution))
+                instants += [state.standings[server].until_ms for server in execution.convicted_strangers()]
                 instants += [state.bans[pair].until_ms for pair in state.bans.ordered()]
                 instants += [
                     server.fault_ms + FORGIVE_MS

@@ -28,7 +28,7 @@ def explain_winner(closed: events.RoundClosed, late: int, prefer: str) -> Reason
     """
     value, greedy = from_u128(closed.value), from_u128(closed.greedy)
     if closed.winner is not None:  # a validator's proposal won, not the built-in greedy plan
-        if prefer and closed.policy == prefer:
+        if value < greedy or (prefer and closed.policy == prefer):  # a quorum may have changed `prefer` since
             return Reason("PREFERRED", closed.policy, worth_numbers(value, greedy))
         if value > greedy:
             return Reason("WORTH_MORE", closed.policy, worth_numbers(value, greedy))

@@ -22,6 +22,7 @@ import msgspec
 from edgora.wire.encoding.codec import B20, U16, U32, U48, U64
 from edgora.wire.market.instances import LongInstance
 from edgora.wire.market.transactions import Allocation, Reason, RoundInstance
+from edgora.wire.market.votes import Preference
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
 
 __all__ = [
@@ -32,6 +33,7 @@ __all__ = [
     "GrantsAnswer",
     "GrantsRequest",
     "LongRoundRequest",
+    "PolicyNotice",
     "Proposed",
     "RoundRequest",
     "Share",
@@ -39,6 +41,7 @@ __all__ = [
     "Skipped",
     "answers_topic",
     "grants_topic",
+    "policies_topic",
     "rounds_topic",
     "shares_topic",
 ]
@@ -126,6 +129,15 @@ class GrantsAnswer(msgspec.Struct, frozen=True, array_like=True, tag=5, forbid_u
     grants: GrantsPayload
 
 
+class PolicyNotice(msgspec.Struct, frozen=True, array_like=True, tag=7, forbid_unknown_fields=True):
+    """A node tells its allocator which policies the ledger wants of it. The newest notice holds."""
+
+    voted: Preference | None = None
+    """What a quorum prefers; None while the genesis document's preference holds."""
+    stands_in: bool = False
+    """Whether server 0 has stopped answering with the founders' sole policy, so that the others should."""
+
+
 class Share(NamedTuple):
     """One UE's (user device's) share of a server's computing speed."""
 
@@ -159,6 +171,11 @@ def answers_topic(node: int) -> str:
 def grants_topic(node: int) -> str:
     """The topic on which a node's policies propose grants of hash power."""
     return f"node.{node}.grants"
+
+
+def policies_topic(node: int) -> str:
+    """The topic on which a node publishes each `PolicyNotice`."""
+    return f"node.{node}.policies"
 
 
 def shares_topic(node: int) -> str:

@@ -266,6 +266,15 @@ class Code(_ReceiptCode):
     NOT_THE_POOL = 181, "only the contract's deployer may fund rewards; use the deployer's key"
     POOL_SPENT = 182, "the voucher covers {0} gwei, {1} gwei are spent already; sign a larger one"
 
+    # Votes on who sells, and on the preferred policies.
+    MAY_NOT_SELL = 184, "the consortium does not let server {0} sell; ask its validators to approve it"
+    SOURCE_BARRED = 185, "the consortium does not let server {0} sell; upload the input to a live server"
+    VALIDATOR_SELLS = 186, "server {0} may sell because it is a validator; remove it from the validators first"
+    WALLET_VOTES = 187, "this validator has {0} undecided votes on wallets; take one back first"
+    ENDORSEMENT_INVALID = 188, "the wallet has not signed the key of server {0} for this consortium; sign it again"
+    FLOOR_RANGE = 189, "floor_bps {0} is above 10,000; choose one within 0..10,000"
+    NO_WORK_ROUNDS = 190, "this consortium has no work rounds; prefer no policy for grants"
+
 
 NOT_EXECUTED = frozenset(
     (LedgerCode.DUPLICATE, LedgerCode.SEQ_GAP, LedgerCode.UNKNOWN_SENDER, LedgerCode.TOO_MANY_LANES)

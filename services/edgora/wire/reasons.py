@@ -14,6 +14,7 @@ from edgora.wire.units import shown_price
 
 __all__ = [
     "CONSENSUS_WAITS",
+    "HINDRANCE_SENTENCES",
     "NODE_REASON_CODES",
     "SENTENCES",
     "SKIPPED_SENTENCES",
@@ -172,6 +173,23 @@ STANDING_SENTENCES = {
 
 These reasons have no numbers.
 """
+_LAST = "it comes last until {0:unix_ms}, because "
+HINDRANCE_SENTENCES = {
+    "NOT_BONDED": "it has no bonded stake; a registration counts once its block is final, and unbonding is for good",
+    "NOT_APPROVED": "the consortium has not approved it; "
+    "ask the validators to run `edgora consortium sellers --approve` with its number or its wallet",
+    "REMOVED": "a quorum has removed it; unbond it to get its stake back, or ask the validators to approve its number",
+    "NO_ADVERT": "it has filed no advert; start its node",
+    "WITHDRAWN": "it has withdrawn its advert; start its node, or ask that node with `edgora doctor`",
+    "ADVERT_EXPIRED": "its advert expired at {0:unix_ms}; start its node",
+    "ADVERT_AWAITED": "it has failed since its last advert; its node files a new one once it owes its auditors nothing",
+    "LAST_LATE": _LAST + "it was late (recent faults: {1}); check that it has the cores and memory that it sells",
+    "LAST_ABSENT": _LAST + "the validators missed it (recent faults: {1}); check its network, and stop it by SIGTERM",
+    "LAST_LOST_AUDIT": _LAST + "it lost an audit (recent faults: {1}); check its hardware and its runtimes",
+    "LAST_UNPROVEN": _LAST + "it is new and other sellers have failed (recent faults: {1}); keep it running",
+    "LAST_UNREACHED": "it comes last, because the validators get no answer at its URL; open its REST port",
+}
+"""The sentences for why a server gets no work, or only what the others leave. Each is "cause; fix"."""
 SKIPPED_SENTENCES = {
     "SUPERSEDED": "round {1} was open already when it came to round {0}",
     "LATE_ARRIVAL": "it heard of the round {1:,} ms after it was sent, {2:,} ms were allowed for everything",
@@ -200,6 +218,7 @@ def reason_sentence(reason: Reason) -> str:
     code, numbers = reason.code, reason.numbers
     # Some codes are in both tables. For those, STANDING_SENTENCES applies if the reason has no numbers.
     template = SENTENCES.get(code) if numbers else (STANDING_SENTENCES.get(code) or SENTENCES.get(code))
+    template = template or HINDRANCE_SENTENCES.get(code)
     if template is not None:
         return _fill(template, reason)
     refusal = Code.__members__.get(code) or LedgerCode.__members__.get(code)

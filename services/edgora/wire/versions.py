@@ -130,6 +130,10 @@ class RuleSet:
     """A block examines a limited number of waiting tasks, and the account that was served longest ago goes first."""
     members_only: bool = False
     """An offer may keep its task from all servers but validators and admitted ones."""
+    shared_preference: bool = False
+    """Validators may propose equal plans of a sole policy, and f + 1 of its plans close a round."""
+    permits: bool = False
+    """The founders, and later a quorum, decide who may sell."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -244,7 +248,11 @@ _SEVENTH = replace(
     _SIXTH,
     changes="A server that was late, absent or lost an audit comes last for a while, and a task that a seller has failed "
     "goes to a validator or an admitted server. A user can keep a task from all other servers. "
-    "Accounts get their turns whatever others offer, and a block's cost does not grow with the queue.",
+    "Accounts get their turns whatever others offer, and a block's cost does not grow with the queue. "
+    "A quorum decides who may sell, and which policies are preferred. Rounds of a sole policy need no server 0.",
+    last_kind=Kind.PREFER,
+    shared_preference=True,
+    permits=True,
     standings=True,
     bounded_search=True,
     members_only=True,

@@ -26,12 +26,13 @@ from fastapi import FastAPI
 from edgora.adapters.bus.selection import open_bus
 from edgora.adapters.net.web_server import WebServer
 from edgora.allocator.allocd.app import Metrics, create_app
+from edgora.allocator.allocd.crew import Assignment, Crew
 from edgora.allocator.allocd.engine import ProcessEngine
 from edgora.allocator.allocd.jobs import Jobs, Limits
 from edgora.allocator.allocd.jobs.routes import create_jobs_app
 from edgora.allocator.allocd.planner import Planner, PlanProcess
 from edgora.allocator.allocd.rest.guards import add_guards, read_access
-from edgora.allocator.allocd.worker import SOLE_NODE, AllocatorWorker, Role
+from edgora.allocator.allocd.worker import SOLE_NODE, AllocatorWorker
 from edgora.node.host.process import stop_on_signal
 from edgora.telemetry import logs
 from edgora.telemetry.tracing import from_environment, open_tracing
@@ -58,7 +59,14 @@ def _parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--sole",
         metavar="POLICY",
-        help="a scenario's `policy`: on node 0 it decides every round, and --policy only proposes grants",
+        help="a scenario's `policy`: node 0 runs it, others while node 0 does not, and --policy only proposes grants",
+    )
+    parser.add_argument(
+        "--known",
+        action="append",
+        default=[],
+        metavar="POLICY",
+        help="a user's policy to run if a quorum prefers it; repeatable",
     )
     parser.add_argument("--solve-ms", type=int, metavar="N", help="upper limit on a round's time budget, in ms")
     parser.add_argument(
@@ -111,16 +119,12 @@ async def serve(settings: argparse.Namespace) -> None:
             return
     bus = open_bus(settings.redis, settings.prefix)
     tracing = open_tracing("allocator", str(settings.node), from_environment(os.environ))
-    roles: list[tuple[Role, str]] = [("grants" if settings.sole else "compete", settings.policy)]
-    if settings.sole and settings.node == SOLE_NODE:
-        roles.insert(0, ("sole", settings.sole))
-    metrics = Metrics(roles[0][1], settings.node)
-    engines = {
-        role: ProcessEngine(policy, seed=settings.seed, floor_bps=settings.floor_bps, sole=role == "sole")
-        for role, policy in roles
-    }
-    workers = [
-        AllocatorWorker(
+    metrics = Metrics(settings.sole if settings.sole and settings.node == SOLE_NODE else settings.policy, settings.node)
+
+    def make_worker(assignment: Assignment) -> AllocatorWorker:
+        role, policy, floor_bps = assignment
+        engine = ProcessEngine(policy, seed=settings.seed, floor_bps=floor_bps, sole=role == "sole")
+        return AllocatorWorker(
             bus,
             settings.node,
             engine,
@@ -131,14 +135,22 @@ async def serve(settings: argparse.Namespace) -> None:
             role=role,
             describe=engine.describe,
         )
-        for role, engine in engines.items()
-    ]
+
+    crew = Crew(
+        bus,
+        settings.node,
+        make_worker,
+        policy=settings.policy,
+        floor_bps=settings.floor_bps,
+        sole=settings.sole or "",
+        known=settings.known,
+    )
     plans = PlanProcess()
     planner = Planner(bus, plans.solve, own=settings.allocation)
-    app = create_app(lambda: workers[0].status, metrics, planner, jobs, settings.node_url)
+    app = create_app(crew.status, metrics, planner, jobs, settings.node_url)
     add_guards(app, access)
     try:
-        await _serve_until_signal(settings, app, jobs, *(worker.run() for worker in workers))
+        await _serve_until_signal(settings, app, jobs, crew.run())
     finally:
         await plans.aclose()
         await bus.close()

@@ -61,8 +61,8 @@ from edgora.wire.market.work import GrantsPayload
 
 __all__ = ["SOLE_NODE", "AllocatorWorker", "Role", "WorkerStatus"]
 
-Role = Literal["compete", "sole", "grants"]
-"""What a worker answers: everything, only rounds of tasks with a `SolePolicy`, or only work rounds."""
+Role = Literal["compete", "sole", "grants", "rounds"]
+"""What a worker answers: everything, only rounds of tasks with a `SolePolicy`, only work rounds, or only rounds of tasks."""
 
 _log = logging.getLogger(__name__)
 _decoder: msgspec.msgpack.Decoder[RoundRequest | GrantsRequest] = decoder(
@@ -130,7 +130,7 @@ class AllocatorWorker:
         self._describe = describe
         self._bus = bus
         self._role = role
-        self._group = f"{engine.policy} alone" if role == "sole" else engine.policy
+        self._group = f"{engine.policy} alone" if role in {"sole", "rounds"} else engine.policy
         """The consumer group on the bus. Each group gets every round."""
         self._node = node
         self._engine = engine
@@ -141,6 +141,8 @@ class AllocatorWorker:
         self._tracing = tracing
         self.status = WorkerStatus(engine.policy, node)
         self._stopped = False
+        self.is_paused = False
+        """While true, the worker keeps its policy loaded, and answers no rounds of tasks."""
         self._long_round: int | None = None
         """The number of the last round that came in its long form. The short form that follows is passed over."""
 
@@ -152,10 +154,10 @@ class AllocatorWorker:
 
         Raises Refused if the policy cannot be served, and PolicyError if a sole policy fails.
         """
-        await self._engine.start()
-        self.status.engine_ready = True
         topic = rounds_topic(self._node)
         try:
+            await self._engine.start()
+            self.status.engine_ready = True
             while not self._stopped:
                 try:
                     deliveries = await self._bus.take(
@@ -177,7 +179,7 @@ class AllocatorWorker:
         rounds = [request for _, request in requests if isinstance(request, RoundRequest)]
         work_rounds = [request for _, request in requests if isinstance(request, GrantsRequest)]
         for delivery, request in requests:
-            if isinstance(request, RoundRequest) and self._role != "grants":
+            if isinstance(request, RoundRequest) and self._role != "grants" and not self.is_paused:
                 began_ms = self._now_ms()
                 newest = max(rounds, key=lambda candidate: candidate.sent_ms)
                 newer_round = newest.instance.round if request.sent_ms < newest.sent_ms else None
@@ -187,7 +189,7 @@ class AllocatorWorker:
                 if isinstance(answer, Allocation):
                     await self._publish_decision(request.instance, answer)
             await self._bus.ack(rounds_topic(self._node), self._group, [delivery.id])
-        if work_rounds and self._role != "sole":
+        if work_rounds and self._role in {"compete", "grants"}:
             await self._answer_work_round(work_rounds[-1])
 
     async def _answer_work_round(self, request: GrantsRequest) -> None:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from edgora.cli.operate.votes import consortium_prefer, consortium_sellers
 from edgora.cli.options import LOCAL_NODES
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.wire.errors import Refused
@@ -18,8 +19,11 @@ if TYPE_CHECKING:
 __all__ = ["app_commands"]
 
 consortium_app = typer.Typer(
-    help="Manage the consortium's validators, auditors, rule upgrades, credit and rewards.", no_args_is_help=True
+    help="Manage the consortium's validators, auditors, sellers, policies, rules, credit and rewards.",
+    no_args_is_help=True,
 )
+consortium_app.command("sellers")(consortium_sellers)
+consortium_app.command("prefer")(consortium_prefer)
 
 
 @consortium_app.command("upgrade")

@@ -59,14 +59,15 @@ def node_join(
     yes: YesFlag = False,
     as_json: Json = False,
 ) -> None:
-    """Sell this machine's processor to a consortium, until interrupted. No vote is needed.
+    """Sell this machine's processor to a consortium, until interrupted.
 
-    The first start pays the stake. The same command starts the seller again, and pays nothing.
+    The first start pays the stake. The same command starts the seller again, and pays nothing. Unless the consortium is
+    open, a quorum must approve the seller, or the wallet of --key.
     """
     from edgora.cli.operate.staking import ensure_registered
     from edgora.deploy.launch.supervise import LaunchConfig, node_children, run_children
     from edgora.deploy.setup.addresses import default_link_address, default_listen_addresses
-    from edgora.deploy.setup.joining import check_answer, check_entry, save_answer
+    from edgora.deploy.setup.joining import check_answer, check_entry, save_answer, saved_endorsement
     from edgora.node.host.settings import read_settings, stated_settings
 
     node = base_url(node)
@@ -82,8 +83,14 @@ def node_join(
     _check_free(listen)
     save_answer(answer, genesis, home)
     _prepare_home(home, endpoint)
-    index = ensure_registered(home, genesis, key, rpc, partial(check_entry, answer), yes=yes)
-    told = {"EDGORA_CONTRACT_BLOCK": answer.chain_block, "EDGORA_ENGINE_GENERATION": answer.engine_generation}
+    index = ensure_registered(
+        home, genesis, key, rpc, partial(check_entry, answer), yes=yes, approved_wallets=answer.approved_wallets
+    )
+    told = {
+        "EDGORA_CONTRACT_BLOCK": answer.chain_block,
+        "EDGORA_ENGINE_GENERATION": answer.engine_generation,
+        "EDGORA_ENDORSEMENT": saved_endorsement(home).hex(),
+    }
     stated = {*os.environ, *stated_settings(settings)}
     plan = LaunchConfig(
         home=home,

@@ -131,11 +131,23 @@ def genesis(
         "chain_id": setup.genesis.chain_id,
         "needs": needs,
         "terms": terms,
+        "sellers": setup.scenario.consortium.sellers,
     }
     differences = describe_differences(setup, config)
     note = f"; it goes on with the scenario that it was made from: {differences}" if differences else ""
     summary = f"consortium {document['genesis_id']} of {len(setup.nodes)} nodes in {folder}{note}"
-    return CommandResult(document, summary, *describe_terms(terms), *describe_needs(needs))
+    return CommandResult(
+        document, summary, *_describe_sellers(setup.genesis), *describe_terms(terms), *describe_needs(needs)
+    )
+
+
+def _describe_sellers(founded: "Genesis") -> list[str]:
+    from edgora.deploy.operate.votes import OPEN_NOTICE
+
+    if not founded.is_open:
+        return ["a seller gets tasks once a quorum has approved it or its wallet: edgora consortium sellers"]
+    fix = "To choose the sellers, found it with --set consortium.sellers=approved, or see `edgora consortium sellers`"
+    return [] if founded.is_development else [f"{OPEN_NOTICE}. {fix}"]
 
 
 def _genesis_from_members(
@@ -166,9 +178,17 @@ def _genesis_from_members(
     genesis_id, needs = "0x" + founded.id.hex(), check_and_list_needs(rpc, founded)
     terms = terms_of(founded, measure)
     return CommandResult(
-        {"genesis_id": genesis_id, "folder": str(folder), "chain_id": founded.chain_id, "needs": needs, "terms": terms},
+        {
+            "genesis_id": genesis_id,
+            "folder": str(folder),
+            "chain_id": founded.chain_id,
+            "needs": needs,
+            "terms": terms,
+            "sellers": scenario.consortium.sellers,
+        },
         f"consortium {genesis_id} of {len(members)} members in {folder}; each of them signs it: edgora keys sign",
         f"it is for chain {founded.chain_id}" + ("" if rpc else "; no chain was asked, since --rpc is not given"),
+        *_describe_sellers(founded),
         *describe_terms(terms),
         *describe_needs(needs),
     )

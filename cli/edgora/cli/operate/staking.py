@@ -7,7 +7,7 @@ Each step looks at the chain before it pays, and a command that was interrupted 
 import contextlib
 import math
 import tomllib
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -21,6 +21,7 @@ from edgora.cli.output import print_wrapped, progress
 from edgora.cli.use.payments import ContractSession, open_contract, read_key
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.setup.chain import server_id_of
+from edgora.deploy.setup.joining import save_endorsement, saved_endorsement
 from edgora.deploy.setup.run_folder import read_endpoint, read_node_keys
 from edgora.user_files import read_text
 from edgora.wire.chain.coins import format_ether
@@ -41,8 +42,12 @@ def ensure_registered(
     check_entry: Callable[[], Coroutine[Any, Any, None]],
     *,
     yes: bool,
+    approved_wallets: Sequence[str] | None = None,
 ) -> int:
-    """Return the number of the server in `home`. Register it first if the contract does not know it, and `check_entry` passes."""
+    """Return the number of the server in `home`. Register it first if the contract does not know it, and `check_entry` passes.
+
+    The wallet of `key_file` also signs the server's key. `approved_wallets` is None in an open consortium.
+    """
     keys = read_node_keys(home)
     signer, meta_hash = keys.signing, bytes(keys.metadata(read_endpoint(home)).hash)
     try:
@@ -52,7 +57,17 @@ def ensure_registered(
             if contract.run(chain.server_of(signer.address)) is None:
                 owner = signer if key_file is None else read_key(key_file)
                 contract.run(retry_until_available(check_entry))
+                if key_file is not None:
+                    save_endorsement(home, genesis, signer.address, owner)
+                if approved_wallets is not None and f"0x{owner.address.hex()}" not in approved_wallets:
+                    whom = "its number" + (f", or the wallet 0x{owner.address.hex()}" if key_file else "")
+                    print_wrapped(progress, f"this seller gets no tasks until a quorum approves {whom}")
                 _register(contract, genesis, home, signer, owner, meta_hash, yes=yes)
+            elif key_file is not None and not saved_endorsement(home):  # an earlier release has registered it
+                try:
+                    save_endorsement(home, genesis, signer.address, read_key(key_file))
+                except Refused as error:  # such a seller could always start without its wallet
+                    print_wrapped(progress, f"no wallet has signed this seller's key: {error.detail}")
             number = contract.run(retry_until_available(partial(_number_of, contract, signer)))
             if key_file is not None:
                 _announce_changes(contract, number, key_file, meta_hash)

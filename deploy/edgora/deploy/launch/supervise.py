@@ -203,7 +203,8 @@ def allocator_children(
     `listener` is the descriptor of a socket that listens on its port already. `nodes` are URLs to ask for decisions.
     """
     inherited = () if listener is None else (listener,)
-    params = scenario.market_params()
+    params, work = scenario.market_params(), scenario.work_params()
+    named = {params.prefer, work.prefer if work else "", *(server.policy for server in scenario.servers)}
     return [
         Child(
             f"allocator{i}",
@@ -212,6 +213,7 @@ def allocator_children(
                 f"--node={i}",
                 f"--policy={scenario.server(i).policy}",
                 *((f"--sole={scenario.policy}",) if scenario.policy else ()),
+                *(f"--known={name}" for name in sorted(named) if ":" in name),
                 f"--solve-ms={params.solve_ms}",
                 f"--floor-bps={params.floor_bps}",
                 f"--seed={scenario.seed}",

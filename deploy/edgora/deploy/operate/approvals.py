@@ -1,4 +1,4 @@
-"""Submits a validator's approval of new rules, validators, auditors or credit, and the voucher that funds the reward pool.
+"""Submits a validator's approval of a change to the consortium, and the voucher that funds the reward pool.
 
 An approval is signed with the key in the node's folder (`home`), so only its operator can approve. The pool pays
 the rewards for publishing batches. Its voucher is signed by the deployer, the account that deployed the contract.
@@ -24,6 +24,7 @@ from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, Upgrade
 from edgora.wire.ledger.members import NextMembers
 from edgora.wire.market.terms import RaiseCredit
 from edgora.wire.market.transactions import Admit, VoucherPart
+from edgora.wire.market.votes import Permit, Preference
 from edgora.wire.problems import error_from_response, is_from_stranger
 from edgora.wire.urls import NOT_A_NODE_FIX
 
@@ -33,7 +34,7 @@ R = TypeVar("R")
 TIMEOUT_S = 30.0
 _POOL_VALID_S = 10 * 365 * 86_400
 """How long the voucher for the reward pool stays valid: ten years."""
-_KINDS: dict[type, Kind] = {RaiseCredit: Kind.RAISE, Admit: Kind.ADMIT}
+_KINDS: dict[type, Kind] = {RaiseCredit: Kind.RAISE, Admit: Kind.ADMIT, Permit: Kind.PERMIT, Preference: Kind.PREFER}
 _MSGPACK_HEADERS = {"content-type": "application/msgpack"}
 
 
@@ -54,7 +55,7 @@ def request_json(http: httpx2.Client, url: str, response_type: type[R], tx: byte
         raise not_a_node from None
 
 
-def submit_approval(home: Path, change: Upgrade | NextMembers | RaiseCredit | Admit) -> None:
+def submit_approval(home: Path, change: Upgrade | NextMembers | RaiseCredit | Admit | Permit | Preference) -> None:
     """Sign the approval and submit it through the node of `home`. Raises RuleRefused if the ledger rejects it."""
     url = read_endpoint(home).network_url
     key = read_signing_key(home / "signer.key", "home")

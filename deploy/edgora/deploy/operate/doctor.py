@@ -24,11 +24,13 @@ from edgora.compute.generations import NEWEST, PORTABLE_FIX, generation_of, id_i
 from edgora.compute.meter import calibrated_speed, ordinary_speed
 from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.deploy.operate.native_classes import shortfalls
+from edgora.deploy.operate.votes import OPEN_NOTICE
 from edgora.fsync import sync
 from edgora.node.host.machine import this_machine
 from edgora.outbound.clients import async_http_client, describe
 from edgora.user_files import denial_fix
 from edgora.wire import rest
+from edgora.wire.chain.development import is_for_development
 from edgora.wire.consortium.genesis import LinkEndpoint
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import MAX_SERVERS
@@ -157,6 +159,9 @@ def _check_sales(url: str, status: rest.Status) -> Finding:
         return Finding(name, "bad", trouble, remedy or None)
     if status.alarm is not None or status.waiting == "NO_QUORUM":  # its advert outlives that by minutes
         return Finding(name, "bad", f"no task reaches it: {status.sentence}", "`edgora status` shows each validator")
+    if status.selling and status.standing_trouble:
+        trouble, _, remedy = status.standing_trouble.partition("; ")
+        return Finding(name, "warn", trouble, remedy)
     is_earlier_release = status.selling is None  # such a node has only the line of its duty
     if status.selling or (is_earlier_release and says.startswith("live until")):
         return Finding(name, "ok", "it takes tasks")
@@ -262,13 +267,33 @@ async def _check_node(http: httpx2.AsyncClient, url: str, statuses: dict[str, re
     ]
 
 
-async def _check_native_classes(http: httpx2.AsyncClient, url: str) -> list[Finding]:
+async def _check_openness(http: httpx2.AsyncClient, url: str) -> Finding:
+    fix = "to choose the sellers, a quorum runs `edgora consortium sellers --remove anybody --home HOME`"
+    try:
+        reply = await http.get(f"{url}/v1/consortium")
+        decided = None if reply.status_code == 404 else msgspec.json.decode(reply.content, type=rest.Consortium)
+    except (httpx2.HTTPError, msgspec.DecodeError) as error:
+        return Finding("sellers", "warn", f"{url} does not say who may sell: {describe(error)}", "ask again")
+    if decided is None or not decided.can_vote:
+        return Finding("sellers", "warn", OPEN_NOTICE, f"upgrade to version 7 of the rules. Then, {fix}")
+    if decided.anybody.allowed:
+        return Finding("sellers", "warn", OPEN_NOTICE, fix)
+    return Finding("sellers", "ok", "only validators, and servers that a quorum has approved, may sell")
+
+
+async def _check_servers(http: httpx2.AsyncClient, url: str, asked: set[int]) -> list[Finding]:
+    """Check the ledger's list of servers. Those in `asked` have said themselves whether they sell."""
     try:
         info = msgspec.json.decode((await http.get(f"{url}/v1/info")).content, type=rest.Info)
         servers = msgspec.json.decode((await http.get(f"{url}/v1/servers")).content, type=rest.ServerList).items
     except (httpx2.HTTPError, msgspec.DecodeError) as error:
         return [Finding("classes", "warn", f"{url} does not list its servers: {describe(error)}", "ask again")]
-    return [
+    findings = [] if is_for_development(info.chain_id, info.consortium_id) else [await _check_openness(http, url)]
+    for server in servers:
+        if server.bonded and server.hindrance and server.id not in asked:
+            trouble, _, remedy = server.hindrance_sentence.partition("; ")
+            findings.append(Finding(f"server {server.id}", "warn", trouble, remedy))
+    return findings + [
         Finding(f"classes of {name}", "warn", sentence, fix)
         for name, sentence, fix in shortfalls(servers, info.validators)
     ]
@@ -328,7 +353,7 @@ async def examine(
             findings += node_findings
         if statuses:
             findings.append(await _check_tolerance(http, statuses))
-            findings += await _check_native_classes(http, next(iter(statuses)))
+            findings += await _check_servers(http, next(iter(statuses)), {each.server for each in statuses.values()})
     if slots:
         findings.append(await asyncio.to_thread(_check_speed, slots, advertised))
     return findings

@@ -15,6 +15,7 @@ from edgora.city.settings import model_name
 from edgora.deploy.scenario.model import Scenario
 from edgora.deploy.scenario.parsing import SAME_KEYS, usual_capacity
 from edgora.deploy.scenario.tables import CITY_SERVERS, Server
+from edgora.ledger.config import params_of
 
 __all__ = ["unused_keys"]
 
@@ -35,7 +36,15 @@ def unused_keys(scenario: Scenario, run: Run) -> list[str]:
             lines.append(f"{', '.join(names)} {'has' if len(names) == 1 else 'have'} no effect: {why}")
     if scenario.workloads and scenario.is_paced and not scenario.enforce and run != "chaos":
         lines.append("without enforce = true, the market's servers and links are faster than the scenario states")
-    return lines
+    return lines + list(_capped_waits(scenario, keys))
+
+
+def _capped_waits(scenario: Scenario, keys: list[str]) -> Iterator[str]:
+    consensus = scenario.consensus_params()
+    for name in ("block_gap_ms", "first_tx_delay_ms", "seal_delay_ms"):
+        wait_ms = getattr(consensus, name)
+        if f"consensus.{name}" in keys and (most_ms := params_of(consensus).capped(wait_ms)) < wait_ms:
+            yield f"consensus.{name} is {wait_ms}, and counts as {most_ms}; set consensus.timeout_ms to four times the wait"
 
 
 def _shortened(keys: list[str]) -> list[str]:
@@ -92,7 +101,7 @@ def _of_runs(scenario: Scenario, run: Run) -> Iterator[_Rule]:
     yield not is_simulated, "virtual.consensus_bits_s", "a live run does not limit the rate of the ledger's messages"
     yield (
         is_simulated,
-        "ports.* faults.* fleet.ongoing_per_minute models chain.kind chain.rpc_url chain.regions",
+        "ports.* faults.* fleet.ongoing_per_minute models chain.kind chain.rpc_url chain.regions consortium.sellers",
         "only a live platform has that",
     )
     yield (
@@ -114,7 +123,7 @@ def _of_runs(scenario: Scenario, run: Run) -> Iterator[_Rule]:
     yield (
         is_simulated,
         (
-            "consensus.timeout* consensus.checkpoint_every "
+            "consensus.timeout_cap_ms consensus.checkpoint_every "
             "consensus.valid_blocks consensus.clock_skew_ms chain.* consortium.id "
             "market.audit_pay market.keep_ms market.lambda_bps work.*_gwei"
         ),

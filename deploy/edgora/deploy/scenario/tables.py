@@ -52,6 +52,8 @@ class Consortium(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, froze
     id: Positive = 1
     nodes: Annotated[int, msgspec.Meta(ge=MIN_NODES, le=MAX_NODES)] = 4
     """If unset, as many as there are `[[servers]]`. With workloads, 1 to 3 are filled up by nodes that only validate."""
+    sellers: Literal["open", "approved"] = "open"
+    """Who may sell, and so read inputs: anybody with a stake, or those whom a quorum approves. A quorum can change it."""
 
 
 class Chain(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):

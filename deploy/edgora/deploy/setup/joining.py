@@ -2,6 +2,7 @@
 
 <home>/genesis.bin     the genesis document. A later start refuses a node of another consortium
 <home>/joining.json    the node's last answer, with which the seller starts while that node is away
+<home>/endorsement     a wallet's signature on the seller's key, which its node files on the ledger
 """
 
 import asyncio
@@ -17,6 +18,7 @@ from edgora.adapters.disk.durable import write_file
 from edgora.adapters.net.dial import connect
 from edgora.adapters.net.loopback import free_port
 from edgora.crypto.links import anchor_pem
+from edgora.crypto.sign import SigningKey
 from edgora.deploy.setup.addresses import LOOPBACK_LISTEN, check_link_address
 from edgora.deploy.setup.run_folder import read_genesis
 from edgora.node.host.settings import read_settings
@@ -29,10 +31,20 @@ from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.ledger.blocks import quorum
 from edgora.wire.ledger.members import Member
 from edgora.wire.market.transactions import MAX_SERVERS
+from edgora.wire.market.votes import Endorsed
 from edgora.wire.text import parse_json
 from edgora.wire.versions import check_version
 
-__all__ = ["Consortium", "check_answer", "check_entry", "default_url", "save_answer", "saved_answer"]
+__all__ = [
+    "Consortium",
+    "check_answer",
+    "check_entry",
+    "default_url",
+    "save_answer",
+    "save_endorsement",
+    "saved_answer",
+    "saved_endorsement",
+]
 
 _REST_PORT = LinkEndpoint.parse(LOOPBACK_LISTEN.api, "listen").port
 
@@ -105,6 +117,17 @@ def saved_answer(home: Path) -> rest.Joining | None:
         return parse_json(read_file(path, SMALL_FILE_BYTES, "home"), rest.Joining, str(path), "home")
     except Refused:
         return None
+
+
+def save_endorsement(home: Path, genesis: Genesis, seller: bytes, wallet: SigningKey) -> None:
+    write_file(home / "endorsement", wallet.sign(Endorsed(seller).digest(genesis.ledger_domain())))
+
+
+def saved_endorsement(home: Path) -> bytes:
+    """Return the wallet's signature; empty if there is none, or it is cut short."""
+    path = home / "endorsement"
+    signature = read_file(path, SMALL_FILE_BYTES, "home") if path.exists() else b""
+    return signature if len(signature) == 65 else b""
 
 
 def default_url(node_url: str) -> str:

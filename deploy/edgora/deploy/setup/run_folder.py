@@ -35,7 +35,7 @@ from edgora.node.host.owners import write_public
 from edgora.node.host.process import retired_key_files
 from edgora.user_files import SMALL_FILE_BYTES, denial_fix, read_file, read_text
 from edgora.wire.chain.coins import parse_address
-from edgora.wire.chain.development import DEV_CHAINS
+from edgora.wire.chain.development import DEV_CHAINS, marked_for_sellers
 from edgora.wire.chain.settlement import market_address
 from edgora.wire.consortium.genesis import (
     Genesis,
@@ -160,7 +160,7 @@ def make_genesis(
     """Build the genesis document for these members and their machines' `engines`. All other parameters come from the scenario."""
     genesis = Genesis(
         version=NEWEST_VERSION,
-        consortium_id=scenario.consortium.id,
+        consortium_id=marked_for_sellers(scenario.consortium.id, approved=scenario.consortium.sellers == "approved"),
         chain_id=chain_id or scenario.chain.chain_id,
         validators=tuple(validators),
         servers=tuple(servers),
@@ -381,6 +381,7 @@ def _readable_genesis(genesis: Genesis) -> dict[str, object]:
             for s in genesis.servers
         ],
         "deployer": "0x" + genesis.deployer.hex(),
+        "sellers": "open" if genesis.is_open else "approved",
         "min_stake_gwei": genesis.min_stake_gwei,
         "unbond_delay_s": genesis.unbond_delay_s,
         "consensus": msgspec.structs.asdict(genesis.consensus),

@@ -15,7 +15,7 @@ from msgspec.structs import astuple, replace
 
 from edgora.crypto.sign import recover
 from edgora.market.model.records import LAST_DRAW, Account, Server, Task, ValidatorSet
-from edgora.market.model.rules import memory_weight, pair_ok, room_of
+from edgora.market.model.rules import memory_weight, pair_ok, pair_value, room_of
 from edgora.market.model.state import State
 from edgora.wire.consortium.genesis import Genesis, work_params
 from edgora.wire.encoding.codec import to_u96
@@ -82,7 +82,9 @@ class Execution:
 
     def __init__(self, genesis: Genesis, ledger_domain: Domain | None = None) -> None:
         """Create the genesis state. Simulations that sign in another EIP-712 domain pass it as `ledger_domain`."""
+        self.genesis = genesis
         self.params = genesis.market
+        """The market's parameters. `prefer` and `floor_bps` follow a quorum's vote (`tasks.preference`)."""
         self.genesis_validators = len(genesis.validators)
         """The number of validators in the genesis document."""
         check_params(self.params, self.genesis_validators)
@@ -296,6 +298,32 @@ class Execution:
 
     def as_open(self, task: Task, *, long: bool = False) -> OpenTask:
         """The task as a round sees it. Servers that are banned from its source or cannot run it count as excluded."""
+        seen = self._as_open(task, long=long)
+        if shunned := self.convicted_strangers():
+            seen = self._preferably_without(seen, shunned)
+        if self.rules.standings and task.reopened and not all(map(self.counts, task.excluded)):
+            seen = self._preferably_without(seen, [server.id for server in self.live() if not self.counts(server.id)])
+        return seen
+
+    def convicted_strangers(self) -> list[int]:
+        """The servers that are last for a lost audit, and neither validators nor admitted. A task rather waits."""
+        standings = self.state.standings
+        return [
+            server
+            for server in standings.ordered()
+            if standings[server].cause == "LOST_AUDIT" and standings[server].until_ms > self.now_ms
+            if not self.counts(server)
+        ]
+
+    def _preferably_without(self, task: OpenTask, servers: list[int]) -> OpenTask:
+        """Exclude these servers from a task, unless no other can run it at its price."""
+        excluded, sellers = {*task.excluded, *servers}, {seller.id: seller for seller in self.sellers()}
+        others = (seller for seller in sellers.values() if seller.id not in excluded)
+        if any(pair_value(task, seller, sellers.get(task.source)) >= 0 for seller in others):
+            return replace(task, excluded=tuple(sorted(excluded)))
+        return task
+
+    def _as_open(self, task: Task, *, long: bool) -> OpenTask:
         offer = task.offer
         bans = () if self.rules.contained_failures else self.state.bans.ordered()  # `soonest` then weighs them
         excluded = {executor for source, executor in bans if source == offer.source}
@@ -386,7 +414,8 @@ class Execution:
         """The time of the task's next timeout, which is 1 ms after a time limit; None if its state has no timeout."""
         offer = task.offer
         if task.state == TaskState.OPEN:
-            shortest_ms = self.quickest_ms(offer)
+            # Otherwise each new advert would move the expiries of a whole long queue.
+            shortest_ms = self.quickest_ms(offer) if self.state.sweep is None else 0
             return max(0, offer.deadline_ms - self.params.slack_ms - shortest_ms) + 1
         if task.state == TaskState.ASSIGNED:
             closes_ms = offer.deadline_ms + self.params.file_ms

@@ -35,11 +35,13 @@ __all__ = [
     "Entry",
     "FactRecord",
     "Filing",
+    "FirstPay",
     "HeadSeen",
     "Lock",
     "LongTask",
     "Meta",
     "PackRecord",
+    "PermitRecord",
     "Repayment",
     "Result",
     "RoundRecord",
@@ -48,8 +50,11 @@ __all__ = [
     "Sample",
     "Server",
     "Settler",
+    "Standing",
     "Standstill",
+    "Sweep",
     "Task",
+    "Turn",
     "Voter",
     "decode_task",
     "with_run",
@@ -89,6 +94,22 @@ class Server(ServerTerms, frozen=True, forbid_unknown_fields=True):
     disputed: U32 = 0
 
 
+class Standing(_Record, frozen=True):
+    """A server's recent faults, which put it last for new tasks (since rules version 7)."""
+
+    faults: U8 = 0
+    cause: str = ""
+    """LATE, ABSENT or LOST_AUDIT."""
+    fault_ms: U48 = 0
+    until_ms: U48 = 0
+
+
+class FirstPay(_Record, frozen=True):
+    """When the first result of a server that is neither a validator nor admitted became FINAL."""
+
+    at_ms: U48
+
+
 class Conviction(_Record, frozen=True):
     """The conviction of a validator that signed two conflicting messages."""
 
@@ -121,6 +142,16 @@ class AdmissionRecord(_Record, frozen=True):
     admitted: bool = False
     votes: tuple[U16, ...] = ()
     """The server ids of the validators that have voted to change this."""
+
+
+class PermitRecord(_Record, frozen=True):
+    """Whether a server, a wallet's sellers or anybody may sell."""
+
+    subject: U16 | bytes | None
+    allowed: bool | None = None
+    """None until a quorum has decided."""
+    votes: tuple[tuple[U16, bool], ...] = ()
+    """The votes to change this, as pairs of (validator's server id, allowed)."""
 
 
 class DroppedEngines(_Record, frozen=True):
@@ -480,6 +511,23 @@ class RoundRecord(_Record, frozen=True):
     instance: AnyInstance
     opened_ms: U48
     closes_ms: U48
+
+
+class Turn(_Record, frozen=True):
+    """When an account that still has OPEN tasks was last served (since rules version 7)."""
+
+    order: U64
+
+
+class Sweep(_Record, frozen=True):
+    """How far the search has come in a long queue of OPEN tasks. A short queue has no such record."""
+
+    position: U64 = 0
+    """The order at which the next window begins."""
+    left: U32 = 0
+    """How many tasks have not been examined since the last event."""
+    new_from: U64 = 0
+    """Tasks from this order on have never been examined."""
 
 
 class Voter(_Record, frozen=True):

@@ -14,6 +14,8 @@ The tables by letter, with the record's key in parentheses (`records` and `work_
     o terms (id)     j dropped engines (id)    l vote for more credit (id)    z raised credit
     G gas report (id)    B withdrawn batch    A admission (id)    S standstill    P reports on a pack (offer id)
     D sample (offer id)    O debts for audits (id)    R repayment (offer id)
+    V permit (subject)    W endorsement (id)    L vote for a preference (id)    M preference
+    H standing (id)    N standing of unproven strangers    F first pay (id)    T turn (ue)    Q sweep
 
 An id is a server's. An order is a number from `next_order`. A fact is an event of the contract, and its place is its
 position in the chain's log.
@@ -27,6 +29,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from edgora.market.model import records, work_records
+from edgora.market.model.account_queues import AccountQueues
 from edgora.market.model.tables import Table, bytes_keyed_table, int_key_codec, int_keyed_table
 from edgora.market.model.timers import Timers
 from edgora.wire.encoding.codec import decode, encode
@@ -36,6 +39,7 @@ from edgora.wire.market.gas import GasReport
 from edgora.wire.market.state_records import account_key, server_key
 from edgora.wire.market.terms import RaiseCredit, Terms, memory_mib
 from edgora.wire.market.transactions import TaskState
+from edgora.wire.market.votes import Endorsement, Preference
 
 __all__ = ["State", "Table", "Timers", "account_key", "lock_record_key", "server_key", "task_key"]
 
@@ -121,6 +125,15 @@ class State:
         self.repayments = bytes_keyed_table("R", records.Repayment)
         self.unreached = int_keyed_table("U", 2, records.Absence)
         self._ban_causes = bytes_keyed_table("X", records.BanCauses)
+        self.standings = int_keyed_table("H", 2, records.Standing)
+        self._unproven = bytes_keyed_table("N", records.Standing)
+        self.first_pays = int_keyed_table("F", 2, records.FirstPay)
+        self._turns = bytes_keyed_table("T", records.Turn)
+        self._sweep = bytes_keyed_table("Q", records.Sweep)
+        self.permits = bytes_keyed_table("V", records.PermitRecord)
+        self.endorsements = int_keyed_table("W", 2, Endorsement)
+        self.preference_votes = int_keyed_table("L", 2, Preference)
+        self._preference = bytes_keyed_table("M", Preference)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
         self._reset_indexes()
@@ -131,6 +144,7 @@ class State:
         """The (order, offer id) of each OPEN task, in arrival order."""
         self.open_of: dict[bytes, int] = {}
         """The number of OPEN tasks of each UE."""
+        self.queues = AccountQueues(self._turns.get)
         self.open_packs = 0
         """The number of OPEN tasks that are packs of channels."""
         self.tasks_by_state: dict[int, set[bytes]] = {state: set() for state in TaskState}
@@ -252,7 +266,49 @@ class State:
     def standstill(self, standstill: records.Standstill) -> None:
         self._standstill.put(b"", standstill)
 
+    @property
+    def unproven(self) -> records.Standing | None:
+        return self._unproven.get(b"")
+
+    @unproven.setter
+    def unproven(self, standing: records.Standing) -> None:
+        self._unproven.put(b"", standing)
+
+    @property
+    def preference(self) -> Preference | None:
+        """What a quorum has voted for; None while the genesis document's preference holds."""
+        return self._preference.get(b"")
+
+    @preference.setter
+    def preference(self, preference: Preference) -> None:
+        self._preference.put(b"", preference)
+
     # ---- records with indexes
+
+    @property
+    def sweep(self) -> records.Sweep | None:
+        return self._sweep.get(b"")
+
+    @sweep.setter
+    def sweep(self, sweep: records.Sweep | None) -> None:
+        begins_or_ends = (sweep is None) != (self.sweep is None)
+        self._sweep.put(b"", sweep)
+        if begins_or_ends:
+            self._set_expiries()
+
+    def send_to_back(self, ue: bytes) -> None:
+        """Put an account behind all that wait now, if it has OPEN tasks."""
+        if ue in self.open_of:
+            self._put_turn(ue, records.Turn(self.next_order()))
+
+    def forget_turn(self, ue: bytes) -> None:
+        """Delete the turn of an account, if it has no OPEN task any more."""
+        if ue in self._turns and ue not in self.open_of:
+            self._put_turn(ue, None)
+
+    def _put_turn(self, ue: bytes, turn: records.Turn | None) -> None:
+        self._turns.put(ue, turn)
+        self.queues.update_line(ue)
 
     def put_server(self, server: records.Server) -> None:
         self.servers.put(server.id, server)
@@ -334,6 +390,10 @@ class State:
 
     def refresh_open(self) -> None:
         """Recompute when the OPEN tasks expire. Call this after adverts change: expiry depends on servers' speeds."""
+        if self.sweep is None:  # in a long queue it does not
+            self._set_expiries()
+
+    def _set_expiries(self) -> None:
         for order, offer_id in self.open:
             self.timers.set(offer_id, order, self._next_timeout_ms(self.tasks[offer_id]))
 
@@ -348,6 +408,7 @@ class State:
         if old_state != new_state:
             if old_state == TaskState.OPEN:
                 del self.open[bisect_left(self.open, (task.order, offer_id))]
+                self.queues.remove(task)
                 self.open_packs -= task.offer.is_channel
                 self.open_of[ue] -= 1
                 if not self.open_of[ue]:
@@ -358,6 +419,7 @@ class State:
                 self.tasks_by_state[new_state].add(offer_id)
             if new_state == TaskState.OPEN:
                 insort(self.open, (task.order, offer_id))
+                self.queues.add(task)
                 self.open_packs += task.offer.is_channel
                 self.open_of[ue] = self.open_of.get(ue, 0) + 1
                 self.placement_dirty = True
@@ -413,6 +475,10 @@ class State:
         """Set or delete one record, and update the indexes."""
         if table is self.facts:
             self.put_fact(key, row or records.FactRecord())  # an empty record deletes the fact
+        elif table is self._turns:
+            self._put_turn(key, row)
+        elif table is self._sweep:
+            self.sweep = row
         elif row is None and table is self.tasks:
             self.delete_task(key)
         elif row is None and table is self.locks:

@@ -22,6 +22,7 @@ from edgora.market.model.execution import U48_MAX, Execution
 from edgora.market.model.records import Auditor, Server, Task
 from edgora.market.model.rules import Refusal, ceil_div, require, run_ms
 from edgora.market.tasks import full_table
+from edgora.market.tasks.permits import may_sell
 from edgora.wire.chain.settlement import Voucher, lock_key
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.encoding.hashing import keccak
@@ -111,6 +112,7 @@ def task(execution: Execution, sender: bytes, payload: TaskPayload) -> CheckedOf
     source = execution.state.servers.get(offer.source)
     if source is None or not source.registered:
         raise Refusal(Code.SOURCE_UNKNOWN, offer.source)
+    require(may_sell(execution, source.id), Code.SOURCE_BARRED, source.id)
     require(not offer.flags & OfferFlag.MEMBERS.value or execution.counts(source.id), Code.FLAGS, offer.flags)
     require(full_table.has_room(execution, offer.ue), Code.TASKS_FULL, len(execution.state.open))
     if (open_tasks := execution.state.open_of.get(offer.ue, 0)) >= MAX_OPEN_PER_UE:
@@ -377,6 +379,7 @@ def advert(execution: Execution, sender: bytes, advert: Advert) -> Server:
     server = sender_server(execution, sender)
     require(server.registered, Code.SERVER_UNREGISTERED, server.id)
     require(not server.leaving, Code.SERVER_UNBONDING, server.id)
+    require(not advert.capacity or may_sell(execution, server.id), Code.MAY_NOT_SELL, server.id)
     require(min(advert.speed, advert.slots, advert.ask, advert.uplink) > 0, Code.ADVERT_ZERO)
     require(
         execution.now_ms < advert.until_ms <= execution.now_ms + MAX_DEADLINE_MS,

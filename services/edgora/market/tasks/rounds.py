@@ -11,16 +11,18 @@ that has proposed; a seller, a live server with its advert. Room is the fuel tha
 uses up its weight of it. The source is the server with the input.
 """
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Callable, Sequence
 from typing import NamedTuple, cast
 
 from msgspec.structs import replace
 
 from edgora.market.model import rules
 from edgora.market.model.execution import Execution
-from edgora.market.model.records import RoundRecord, Voter
-from edgora.market.tasks import packs, soonest, turns
+from edgora.market.model.records import RoundRecord, Task, Voter
+from edgora.market.tasks import packs, soonest, sweeps, turns
 from edgora.market.tasks.lifecycle import assign
+from edgora.market.tasks.permits import may_sell
 from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.encoding.codec import to_u128
 from edgora.wire.market import events
@@ -80,31 +82,45 @@ def placeable(
         return turns.next_tasks(execution, placements, sellers, opening_ms, most), sellers
     start_ms = opening_ms + execution.params.proposal_ms + execution.params.slack_ms
     due_packs = packs.in_turns(execution, placements, sellers, opening_ms) if execution.rules.packs_give_way else None
-    tasks: list[OpenTask] = []
-    count_by_ue: dict[bytes, int] = {}
-    for _, offer_id in execution.state.open:
-        if len(tasks) == most:
-            break
-        task = execution.state.tasks[offer_id]
-        if due_packs is not None and task.offer.is_channel:
-            if offer_id in due_packs:
-                tasks.append(due_packs[offer_id])
-            continue
-        options = placements.servers_for(execution, task, sellers)
-        if not options:
-            continue
+
+    def if_it_fits(task: Task) -> OpenTask | None:
         offer = task.offer
-        if count_by_ue.get(offer.ue, 0) >= rules.MAX_ROUND_PER_UE:
-            continue
-        open_task = placements.open_task(task)
-        for index, time_ms in options:
+        if due_packs is not None and offer.is_channel:
+            return due_packs.get(task.offer_id)
+        for index, time_ms in placements.servers_for(execution, task, sellers):
             min_weight, room = rooms[index]  # a task weighs at least that and its fuel limit, which is quicker to see
             may_fit = offer.fuel_limit <= room and min_weight <= room and start_ms + time_ms <= offer.deadline_ms
-            if may_fit and rules.pair_weight(open_task, sellers[index]) <= room:
-                tasks.append(open_task)
-                count_by_ue[offer.ue] = count_by_ue.get(offer.ue, 0) + 1
-                break
-    return tasks, sellers
+            if may_fit and rules.pair_weight(placements.open_task(task), sellers[index]) <= room:
+                return placements.open_task(task)
+        return None
+
+    return _in_order_of_arrival(execution, if_it_fits, most), sellers
+
+
+def _in_order_of_arrival(
+    execution: Execution, if_it_fits: Callable[[Task], OpenTask | None], most: int
+) -> list[OpenTask]:
+    state, found, count_by_ue = execution.state, list[OpenTask](), Counter[bytes]()
+
+    def examine(task: Task) -> bool:
+        """Add the task if it fits. Return whether that was tried in vain."""
+        counts = not (execution.rules.packs_give_way and task.offer.is_channel)
+        if len(found) == most or (counts and count_by_ue[task.offer.ue] >= rules.MAX_ROUND_PER_UE):
+            return False
+        if (seen := if_it_fits(task)) is not None:
+            found.append(seen)
+            count_by_ue[task.offer.ue] += counts
+        return seen is None
+
+    misses_left = sweeps.most_misses(execution)
+    for order, offer_id in state.open:
+        misses_left -= examine(state.tasks[offer_id])
+        if len(found) == most or not misses_left:
+            for task in sweeps.further_tasks(execution):
+                if task.order > order:
+                    examine(task)
+            break
+    return found
 
 
 def open_round(execution: Execution, placements: PlacementCache) -> RoundCache | None:
@@ -113,6 +129,14 @@ def open_round(execution: Execution, placements: PlacementCache) -> RoundCache |
     Since rules version 2 a round closes at once if greedy's plan is unbeatable and no policy is preferred. Such rounds
     do not wait for `round_ms`. A round's size is limited, so the loop opens further rounds for the tasks that are left.
     """
+    turns.pass_over_unwanted(execution, placements)
+    round_cache = _open_rounds(execution, placements)
+    # The search clears `placement_dirty` when it finds nothing more.
+    sweeps.advance(execution, has_searched=round_cache is not None or not execution.state.placement_dirty)
+    return round_cache
+
+
+def _open_rounds(execution: Execution, placements: PlacementCache) -> RoundCache | None:
     params = execution.params
     is_due = execution.now_ms >= execution.state.meta.last_close_ms + params.round_ms
     always_propose = not execution.rules.instant_rounds or bool(params.prefer)
@@ -211,6 +235,12 @@ def try_proposal(execution: Execution, round_cache: RoundCache | None, server: i
     rules.require(voter.pairs is None, Code.ALREADY_ACCEPTED)
     rules.require(voter.tries < MAX_TRIES, Code.TOO_MANY_TRIES, MAX_TRIES)
     plans: dict[int, rules.Pairs] = {v.server: v.pairs for v in _accepted_voters(execution) if v.pairs is not None}
+    if (
+        execution.rules.shared_preference
+        and _has_sole_policy(execution)
+        and allocation.policy == execution.params.prefer
+    ):
+        plans = {}  # an equal plan backs the first one
     return rules.check_proposal(
         round_cache.table,
         round_cache.digest,
@@ -284,14 +314,18 @@ def close_due(execution: Execution, round_cache: RoundCache | None = None) -> bo
         return True
     if round_cache is None or not _has_sole_policy(execution):
         return False
-    return any(voter.policy == execution.params.prefer and _closes_round(voter, round_cache) for voter in voters)
+    named = [voter for voter in voters if voter.policy == execution.params.prefer]
+    full = [voter for voter in named if _is_full(round_cache.table, voter.pairs or ())]
+    if execution.rules.shared_preference and len(full) > execution.f:
+        return True  # one of them is honest, and no plan of less value beats its plan
+    return any(_is_credible(execution, voter, round_cache) for voter in full)
 
 
-def _closes_round(voter: Voter, round_cache: RoundCache) -> bool:
+def _is_credible(execution: Execution, voter: Voter, round_cache: RoundCache) -> bool:
     """Any validator can use the policy's name. By answering first it must neither stop the market nor take the work."""
-    table, pairs = round_cache.table, voter.pairs or ()
-    is_credible = voter.server == SOLE_NODE or rules.plan_value(table, pairs) >= round_cache.greedy.value
-    return is_credible and _is_full(table, pairs)
+    if voter.server == SOLE_NODE and execution.state.preference is None:
+        return True  # the founders' policy may be a study's, which runs only once
+    return rules.plan_value(round_cache.table, voter.pairs or ()) >= round_cache.greedy.value
 
 
 def _has_sole_policy(execution: Execution) -> bool:
@@ -311,6 +345,8 @@ def _drop_stale_pairs(execution: Execution, table: rules.Table, pairs: rules.Pai
         task = execution.state.tasks.get(open_task.offer_id)
         done_ms = execution.now_ms + table.T[j][table.place[server]] + execution.params.slack_ms
         if task is None or task.state != TaskState.OPEN or done_ms > open_task.deadline_ms:
+            continue
+        if not may_sell(execution, server):
             continue
         offer = task.offer
         engine = execution.engines().get(offer.runtime)
@@ -332,14 +368,16 @@ def _candidates(execution: Execution, round_cache: RoundCache) -> list[_Candidat
 
 def _pick_winner(execution: Execution, candidates: Sequence[_Candidate]) -> _Candidate:
     """Pick the winning plan. The criteria, in order: preferred policy, higher value, more pairs, earlier candidate."""
+    preferred = [each for each in candidates if each.server is not None and each.policy == execution.params.prefer]
+    if execution.state.preference is not None and _has_sole_policy(execution) and len(preferred) <= execution.f:
+        # All of them may be faulty, and no floor limits the harm.
+        greedy = candidates[0].plan
+        preferred = [
+            each for each in preferred if (each.plan.value, len(each.plan.pairs)) >= (greedy.value, len(greedy.pairs))
+        ]
 
     def rank(candidate: _Candidate) -> tuple[bool, int, int]:
-        preferred = (
-            candidate.server is not None
-            and bool(execution.params.prefer)
-            and candidate.policy == execution.params.prefer
-        )
-        return preferred, candidate.plan.value, len(candidate.plan.pairs)
+        return candidate in preferred, candidate.plan.value, len(candidate.plan.pairs)
 
     return max(candidates, key=rank)  # of equal ones, `max` returns the first
 

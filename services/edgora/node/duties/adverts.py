@@ -19,6 +19,7 @@ from edgora.compute.meter import ordinary_speed
 from edgora.market.duties import advert_due
 from edgora.market.model.records import Server
 from edgora.market.tasks.checks import tasks_awaiting_draw
+from edgora.market.tasks.permits import why_barred
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.host.settings import AdvertSettings
 from edgora.node.host.supply import Supply, short_advert
@@ -27,7 +28,8 @@ from edgora.node.view.member import Member, wait_at_most
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import Event, FactApplied, ServerNotLive
 from edgora.wire.market.terms import LongAdvert
-from edgora.wire.market.transactions import Advert, code_name, refusal_numbers, refusal_sentence
+from edgora.wire.market.transactions import Advert, Reason, code_name, refusal_numbers, refusal_sentence
+from edgora.wire.reasons import reason_sentence
 from edgora.wire.units import whole_price
 
 __all__ = ["Adverts"]
@@ -74,6 +76,7 @@ class Adverts:
         """What each way of measuring has found."""
         self._troubled_polls = 0
         self._withdrawn = False
+        self._barred = ""
         self._fine_ask: int | None = None
         self.withheld = withheld
         """While this returns a reason, as "cause; fix", the advert is withdrawn. It is asked about once a second."""
@@ -153,6 +156,14 @@ class Adverts:
         if self._troubled_polls == _TROUBLE_POLLS:
             _log.warning("an engine is not the consortium's", extra={"detail": trouble})
 
+    def _why_barred(self) -> str:
+        """Return why the consortium does not let this server sell, or "". A new reason is logged."""
+        code = why_barred(self._member.market.execution, self._member.index)
+        before, self._barred = self._barred, code and reason_sentence(Reason(code))
+        if self._barred not in {"", before}:
+            _log.warning("this server may not sell", extra={"detail": self._barred})
+        return self._barred
+
     def _is_relevant(self, event: Event) -> bool:
         """Whether the event marks this server as not live, or applies a contract event, perhaps our registration."""
         if isinstance(event, ServerNotLive):
@@ -172,7 +183,7 @@ class Adverts:
         wanted = self._priced(await self._wanted(server.credit))
         now = member.ledger_ms()
         new_tip = self._tip(server)
-        withheld = self.withheld()
+        withheld = self._why_barred() or self.withheld()
         capacity = 0 if self._withdrawn or withheld else wanted.capacity
         advert = replace(wanted, capacity=capacity, until_ms=now + settings.valid_ms, tip=new_tip)
         changed = server.advert is not None and (_terms(server.advert) != _terms(advert) or self._has_new_terms(advert))

@@ -136,7 +136,8 @@ class MiningDuty:
         """Whenever a work round opens, ask the allocators to propose the grants for the next one."""
         while True:
             opened = await self._opened_rounds.get()
-            instance = GrantsInstance(opened.round + 1, self._params, opened.trusted)  # `trusted`: the reputations
+            params = self._member.market.execution.work_params or self._params  # a quorum can change `prefer`
+            instance = GrantsInstance(opened.round + 1, params, opened.trusted)  # `trusted`: the reputations
             message = GrantsRequest(instance, self._member.genesis.market.solve_ms)
             try:
                 await self._bus.publish(rounds_topic(self._member.index), encode(message))

@@ -11,10 +11,12 @@ from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.cleanup import Cleanup
 from edgora.node.duties.decisions import DecisionLog
 from edgora.node.duties.duty import Duty
+from edgora.node.duties.endorsing import Endorsing
 from edgora.node.duties.forwards import Forwards
 from edgora.node.duties.mining import MiningDuty
 from edgora.node.duties.old_keys import OldKeyCleanup
 from edgora.node.duties.own_reach import OwnReach
+from edgora.node.duties.policy_notices import PolicyNotices
 from edgora.node.duties.reach import Reach
 from edgora.node.duties.rounds import Rounds
 from edgora.node.duties.silences import Silences
@@ -57,6 +59,7 @@ class MarketParts:
         self.duties: list[Duty] = [
             self.adverts,
             self.rounds,
+            PolicyNotices(member, bus),
             DecisionLog(member, bus),
             AbsenceDuty(member, consensus),
             Reach(member, data.directory, data.peer_api),
@@ -70,5 +73,7 @@ class MarketParts:
             own_reach = OwnReach(consensus, data.peers, data.directory)
             self.adverts.withheld = own_reach.trouble
             self.duties.append(own_reach)
+        if settings.endorsement:
+            self.duties.append(Endorsing(member, bytes.fromhex(settings.endorsement)))
         if (params := work_params(member.genesis)) is not None:
             self.duties.append(MiningDuty(member, bus, params))

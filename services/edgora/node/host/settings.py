@@ -216,6 +216,8 @@ class NodeSettings(BaseSettings):
     """
     contract_block: Annotated[int, Field(ge=0)] = 0
     """Block in which the contract was deployed, from the deployment file. The node reads the chain from this block."""
+    endorsement: Annotated[str, Field(pattern="^([0-9a-f]{130})?$")] = ""
+    """A wallet's signature on this seller's key, in hex. `edgora node join --key` sets it."""
     confirmations: Annotated[int, Field(ge=0, le=256)] | None = None
     """Confirmations that the node waits for before it attests an event of the chain. If unset, it waits for finality.
     On a chain that reports no finality it waits 12 blocks, and on a development chain two seconds.

@@ -6,10 +6,12 @@ only supply the cause, so a cause that nobody has foreseen is reported too. A tr
 
 from collections.abc import Sequence
 
+from edgora.market.hindrances import why_last_now
 from edgora.market.model.records import Server
 from edgora.market.reasons import reason_sentence
 from edgora.market.tasks import debts
 from edgora.market.tasks.absence import is_unreached
+from edgora.market.tasks.permits import why_barred
 from edgora.node.chain.gas_meter import GasMeter
 from edgora.node.chain.gas_money import GasMoney
 from edgora.node.chain.parts import ChainParts
@@ -101,10 +103,17 @@ class Earnings:
             or self._work_trouble(now)
         )
 
+    def standing_trouble(self) -> str:
+        """Return why this server comes last for new tasks, or ""."""
+        reason = why_last_now(self._member.market.execution, self._member.index, self._member.ledger_ms())
+        return reason_sentence(reason) if reason else ""
+
     def _exclusion(self, server: Server) -> str:
         member, market = self._member, self._member.market
         if self._is_convicted(server):
             return "it is convicted of signing two conflicting votes; replace it by a server with new keys"
+        if code := why_barred(market.execution, server.id):
+            return reason_sentence(Reason(code))
         if debts.owes(market.execution, server.id):
             return (
                 "it owes its auditors an input or a result, and gets no work until they have it; "

@@ -63,7 +63,7 @@ _RULES_BY_FIELD = {
     "offer.memory_pages": "MEMORY",
     "offer.deadline_ms": "DEADLINE_TOO_SOON DEADLINE_TOO_FAR LOCK_DEADLINE",
     "offer.flags": "FLAGS NOT_AUDITABLE LOCK_UNPRICED",
-    "offer.source": "SOURCE_UNKNOWN",
+    "offer.source": "SOURCE_UNKNOWN SOURCE_BARRED",
     "stored": "STORED_INVALID",
     "offer.nonce": "OFFER_SEEN",
     "offer.price": "PRICE_TOO_LOW TASK_TOO_SMALL",

@@ -74,6 +74,7 @@ class Health:
             selling=self._earnings and self._earnings.is_meant_to_sell and not sales_trouble,
             sales_trouble=sales_trouble,
             pay_trouble=pay_trouble,
+            standing_trouble=self._earnings.standing_trouble() if self._earnings else "",
         )
 
     def _earning_troubles(self) -> tuple[str, str]:

@@ -11,7 +11,7 @@ from typing import Self
 
 import msgspec
 
-from edgora.wire.chain.development import is_for_development
+from edgora.wire.chain.development import has_approved_mark, is_for_development
 from edgora.wire.chain.region import ContractParameters, region_address
 from edgora.wire.chain.settlement import market_address
 from edgora.wire.encoding.codec import B20, B32, U8, U16, U32, U64, decode, encode
@@ -23,6 +23,7 @@ from edgora.wire.market.gas import PricedParams
 from edgora.wire.market.transactions import MarketParams
 from edgora.wire.market.work import WorkParams
 from edgora.wire.units import Address, Digest
+from edgora.wire.versions import rules_of
 
 __all__ = [
     "ConsensusParams",
@@ -59,7 +60,10 @@ class ConsensusParams(msgspec.Struct, frozen=True, array_like=True, forbid_unkno
     attestation, so an idle ledger needs one (ledger.md 3).
     """
     timeout_ms: int = 1_000
-    """Time without progress after which a replica suspects the primary, T (ledger.md 10)."""
+    """Time without progress after which a replica suspects the primary, T (ledger.md 10).
+
+    The primary waits at most a quarter of it before a block, whatever the three settings above say.
+    """
     timeout_cap_ms: int = 16_000
     """Upper limit for the exponential backoff of `timeout_ms`."""
     checkpoint_every: int = 128
@@ -147,6 +151,11 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
     def is_development(self) -> bool:
         """Whether the consortium was founded on a development chain, so that its money has no value."""
         return is_for_development(self.chain_id, self.consortium_id)
+
+    @property
+    def is_open(self) -> bool:
+        """Whether anybody with a stake may sell, until a quorum decides otherwise."""
+        return not (has_approved_mark(self.consortium_id) and rules_of(self.version).permits)
 
     @property
     def addresses(self) -> tuple[Address, ...]:

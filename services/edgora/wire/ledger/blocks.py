@@ -82,6 +82,12 @@ class Kind(IntEnum):
     """The proof that a server has signed wrong answers in a channel."""
     UNREACHED = 22
     """A report that a server's REST port does not answer."""
+    PERMIT = 23
+    """A validator's vote on who may sell."""
+    ENDORSE = 24
+    """A wallet's signature on the key of the seller that sends it."""
+    PREFER = 25
+    """A validator's vote on the preferred policies."""
 
 
 class Phase(IntEnum):

@@ -33,7 +33,7 @@ tasks.py: a task from its sealed input to its proofs
     GET    /v1/tasks/{id}/progress        TaskProgress (how far its run is); from any node
     GET    /v1/tasks/{id}/events          text/event-stream of Event; Last-Event-ID resumes; ends with the task
     GET    /v1/tasks/{id}/result          SealedResult
-    GET    /v1/tasks/{id}/log             JweEnvelope; only from the server that ran the task
+    GET    /v1/tasks/{id}/log             JweEnvelope; from the executor and the result's holders
     GET    /v1/tasks/{id}/proof           TaskProofs
     GET    /v1/tasks/{id}/delivery        TaskDelivery; ?timeout_ms waits for the certified result
     POST   /v1/tasks/{id}/cancel          CancelOrder -> Task
@@ -107,6 +107,10 @@ papers.py: what the papers' algorithms have decided
     GET    /v1/papers/{paper}/decisions   DecisionPage; newest first
     POST   /v1/dev/decisions              FleetReport (204; development chains only)
 
+consortium.py: who may sell, and the preferred policies
+
+    GET    /v1/consortium                 Consortium
+
 joining.py: what a new seller needs
 
     GET    /v1/joining                    Joining
@@ -126,6 +130,7 @@ A new body goes into the module of its route, and is exported here. The names an
 the OpenAPI document (tests/api/openapi.json).
 """
 
+from edgora.wire.rest.consortium import Consortium, Permit, Preference, SellerPermit, WalletPermit
 from edgora.wire.rest.contract import Contract, TaskEvidence, evidence_body
 from edgora.wire.rest.development import FaucetOrder, FaucetReceipt, PaperPart, Position, PositionList, PositionReport
 from edgora.wire.rest.explorer import Audit, AuditPage, ChainTx, Match, Matches, Totals, Transfer, TransferPage
@@ -274,6 +279,7 @@ __all__ = [
     "CheckpointList",
     "Choice",
     "ConsensusParams",
+    "Consortium",
     "Contract",
     "Credit",
     "Credits",
@@ -329,10 +335,12 @@ __all__ = [
     "Paper",
     "PaperPage",
     "PaperPart",
+    "Permit",
     "Placement",
     "Position",
     "PositionList",
     "PositionReport",
+    "Preference",
     "Problem",
     "Proof",
     "Proposal",
@@ -344,6 +352,7 @@ __all__ = [
     "Rules",
     "Runtime",
     "SealedResult",
+    "SellerPermit",
     "Server",
     "ServerList",
     "SkippedRound",
@@ -381,6 +390,7 @@ __all__ = [
     "Voucher",
     "VoucherBody",
     "WaitLevel",
+    "WalletPermit",
     "Wei",
     "Why",
     "WorkPage",

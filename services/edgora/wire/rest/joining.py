@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from edgora.wire.rest.platform import Validator
-from edgora.wire.rest.shapes import Hex
+from edgora.wire.rest.shapes import Hex, Hex20
 
 __all__ = ["Joining"]
 
@@ -24,3 +24,5 @@ class Joining:
     """The block of the chain from which this node reads the contract's events."""
     engine_generation: int
     """The generation of this node's sandbox."""
+    approved_wallets: list[Hex20] | None = None
+    """The wallets whose sellers need no vote. Null if the consortium is open, so that no seller needs one."""

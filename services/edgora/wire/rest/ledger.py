@@ -381,6 +381,8 @@ class Status:
     """Why it does not sell, and what to do. Empty if it sells, or if its operator has chosen that it does not."""
     pay_trouble: str = ""
     """Why finished work is not paid, and what to do. Empty if no payment is overdue."""
+    standing_trouble: str = ""
+    """Why it sells only what other servers leave, until when, and what to do. Empty unless it comes last."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

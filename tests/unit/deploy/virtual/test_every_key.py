@@ -26,7 +26,7 @@ from sizes import sized
 OTHER: dict[str, dict[str, Any]] = {
     "": {"seed": 8, "paced": True, "models": ["embed"], "policy": "random", "enforce": False, "platform": None,
          "policy_grants": True},
-    "consortium.": {"id": 2, "nodes": 5},
+    "consortium.": {"id": 2, "nodes": 5, "sellers": "approved"},
     "chain.": {"kind": "evm", "rpc_url": "http://chain.invalid", "chain_id": 5, "min_stake_gwei": 5, "unbond_delay_s": 5,
                "regions": "new"},
     "ports.": dict.fromkeys(("api", "api_step", "links", "chain", "board", "gateway", "allocator"), 9_000),

@@ -1,10 +1,11 @@
-"""The route that `edgora node join` asks."""
+"""The routes that say how a machine joins as a seller, and what the consortium has decided."""
 
 from fastapi import APIRouter
 
 from edgora.compute.generations import generation_of
 from edgora.node.api.middleware.problems import errors
 from edgora.node.host.settings import NodeSettings
+from edgora.node.view.consortium import consortium_resource
 from edgora.node.view.member import Member
 from edgora.node.view.resources import hex_of
 from edgora.ports.consensus import Consensus
@@ -12,6 +13,7 @@ from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import NotFound
 from edgora.wire.market.transactions import MAX_SERVERS
+from edgora.wire.versions import rules_of
 
 __all__ = ["router"]
 
@@ -19,6 +21,12 @@ __all__ = ["router"]
 def router(member: Member, consensus: Consensus, settings: NodeSettings) -> APIRouter:
     routes = APIRouter(prefix="/v1", tags=["operations"])
     genesis = member.genesis
+
+    @routes.get("/consortium")
+    async def get_consortium() -> rest.Consortium:
+        """Who may sell, which policies are preferred, and the votes to change either."""
+        version = member.follower.executor.upgrades.version_at(member.follower.height + 1)
+        return consortium_resource(member.market.execution, can_vote=rules_of(version).permits)
 
     @routes.get("/joining", responses=errors(404, 503))
     async def get_joining() -> rest.Joining:
@@ -36,6 +44,8 @@ def router(member: Member, consensus: Consensus, settings: NodeSettings) -> APIR
             if server in addresses
         ]
         live = member.market.execution.live()
+        decided = await get_consortium()
+        wallets = [permit.wallet for permit in decided.wallets if permit.allowed]
         return rest.Joining(
             genesis=hex_of(encode(genesis)),
             members=members,
@@ -43,6 +53,7 @@ def router(member: Member, consensus: Consensus, settings: NodeSettings) -> APIR
             free_places=MAX_SERVERS - len({*validators, *(status.linked or ()), *(server.id for server in live)}),
             chain_block=settings.contract_block,
             engine_generation=settings.engine_generation or generation_of(genesis.engine),
+            approved_wallets=None if decided.anybody.allowed else wallets,
         )
 
     return routes

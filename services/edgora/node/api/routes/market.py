@@ -8,8 +8,10 @@ from fastapi import APIRouter, Path, Query
 from edgora.ledger.execution.members import ValidatorSets
 from edgora.ledger.execution.proofs import prove_values
 from edgora.ledger.execution.upgrades import Upgrades
+from edgora.market.hindrances import hindrance, why_last_now
 from edgora.market.model.records import Server
-from edgora.market.reasons import explain_winner, skipped_sentence
+from edgora.market.reasons import explain_winner, reason_sentence, skipped_sentence
+from edgora.market.tasks.permits import may_sell
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lists import PAGING, known_query, page_if_asked
 from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Height, Limit, OptionalLimit
@@ -90,7 +92,7 @@ def router(
             development=development,
             params=resources.build(
                 rest.MarketParams,
-                genesis.market,
+                member.market.params,
                 audit_pay=str(genesis.market.audit_pay),
                 credit0=member.market.credit0,
             ),
@@ -142,6 +144,8 @@ def router(
             network_url=document.endpoint,
         )
         admission = member.market.admission(server.id)
+        execution, now_ms = member.market.execution, member.ledger_ms()
+        hindered = hindrance(execution, server, now_ms)
         return resources.build(
             rest.Server,
             server,
@@ -156,6 +160,10 @@ def router(
             audits=member.market.execution.counts(server.id),
             admitted=admission.admitted,
             admission_votes=list(admission.votes),
+            last=why_last_now(execution, server.id, now_ms) is not None,
+            may_sell=may_sell(execution, server.id),
+            hindrance=hindered.code if hindered else "",
+            hindrance_sentence=reason_sentence(hindered) if hindered else "",
         )
 
     @routes.get("/servers", responses=errors(503), dependencies=known_query(*PAGING, "live"))
@@ -212,7 +220,7 @@ def router(
             value=closed and closed.value,
             greedy_value=closed and closed.greedy,
             bound=closed and closed.bound,
-            verdict=closed and explain_winner(closed, len(late_proposals), genesis.market.prefer),
+            verdict=closed and explain_winner(closed, len(late_proposals), member.market.params.prefer),
             pairs=[rest.Pair(task=resources.hex_of(a.offer_id), server=a.executor) for a in record.assigned],
             proposals=[*map(_proposal, record.proposals), *late_proposals],
             skipped=[

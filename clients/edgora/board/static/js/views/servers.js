@@ -27,8 +27,9 @@ function loadPercent({ advert, credit, used }) {
   return used > 0 ? 100 : 0;
 }
 
-function standingText({ live, bonded, advert }) {
+function standingText({ live, bonded, advert, hindrance_sentence: sentence }) {
   if (!bonded) return "not bonded";
+  if (sentence) return h("span", { title: sentence }, `${live ? "live, but" : "not live:"} ${sentence.split("; ")[0]}`);
   if (live) return "live";
   return advert ? "not live: gets no new work" : "no advert";
 }
