@@ -144,6 +144,11 @@ def ledger(found: Any) -> Iterator[str]:
     yield table("writes | a second | p99 at half that rate, ms", columns(found["rates"], "what per_s half_p99_ms"))
 
 
+def queue(found: Any) -> Iterator[str]:
+    head = "waiting tasks | empty block, ms | with a result, ms | with a changed advert, ms"
+    yield table(head, columns(found["rows"], "waiting empty_ms result_ms advert_ms"))
+
+
 def recovery(found: Any) -> Iterator[str]:
     yield table(
         "pause after the leader is killed | median ms | longest", columns(found["gaps"], "what median_ms longest_ms")
@@ -200,6 +205,7 @@ TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
         programs,
         tasks,
         ledger,
+        queue,
         recovery,
         virtual,
         agreement,

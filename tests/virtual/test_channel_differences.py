@@ -8,7 +8,7 @@ from python_runtime import INSTALL_S
 from virtual.test_channels import on_platform
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
-TOTAL, SQUARES, MODEL = 0, {}, None
+TOTAL, MODEL = 0, None
 
 
 class Odometer:
@@ -31,7 +31,7 @@ def double(n):
 def caches(n):
     global MODEL
     MODEL = MODEL or [1]
-    return SQUARES.setdefault(n, n * n) + double(n)
+    return double(n)
 
 
 @on_platform()
@@ -39,7 +39,7 @@ async def test_state_that_is_forgotten_is_named_but_a_cache_is_not(platform, edg
     latest = {}
 
     def remembers(n):
-        latest["n"] = n
+        latest[n] = n
         yield n
 
     for function in (Odometer().advance, counts, caches, remembers):

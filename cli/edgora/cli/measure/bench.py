@@ -205,6 +205,18 @@ def bench_ledger(
     )
 
 
+@bench_app.command("queue")
+@cli_command(needs_extra="lab")
+def bench_queue() -> CommandResult:
+    """Measure the processor time of a block while 50, 500 and 5,000 tasks wait."""
+    from edgora.deploy.benchmarks.waiting_tasks import bench_queue as measure
+
+    result = measure()
+    rows = [(f"{row.waiting:,}", *(f"{ms:.1f} ms" for ms in astuple(row)[1:])) for row in result.rows]
+    head = "waiting tasks | empty block | with a result | with a changed advert"
+    return CommandResult(result, build_table(f"{result.servers} servers", head, rows))
+
+
 @bench_app.command("recovery")
 @cli_command(needs_extra="lab")
 def bench_recovery(

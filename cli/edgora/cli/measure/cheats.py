@@ -16,18 +16,24 @@ _PROGRESS_S = 5.0
 """The minimum time between two progress lines."""
 
 
-def search_cheats(seeds: Iterable[int], version: int, jobs: int, scenes: Sequence[str], *, full: bool) -> CommandResult:
+def search_cheats(
+    seeds: Iterable[int], version: int, jobs: int, scenes: Sequence[str], *, full: bool, pairs: int = 0
+) -> CommandResult:
     from edgora.deploy.cheats import search
+    from edgora.deploy.cheats.series import SERIES, SERIES_CASES
 
-    plans_of = partial(search.scene_plans, scenes or ["all"], full=full) if scenes or full else search.quick_plans
+    in_scenes = partial(search.scene_plans, scenes or ["all"], full=full, pairs=pairs)
+    plans_of = in_scenes if scenes or full or pairs else search.quick_plans
     plans = [plan for seed in seeds for plan in plans_of(seed, version)]
-    planned = sum(len(plan.cases) for plan in plans)
+    planned = sum(len(SERIES_CASES if plan.scene == SERIES else plan.cases) for plan in plans)
     began = last_printed = time.monotonic()
     printed_findings = 0
 
     def print_progress(report: "Report") -> None:
         nonlocal last_printed, printed_findings
-        for found in report.findings[printed_findings:] if full else ():  # nobody should wait hours for the first
+        for found in (
+            report.findings[printed_findings:] if full or pairs else ()
+        ):  # nobody should wait hours for the first
             progress.print(f"{found.property}: {found.detail}: {found.repeat}", highlight=False, soft_wrap=True)
         printed_findings = len(report.findings)
         if time.monotonic() - last_printed > _PROGRESS_S:

@@ -114,6 +114,10 @@ def sim(
     replay_verbose: Annotated[
         bool, typer.Option("--replay-verbose", help="Print the events of each schedule to stderr.")
     ] = False,
+    pairs: Annotated[
+        int,
+        typer.Option(min=0, metavar="N", help="With --cheats: also try N random pairs of deviations in each scene."),
+    ] = 0,
 ) -> CommandResult:
     """Simulate the PBFT core under seeded faults, and check its guarantees."""
     if cheats:
@@ -123,10 +127,15 @@ def sim(
         for name, is_given in others.items():
             if is_given:
                 raise Refused(f"--{name} does not apply to --cheats", field=name, fix="leave one of them out")
-        return _search_cheats(parse_range(seeds or "0..0", "seeds"), rules, jobs, case, scene or [], full=full)
-    if full or scene or case or rules is not None:
+        if pairs and (full or case):
+            raise Refused("--pairs does not apply to --full or --case", field="pairs", fix="leave one of them out")
+        chosen = parse_range(seeds or "0..0", "seeds")
+        return _search_cheats(chosen, rules, jobs, case, scene or [], full=full, pairs=pairs)
+    if full or pairs or scene or case or rules is not None:
         raise Refused(
-            "--full, --scene, --case and --rules belong to the search for cheats", field="cheats", fix="add --cheats"
+            "--full, --pairs, --scene, --case and --rules belong to the search for cheats",
+            field="cheats",
+            fix="add --cheats",
         )
     if strategies:
         return _compare_strategies(parse_range(seeds or "1..1", "seeds"))
@@ -156,7 +165,7 @@ def sim(
 
 
 def _search_cheats(
-    seeds: Sequence[int], rules: int | None, jobs: int, case: str, scenes: Sequence[str], *, full: bool
+    seeds: Sequence[int], rules: int | None, jobs: int, case: str, scenes: Sequence[str], *, full: bool, pairs: int
 ) -> CommandResult:
     version = NEWEST_VERSION if rules is None else rules
     if not _FIRST_SEARCHED_VERSION <= version <= NEWEST_VERSION:
@@ -168,7 +177,7 @@ def _search_cheats(
         )
     if case:
         return replay_cheat(case, seeds[0], version)
-    return search_cheats(seeds, version, jobs or os.cpu_count() or 1, scenes, full=full)
+    return search_cheats(seeds, version, jobs or os.cpu_count() or 1, scenes, full=full, pairs=pairs)
 
 
 def _compare_strategies(seeds: Iterable[int]) -> CommandResult:

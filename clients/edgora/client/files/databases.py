@@ -13,6 +13,7 @@ from edgora.wire.errors import Refused
 __all__ = [
     "JOURNAL_SUFFIXES",
     "MAGIC",
+    "Error",
     "Snapshot",
     "has_journal",
     "is_in_wal_mode",
@@ -21,6 +22,7 @@ __all__ = [
     "restore",
 ]
 
+Error = sqlite3.Error
 # The formats are those of https://www.sqlite.org/fileformat2.html.
 MAGIC = b"SQLite format 3\0"
 JOURNAL_SUFFIXES = ("-wal", "-shm", "-journal")

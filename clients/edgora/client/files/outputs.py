@@ -5,7 +5,6 @@ of the task is saved. Names are paths inside the task (see `places`).
 """
 
 import os
-import sqlite3
 import threading
 import time
 import warnings
@@ -143,7 +142,7 @@ class Outputs:
         try:
             with _saving:
                 notices = self._save(databases.merge_journals(written), report, unasked, user, has_raised=has_raised)
-        except (OSError, sqlite3.Error) as error:
+        except (OSError, databases.Error) as error:
             fix = "check the rights and the disk's space, and end open transactions"
             raise Refused(f"the files of {user} cannot be saved: {error}", field="outputs", fix=fix) from None
         for notice in notices:

@@ -13,6 +13,7 @@ from edgora.deploy.cheats.outcomes import Case, Weighed
 from edgora.deploy.cheats.properties import gain_of, violations
 from edgora.deploy.cheats.scenes import SCENES
 from edgora.deploy.cheats.script import Deviation
+from edgora.deploy.cheats.series import SERIES, SERIES_CASES, check_series
 from edgora.deploy.cheats.steps import STEPS
 from edgora.deploy.cheats.trial import trials_of
 from edgora.wire.errors import Refused
@@ -67,16 +68,25 @@ def _cases(size: int) -> Iterator[Case]:
     return (case for case in combinations(DEVIATIONS, size) if len(dict(case)) == size)
 
 
-def scene_plans(scenes: Sequence[str], seed: int, version: int, *, full: bool) -> list[Plan]:
-    """Every deviation in these scenes; if `full`, also every two of them and some longer cases. Raises Refused."""
+def scene_plans(scenes: Sequence[str], seed: int, version: int, *, full: bool, pairs: int = 0) -> list[Plan]:
+    """Every deviation in these scenes; if `full`, also every two of them and some longer cases. Raises Refused.
+
+    pairs: Without `full`, how many pairs of deviations the seed draws for each scene.
+    """
     cases = [(), *_cases(1), *(_cases(2) if full else ())]
     chosen = dict.fromkeys(scene for name in scenes for scene in (SCENES if name == "all" else [name]))
+    has_series = SERIES in chosen or ("all" in scenes and rules_of(version).standings)
+    chosen.pop(SERIES, None)
     if "all" in scenes and not rules_of(version).environments:
         chosen = {scene: None for scene in chosen if not SCENES[_known_scene(scene, "scene")].is_native}
     if "all" in scenes and not rules_of(version).channels:
         chosen = {scene: None for scene in chosen if not SCENES[_known_scene(scene, "scene")].channel}
         chosen = {scene: None for scene in chosen if not SCENES[scene].is_shared}
-    return [Plan(_known_scene(scene, "scene"), cases, _LONGER_CASES if full else 0, seed, version) for scene in chosen]
+    plans, all_pairs = [Plan(SERIES, (), 0, seed, version)] if has_series else [], [] if full else list(_cases(2))
+    for scene in chosen:
+        drawn = random.Random(f"{seed} {scene}").sample(all_pairs, min(pairs, len(all_pairs)))
+        plans.append(Plan(_known_scene(scene, "scene"), [*cases, *drawn], _LONGER_CASES if full else 0, seed, version))
+    return plans
 
 
 def _known_scene(scene: str, field: str) -> str:
@@ -180,6 +190,9 @@ def _report_to(put: Callable[[Report], None], plan: Plan) -> None:
 
 def _reports(plan: Plan) -> Iterator[Report]:
     """Yield a report for each case."""
+    if plan.scene == SERIES:
+        yield from _series_reports(plan)
+        return
     with trials_of(SCENES[plan.scene], plan.seed, plan.version) as trials:
         cases, counted = Cases(trials, plan.cases), 0
         broken: list[tuple[str, set[Deviation]]] = []
@@ -193,6 +206,13 @@ def _reports(plan: Plan) -> Iterator[Report]:
             broken += [(found.property, set(case)) for found in report.findings]
             report.trials, counted = cases.trial_count - counted, cases.trial_count
             yield report
+
+
+def _series_reports(plan: Plan) -> Iterator[Report]:
+    repeat = f"edgora sim --cheats --scene {SERIES} --rules {plan.version} --seeds {plan.seed}"
+    for case in SERIES_CASES:
+        trouble = check_series(case, plan.seed, plan.version)
+        yield Report(1, 1, [Finding("time", SERIES, (str(case),), f"if {case}, {trouble}", repeat)] if trouble else [])
 
 
 def _planned(plan: Plan, cases: Cases) -> Iterator[Case]:

@@ -44,7 +44,7 @@ from edgora.market.model.execution import BAN_MS, Execution
 from edgora.market.model.records import LAST_DRAW, Audit, DisputeRecord, Filing, Result, RunProof, Server, Task
 from edgora.market.model.rules import BASIS_POINTS
 from edgora.market.payments import stakes
-from edgora.market.tasks import audit_pay, checks, debts, lifecycle, standstills
+from edgora.market.tasks import audit_pay, checks, debts, lifecycle, standing, standstills
 from edgora.market.tasks.checks import ExecutorFiling
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
@@ -94,6 +94,7 @@ def file_result(execution: Execution, given: ExecutorFiling) -> None:
         return
     _emit_filed(execution, task, executor, audit=None)
     if payload.code == ResultCode.NO_KEY and lifecycle.can_fetch_again(execution, task):
+        standing.avoid_for_user(execution, task)
         lifecycle.fetch_again(execution, task)
     else:
         _handle_unpaid_code(execution, task, executor, code)
@@ -165,6 +166,7 @@ def _handle_unpaid_code(execution: Execution, task: Task, executor: int, code: R
         return
     hands_over = execution.rules.hand_overs and execution.state.servers[executor].has_withdrawn
     reason = "HANDED_OVER" if hands_over and code == ResultCode.UNAVAILABLE else code.name
+    standing.avoid_for_user(execution, task)
     if code == ResultCode.WALL:  # the run exceeded its wall-clock limit
         lifecycle.count_late(execution, task, executor, "WALL")
     elif reason == "UNAVAILABLE" and task.offer.is_channel and executor == task.offer.source:

@@ -7,7 +7,7 @@ from edgora.market.audits import slow_runs, verdicts
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import PackRecord, Task
 from edgora.market.model.rules import Refusal, require
-from edgora.market.tasks import lifecycle
+from edgora.market.tasks import lifecycle, standing
 from edgora.wire.encoding.codec import encode
 from edgora.wire.market.channels import Answered, ChannelOutput
 from edgora.wire.market.transactions import MAX_DEADLINE_MS, Code, Offer, Reason, Refute, ResultCode, Silent, TaskState
@@ -42,6 +42,7 @@ def report_silence(execution: Execution, validator: int, report: Silent, *, dry:
     if len(silent_to) > execution.f:
         assert task.executor is not None
         lifecycle.end_cancelled(execution, task)
+        standing.count_fault(execution, task.executor, "ABSENT", task.assigned_ms)
         lifecycle.mark_not_live(execution, task.executor, "REOPENED", task.offer_id.hex())
 
 

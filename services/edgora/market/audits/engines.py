@@ -3,7 +3,7 @@
 from edgora.market.audits.verdicts import close_auditors, evaluate_filings
 from edgora.market.model.execution import FORGIVE_MS, Execution
 from edgora.market.model.records import DroppedEngines, Server
-from edgora.market.tasks import lifecycle
+from edgora.market.tasks import lifecycle, standing
 from edgora.wire.market import events
 from edgora.wire.market.transactions import TaskState
 
@@ -25,6 +25,9 @@ def release_work(execution: Execution, server: Server) -> None:
             dropped.add(engine)
             if task.run.cancel_ms:
                 lifecycle.end_cancelled(execution, task)
+            elif execution.rules.standings and not (execution.counts(server.id) or task.reopened):
+                standing.avoid_for_user(execution, task)
+                lifecycle.reopen(execution, task, "ENGINE_CHANGED")  # or strangers could pass it from one to the next
             else:
                 lifecycle.take_back(execution, task, "ENGINE_CHANGED")
         elif task.audit is not None and (drawn := [a for a in task.audit.auditors if a.server == server.id]):

@@ -5,13 +5,15 @@ minutes. If f+1 validators report the server as unreachable, at least one of the
 reopened at once. The server keeps its credit, the limit on the work that it may take on, because it may only have lost
 its network connection. f is the number of faulty validators that the ledger tolerates.
 
+Since version 7 an absence puts a server last (`standing`), and one that is no validator is also reported while idle.
+
 A server that is connected, but whose REST port does not answer, keeps its tasks. It only comes last for new ones.
 """
 
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Absence, Server, Task
 from edgora.market.model.rules import require
-from edgora.market.tasks import lifecycle
+from edgora.market.tasks import lifecycle, standing
 from edgora.wire.market.transactions import Code
 
 __all__ = ["REPORT_TTL_MS", "is_unreached", "movable_tasks", "report", "report_unreached"]
@@ -31,9 +33,10 @@ def movable_tasks(execution: Execution, server: int) -> list[Task]:
 def report(execution: Execution, reporter: Server, absent: int, *, dry: bool) -> None:
     """Execute ABSENT: record the report, and reopen the tasks of `absent` once f+1 validators have reported it.
 
-    Raises Refusal if no task can be moved or the report is a repeat. With `dry`, only check the report.
+    Raises Refusal if the report would change nothing, or is a repeat. With `dry`, only check it.
     """
-    require(absent != reporter.id and bool(movable_tasks(execution, absent)), Code.NOTHING_TO_MOVE, absent)
+    has_effect = bool(movable_tasks(execution, absent)) or _would_get_tasks(execution, absent)
+    require(absent != reporter.id and has_effect, Code.NOTHING_TO_MOVE, absent)
     reports = _counting(execution, execution.state.absences.get(absent))
     require(all(reporter_id != reporter.id for reporter_id, _ in reports), Code.ABSENCE_TOLD, absent)
     if dry:
@@ -45,6 +48,17 @@ def report(execution: Execution, reporter: Server, absent: int, *, dry: bool) ->
         execution.state.absences.delete(absent)
     for task in movable_tasks(execution, absent):
         lifecycle.reopen(execution, task, "ABSENT")
+    if execution.rules.standings:
+        lifecycle.mark_not_live(execution, absent, "ABSENT")
+        standing.count_fault(execution, absent, "ABSENT", execution.now_ms)
+
+
+def _would_get_tasks(execution: Execution, number: int) -> bool:
+    """Not if it is last already: one that reaches only some validators would else be reported after each advert."""
+    server, record = execution.state.servers.get(number), execution.state.standings.get(number)
+    if not execution.rules.standings or server is None or execution.validator_index(number) is not None:
+        return False
+    return execution.is_live(server) and (record is None or record.until_ms <= execution.now_ms)
 
 
 def report_unreached(execution: Execution, reporter: Server, server: int, *, dry: bool) -> None:

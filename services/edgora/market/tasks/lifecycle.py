@@ -22,7 +22,7 @@ from edgora.market.model.execution import FORGIVE_MS, U48_MAX, Execution
 from edgora.market.model.records import DisputeRecord, Entry, LongTask, RunRecord, Server, Task, with_run
 from edgora.market.model.rules import pair_ok, room_of
 from edgora.market.model.work_records import LatencySample
-from edgora.market.tasks import audit_pay
+from edgora.market.tasks import audit_pay, standing
 from edgora.wire.chain.settlement import MAX_PENALTIES, lock_key
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.market import events, times
@@ -158,6 +158,7 @@ def lose_dispute(execution: Execution, server_id: int) -> None:
     """Halve the credit of a server whose filed result lost an audit, and count the lost dispute."""
     server = execution.state.servers[server_id]
     _store_credit(execution, _halve_credit(execution, replace(server, disputed=server.disputed + 1)), "LOST_DISPUTE")
+    standing.count_fault(execution, server_id, "LOST_AUDIT", execution.now_ms)
 
 
 def free_room(execution: Execution, server_id: int, weight: int) -> None:
@@ -246,6 +247,9 @@ def assign(execution: Execution, task: Task, executor: int, round_: int, weight:
             weight=weight,
         )
     )
+    execution.state.forget_turn(task.offer.ue)
+    if execution.rules.bounded_search:
+        execution.state.send_to_back(task.offer.ue)
     closes_ms = task.offer.deadline_ms + params.file_ms
     due_ms = min(file_by_ms or closes_ms, closes_ms)
     execution.emit(events.TaskAssigned(task.offer_id, executor, round_, expected_ms, due_ms, weight))
@@ -267,11 +271,16 @@ def _new_run(execution: Execution, offer: Offer, server: Server, expected_at_ms:
 
 
 def can_reassign(execution: Execution, task: Task, without: int) -> bool:
-    """Whether a live server other than `without` could take the task in the next round."""
+    """Whether a live server other than `without` could take the task in the next round.
+
+    The task of a stranger, which is neither a validator nor admitted, may also wait until that server has room.
+    """
     if task.offer.is_channel:  # its calls are with its executor, and its UE orders the next pack by itself
         return False
-    candidate = execution.as_open(replace(task, excluded=(*task.excluded, without)))
+    candidate = execution.as_open(replace(task, excluded=(*task.excluded, without), reopened=True))
     sellers = {seller.id: seller for seller in execution.sellers()}
+    if execution.rules.standings and not execution.counts(without):
+        sellers = {number: replace(seller, used=0) for number, seller in sellers.items()}
     source = sellers.get(candidate.source)
     round_close_ms = execution.now_ms + execution.params.proposal_ms
     return any(
@@ -366,6 +375,9 @@ def end_unpaid(execution: Execution, task: Task, state: TaskState, reason: Reaso
             task, state=TaskState.REFUNDED if refunded else state, cause=state, reason=reason, ended_ms=execution.now_ms
         )
     )
+    execution.state.forget_turn(offer.ue)
+    if state == TaskState.LATE:
+        standing.avoid_for_user(execution, task)
 
 
 def finalise(execution: Execution, task: Task, penalties: tuple[events.PenaltyPart, ...] = ()) -> None:
@@ -379,6 +391,7 @@ def finalise(execution: Execution, task: Task, penalties: tuple[events.PenaltyPa
         _store_credit(execution, replace(server, credit=credit), "DONE")
     else:
         execution.state.put_server(server)
+    standing.note_pay(execution, executor)
     amount = price_of(task.offer, task.charged_fuel)
     audit_pay.repay(execution, task)
     source_share, executor_share = payment_shares(execution, task)

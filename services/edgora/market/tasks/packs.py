@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from edgora.market.model import rules
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Task
+from edgora.market.tasks import standing, sweeps
 from edgora.market.tasks.absence import is_unreached
 from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.market import times
@@ -56,7 +57,7 @@ class _Room:
 
 
 class _Queue:
-    """The offers that have been OPEN since `opened_by_ms` or longer, beside the room of each of the `sellers`.
+    """The `waiting` offers that have been OPEN since `opened_by_ms` or longer, beside the room of each of the `sellers`.
 
     If there is such a pack, all tasks count, because even the youngest keeps it waiting.
     """
@@ -68,6 +69,7 @@ class _Queue:
         sellers: Sequence[LiveServer],
         opening_ms: int,
         opened_by_ms: int,
+        waiting: Sequence[Task],
     ) -> None:
         self._execution, self._placements, self._sellers = execution, placements, sellers
         self._start_ms = opening_ms + execution.params.proposal_ms + execution.params.slack_ms
@@ -75,7 +77,6 @@ class _Queue:
         self._packs_of, state = Counter[bytes](), execution.state
         for offer_id in state.assigned:
             self._count_running(state.tasks[offer_id])
-        waiting = [state.tasks[offer_id] for _, offer_id in state.open]
         self._packs = [task for task in waiting if task.offer.is_channel and task.opened_ms <= opened_by_ms]
         for task in waiting:
             if not task.offer.is_channel and (self._packs or task.opened_ms <= opened_by_ms):
@@ -127,7 +128,9 @@ def in_turns(
     """
     if not execution.state.open_packs:
         return {}
-    queue, chosen = _Queue(execution, placements, sellers, opening_ms, opened_by_ms=execution.now_ms), {}
+    front = [execution.state.tasks[offer_id] for _, offer_id in execution.state.open[: sweeps.most_misses(execution)]]
+    waiting = [*front, *(task for task in sweeps.further_tasks(execution) if task.order > front[-1].order)]
+    queue, chosen = _Queue(execution, placements, sellers, opening_ms, execution.now_ms, waiting), {}
     by_id, lightest = {seller.id: seller for seller in sellers}, {s.id: rules.slot_weight(s) for s in sellers}
     for task in queue.packs():
         takers = [seller for seller in queue.takers(task) if lightest[seller.id] <= queue.rooms[seller.id].free]
@@ -150,7 +153,8 @@ def nearest_first(
 
 
 def _is_troubled(execution: Execution, pack: OpenTask, server: int) -> bool:
-    return pack.ue in execution.state.ban_causes(pack.source, server) or is_unreached(execution, server)
+    is_banned = pack.ue in execution.state.ban_causes(pack.source, server)
+    return is_banned or is_unreached(execution, server) or standing.is_last(execution, server)
 
 
 class WantedRoom(NamedTuple):
@@ -170,7 +174,8 @@ def wanted_room(
     if not execution.state.open or all(seller.id != server for seller in sellers):
         return WantedRoom(0, 0)
     placements.drop_if_stale(execution, sellers)
-    queue = _Queue(execution, placements, sellers, now_ms, opened_by_ms=now_ms - waited_ms)
+    waiting = [execution.state.tasks[offer_id] for _, offer_id in execution.state.open]
+    queue = _Queue(execution, placements, sellers, now_ms, now_ms - waited_ms, waiting)
     room = queue.rooms[server]
     for_tasks = max(0, room.waiting - room.free) if room.waiting else 0
     beyond_share = max(0, min(for_tasks, room.of_packs - room.for_packs))

@@ -21,7 +21,7 @@ class PlacementCache:
         self._cache: dict[bytes, tuple[Task, OpenTask, tuple[tuple[int, int], ...]]] = {}
 
     def drop_if_stale(self, execution: Execution, sellers: Sequence[LiveServer]) -> None:
-        """Clear the cache if rules, adverts, admissions or bans have changed, or if most of its entries are stale."""
+        """Clear the cache if rules, adverts, admissions, convictions or bans have changed, or if most of its entries are stale."""
         terms = tuple((s.id, s.speed, s.ask, s.uplink, s.forward, execution.counts(s.id)) for s in sellers)
         state = execution.state
         cache_key = (
@@ -30,6 +30,9 @@ class PlacementCache:
             tuple(state.terms.values()),
             tuple(state.terms.ordered()),
             execution.engines(),
+            execution.convicted_strangers(),
+            state.validator_set,
+            tuple(state.admissions.values()),  # a task may name a server that is not live
             *state.bans.ordered(),
         )
         if cache_key != self._cache_key or len(self._cache) > 2 * len(execution.state.open) + 64:

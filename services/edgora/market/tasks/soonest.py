@@ -2,6 +2,8 @@
 
 A user pays its own price on any server, so time is all that it can gain. Among the servers that remain, plans compete by
 their value as before. Paced servers and preferred policies belong to studies, and keep value as their only objective.
+In every case, a server that is last (`standing`) stays open only to tasks for which the others have no room.
+So does a stranger whose advert would excuse a far longer silence than any member's.
 """
 
 from collections import Counter
@@ -12,6 +14,7 @@ from msgspec.structs import replace
 from edgora.market.model import rules
 from edgora.market.model.execution import Execution
 from edgora.market.tasks.absence import is_unreached
+from edgora.market.tasks.standing import is_last
 from edgora.wire.market import times
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.market.transactions import LiveServer, OpenTask
@@ -22,6 +25,8 @@ _SPREAD_PERCENT, _SPREAD_MS = 150, 20
 """So much later still counts as equally soon, because alike hosts do not measure exactly the same speed."""
 _TROUBLE_FACTOR, _TROUBLE_MS = 2, 5_000
 """What is assumed of a server that is not reached, or has just failed a task of this user from this source."""
+_EXCUSED_FACTOR, _EXCUSED_MS = 2, 10_000
+"""How much longer than a member a stranger may be allowed to take."""
 
 
 def narrowed(execution: Execution, tasks: Sequence[OpenTask], sellers: Sequence[LiveServer]) -> list[OpenTask]:
@@ -29,7 +34,11 @@ def narrowed(execution: Execution, tasks: Sequence[OpenTask], sellers: Sequence[
     if not execution.rules.soonest_servers:
         return list(tasks)
     with_cores = measured_sellers(execution, sellers)
-    if not with_cores and not len(execution.state.bans):
+    has_doubts = execution.rules.standings and any(
+        is_last(execution, seller.id) or is_unreached(execution, seller.id) or not execution.counts(seller.id)
+        for seller in sellers
+    )
+    if not (with_cores or len(execution.state.bans) or has_doubts):
         return list(tasks)
     loads = Loads(execution, sellers, with_cores)
     return [task if execution.state.tasks[task.offer_id].offer.is_channel else loads.place(task) for task in tasks]
@@ -50,11 +59,14 @@ class Loads:
     """The runs and the room of each server, with the round's earlier tasks where greedy would put them."""
 
     def __init__(self, execution: Execution, sellers: Sequence[LiveServer], measure: Sequence[LiveServer]) -> None:
-        """The others' adverts are believed as far as those of `measure` go. Without any, only bans count."""
+        """The others' adverts are believed as far as those of `measure` go. Without any, only faults count."""
         self._ban_causes = execution.state.ban_causes
         self._sellers = {seller.id: seller for seller in sellers}
         self._believed = _believed(execution, sellers, measure) if measure else {}
-        self._unreached = {seller.id for seller in sellers if measure and is_unreached(execution, seller.id)}
+        watched = sellers if measure or execution.rules.standings else ()
+        self._unreached = {seller.id for seller in watched if is_unreached(execution, seller.id)}
+        self._last = {seller.id: seller for seller in sellers if is_last(execution, seller.id)}
+        self._strangers = {s.id for s in sellers if execution.rules.standings and not execution.counts(s.id)}
         self.rooms = {seller.id: rules.room_of(seller) for seller in sellers}
         self._runs = _runs_under_way(execution)
         self._closes_ms, self._slack_ms = execution.now_ms + execution.params.proposal_ms, execution.params.slack_ms
@@ -68,10 +80,16 @@ class Loads:
             return task
         soon = self.soonest(task, takers)
         self.add(task, soon[0])
-        return only_on(task, soon, among=takers)
+        return only_on(task, soon, among=self.with_last(takers))
+
+    def with_last(self, sellers: Sequence[LiveServer]) -> list[LiveServer]:
+        """These and all that are last. No plan may give those a task in the place of one that has overflowed."""
+        return [*sellers, *self._last.values()]
 
     def soonest(self, task: OpenTask, takers: Sequence[LiveServer]) -> list[LiveServer]:
         """Those on which the task would end about soonest, with greedy's choice first."""
+        takers = [seller for seller in takers if seller.id not in self._last] or takers
+        takers = self._without_slow_strangers(task, takers) or takers
         values = {seller.id: rules.pair_value(task, seller, self._sellers.get(task.source)) for seller in takers}
         ends_ms = {server: self._end_ms(task, server) if self._believed else 0 for server in values}
         for server in values:
@@ -80,6 +98,17 @@ class Loads:
                 ends_ms[server] = _TROUBLE_FACTOR * ends_ms[server] + _TROUBLE_MS
         latest_ms = min(ends_ms.values()) * _SPREAD_PERCENT // 100 + _SPREAD_MS
         return sorted((s for s in takers if ends_ms[s.id] <= latest_ms), key=lambda seller: -values[seller.id])
+
+    def _without_slow_strangers(self, task: OpenTask, takers: Sequence[LiveServer]) -> Sequence[LiveServer]:
+        def excused_ms(seller: LiveServer) -> int:
+            allowed_ms = times.allowed_ms(task.fuel_limit, task.run_ms, 0, seller, seller.cores)
+            return allowed_ms + times.transfer_ms(task.output_octets, seller.uplink)
+
+        if not self._strangers:
+            return takers
+        members = (seller for seller in self._sellers.values() if seller.id not in self._strangers)
+        most_ms = _EXCUSED_FACTOR * max(map(excused_ms, members), default=0) + _EXCUSED_MS
+        return [seller for seller in takers if excused_ms(seller) <= most_ms]
 
     def add(self, task: OpenTask, seller: LiveServer, *, is_pack: bool = False) -> None:
         self.rooms[seller.id] -= rules.pair_weight(task, seller)

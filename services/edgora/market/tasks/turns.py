@@ -1,26 +1,30 @@
 """Decides whose tasks and packs get room when there is too little for all (market.md 4).
 
-The account that holds least goes first; among equals, the higher price, then the older task. A pack without a call costs
-nothing, so its price counts as 0. The first in line that fits nowhere reserves its room on one server.
+The account that holds least goes first. Among equals it is the one that has waited longest since it was last served; under
+version 6, the one with the higher price, then the older task. The first in line that fits nowhere reserves its room on
+one server. `sweeps` says how far a long line is followed.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Sequence
-from heapq import heapify, heappop, heapreplace
+from heapq import heapify, heappop, heappush
+from itertools import chain, islice
 
 from msgspec.structs import replace
 
 from edgora.market.model import rules
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Task
-from edgora.market.tasks import packs, soonest
+from edgora.market.tasks import packs, soonest, sweeps
 from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.market import times
 from edgora.wire.market.transactions import LiveServer, Offer, OpenTask, RoundInstance
 
-__all__ = ["apply_to", "next_tasks"]
+__all__ = ["apply_to", "next_tasks", "pass_over_unwanted"]
 
 _USUAL_OUTPUT = 2 * 2**20
+_MISSES_PER_ACCOUNT = 2
+"""In a long queue, so that one account's tasks cannot use up the search."""
 
 
 def apply_to(execution: Execution, sellers: Sequence[LiveServer]) -> bool:
@@ -41,6 +45,21 @@ def next_tasks(
     # All fit, though not all on their best server. Who goes where is then left to the plans.
     table = rules.round_table(RoundInstance(0, closes_ms, execution.params.slack_ms, tuple(line.wide), tuple(sellers)))
     return line.wide if len(rules.greedy(table).pairs) == len(line.wide) else line.narrow
+
+
+def pass_over_unwanted(execution: Execution, placements: PlacementCache) -> None:
+    """In a long queue, send accounts from the front to the back if no server would take their next task even when idle.
+
+    Such offers are free. They would stay at the front until they expire, and the search would reach no other's turn.
+    """
+    state = execution.state
+    if state.sweep is None or not execution.events or not apply_to(execution, sellers := execution.sellers()):
+        return
+    placements.drop_if_stale(execution, sellers)
+    line = _Line(execution, placements, sellers, execution.now_ms)
+    for _, ue in state.queues.line[: sweeps.most_misses(execution)]:
+        if not line.is_wanted(state.tasks[state.queues.tasks[ue][0][-1]]):
+            state.send_to_back(ue)
 
 
 class _Line:
@@ -70,28 +89,54 @@ class _Line:
                 self._hold(task.offer, self._by_id[task.executor], task.weight)
 
     def __iter__(self) -> Iterator[Task]:
-        state, queues = self._execution.state, defaultdict[bytes, list[tuple[int, int, Task]]](list)
-        for order, offer_id in state.open:
-            task = state.tasks[offer_id]
-            if self._placements.servers_for(self._execution, task, self._sellers):
-                queues[task.offer.ue].append((0 if task.offer.is_channel else -task.offer.fine_price, order, task))
-        for queue in queues.values():
-            queue.sort(reverse=True)
-        heads = [(self._held[ue], *queue.pop()) for ue, queue in queues.items()]  # no two have the same order
-        heapify(heads)
-        while heads:
-            if all(self._loads.rooms[server] < slot for server, slot in self._slots.items()):
-                self.is_scarce = True
-                return
-            yield (task := heads[0][-1])
-            if queue := queues[task.offer.ue]:
-                heapreplace(heads, (self._held[task.offer.ue], *queue.pop()))
+        examined = set()
+        for task in chain(self._front(), sweeps.further_tasks(self._execution)):
+            if task.order not in examined and self._placements.servers_for(self._execution, task, self._sellers):
+                if all(self._loads.rooms[server] < slot for server, slot in self._slots.items()):
+                    self.is_scarce = True
+                    return
+                examined.add(task.order)
+                yield task
+
+    def _front(self) -> Iterator[Task]:
+        """Yield the tasks in their turns, until too many of them have not been placed."""
+        state, queues, misses = self._execution.state, self._execution.state.queues, Counter[bytes]()
+        has_memory, misses_left = self._execution.rules.bounded_search, sweeps.most_misses(self._execution)
+
+        def head(ue: bytes, place: int, since: int) -> tuple[int, tuple[int, ...], bytes, int]:
+            return self._held[ue], (since,) if has_memory else queues.tasks[ue][place][:2], ue, place
+
+        # Accounts that hold nothing are in the order of the index, so each is fetched only when the one before is.
+        listed = self._held.keys() & queues.tasks.keys() if has_memory else set(queues.tasks)
+        unlisted = (head(ue, 0, since) for since, ue in queues.line if ue not in listed)
+        heads = [*(head(ue, 0, queues.waiting_since[ue]) for ue in listed), *islice(unlisted, 1)]
+        heapify(heads)  # no two have the same order
+        while heads and misses_left:
+            held, (since, *_), ue, place = heappop(heads)
+            for following in islice(unlisted, 1):
+                heappush(heads, following)
+            yield state.tasks[queues.tasks[ue][place][-1]]
+            if self._held[ue] > held:
+                since = state.meta.order + len(self.narrow)
             else:
-                heappop(heads)
+                misses[ue], misses_left = misses[ue] + 1, misses_left - 1
+            if state.sweep is not None and misses[ue] == _MISSES_PER_ACCOUNT:
+                self.is_scarce = True
+            elif place + 1 < len(queues.tasks[ue]):
+                heappush(heads, head(ue, place + 1, since))
+        self.is_scarce |= bool(heads)
+
+    def _takers(self, task: Task) -> list[LiveServer]:
+        options = self._placements.servers_for(self._execution, task, self._sellers)
+        return [self._sellers[index] for index, ms in options if self._start_ms + ms <= task.offer.deadline_ms]
+
+    def is_wanted(self, task: Task) -> bool:
+        """Whether some server would take the task if it had nothing else."""
+        takers, seen = self._takers(task), self._placements.open_task(task)
+        return any(rules.pair_weight(seen, seller) <= min(seller.capacity, seller.credit) for seller in takers)
 
     def place(self, task: Task) -> None:
-        offer, options = task.offer, self._placements.servers_for(self._execution, task, self._sellers)
-        takers = [self._sellers[index] for index, ms in options if self._start_ms + ms <= offer.deadline_ms]
+        offer, takers = task.offer, self._takers(task)
         seen = self._placements.open_task(task)
         free = [seller for seller in takers if self._has_room(offer, seen, seller)]
         if not free:
@@ -106,7 +151,9 @@ class _Line:
         self._loads.add(seen, soon[0], is_pack=offer.is_channel)
         had_room = [seller for seller in takers if rules.pair_weight(seen, seller) <= rules.room_of(seller)]
         self.narrow.append(soonest.only_on(seen, soon, among=had_room))
-        self.wide.append(soonest.only_on(seen, soon, among=had_room if offer.is_channel else free))
+        self.wide.append(
+            soonest.only_on(seen, soon, among=had_room if offer.is_channel else self._loads.with_last(free))
+        )
 
     def _has_room(self, offer: Offer, seen: OpenTask, seller: LiveServer) -> bool:
         if seller.id == self._reserved and (not self._admits_short_runs or _is_long(offer, seller)):

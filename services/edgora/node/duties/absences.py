@@ -37,7 +37,7 @@ class AbsenceDuty:
         while True:
             member = self._member
             # Version 1 of the market's rules has no ABSENT.
-            if member.market.rules.has_kind(Kind.ABSENT) and any(member.market.execution.state.assigned):
+            if member.market.rules.has_kind(Kind.ABSENT) and self._watched():
                 status = await self._consensus.status()
                 for voter in status.voters:
                     server = member.market.execution.state.signers.get(voter.address)
@@ -49,14 +49,21 @@ class AbsenceDuty:
                 self._unlinked_since_ms = {}
             await asyncio.sleep(POLL_S)
 
+    def _watched(self) -> set[int]:
+        """Return the servers that have tasks, and since version 7 also the live ones that are no validators."""
+        execution = self._member.market.execution
+        tasks = (execution.state.tasks[offer_id] for offer_id in execution.state.assigned)
+        idle = execution.live() if execution.rules.standings else ()
+        sellers = {server.id for server in idle if execution.validator_index(server.id) is None}
+        return sellers | {task.executor for task in tasks if task.executor is not None}
+
     def _absent_without_vote(self, status: ConsensusStatus) -> list[int]:
-        """Return the executors that are no validators, and have had no link for SILENT_MS."""
+        """Return the watched servers that are no validators, and have had no link for SILENT_MS."""
         if status.linked is None:
             return []
-        state, now_ms = self._member.market.execution.state, self._member.clock.now_ms()
-        executors = {state.tasks[offer_id].executor for offer_id in state.assigned}
-        unlinked = executors - {*status.linked, *(voter.index for voter in status.voters)}
-        since_ms = {server: self._unlinked_since_ms.get(server, now_ms) for server in unlinked if server is not None}
+        now_ms = self._member.clock.now_ms()
+        unlinked = self._watched() - {*status.linked, *(voter.index for voter in status.voters)}
+        since_ms = {server: self._unlinked_since_ms.get(server, now_ms) for server in unlinked}
         self._unlinked_since_ms = since_ms
         return sorted(server for server, ms in since_ms.items() if now_ms - ms > SILENT_MS)
 

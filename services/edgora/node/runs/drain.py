@@ -1,7 +1,7 @@
 """Finishes or hands over what a server owes before its node stops, and says what is left (operating.md).
 
-A server owes its runs, its audits, and the input of each result that may still be audited. One that owes nothing stops
-at once. Any other stops selling, and goes on for a limited time.
+A server owes its runs, its audits, and the input of each result that may still be audited. It first withdraws its advert,
+or it would get tasks until that expires. If it owes something, it goes on for a limited time.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ __all__ = ["FINISH_S", "HAND_OVER_S", "Drain", "Owed"]
 _log = logging.getLogger("edgora.node")
 FINISH_S, HAND_OVER_S = 15.0, 3.0
 """With the time for open requests, they fit into the 30 s after which container engines are told to kill a node."""
-_LOOK_S = 0.5
+_LOOK_S, _WITHDRAW_S = 0.5, 2.0
 
 
 class Owed(NamedTuple):
@@ -49,6 +49,8 @@ class Drain:
 
     async def run(self) -> Owed:
         """Return what the server still owes when its time is over."""
+        if not any(self._owed()):
+            await wait_at_most(_WITHDRAW_S, self._withdraw())
         owed = self._owed()
         if not any(owed):
             return owed
@@ -60,8 +62,20 @@ class Drain:
         self._report(owed)
         return owed
 
+    async def _withdraw(self) -> None:
+        while self._may_get_tasks() and await self._ledger_goes_on():
+            self._adverts.withdraw()
+            await self._member.wait_for_block(_LOOK_S)
+
+    def _may_get_tasks(self) -> bool:
+        """A round that opened before the withdrawal still counts on this server, and so may an advert on its way."""
+        member, round_ = self._member, self._member.market.execution.state.round
+        is_in_round = round_ is not None and any(server.id == member.index for server in round_.instance.servers)
+        is_live = member.own_record is not None and member.own_record.is_live(member.ledger_ms())
+        return is_live or is_in_round or self._adverts.sent_ms is not None
+
     async def _finish(self) -> None:
-        while any(self._owed()) and await self._ledger_goes_on():
+        while (any(self._owed()) or self._may_get_tasks()) and await self._ledger_goes_on():
             self._adverts.withdraw()
             await self._member.wait_for_block(_LOOK_S)
 

@@ -150,7 +150,8 @@ def _check_task(market: Market, task: Task) -> Iterator[str]:
         yield "J1: does not say how it ended"
     if task.cause and task.reason is None:
         yield "J1: does not say why it ended"
-    if task.state == S.OPEN and now + params.slack_ms + shortest_ms(market, task) > deadline:
+    is_queue_short = market.execution.state.sweep is None  # in a long one, expiry ignores the servers' speeds
+    if task.state == S.OPEN and now + params.slack_ms + is_queue_short * shortest_ms(market, task) > deadline:
         yield f"J1: still open, {deadline} cannot be met at {now}"
     if task.state == S.ASSIGNED and now > deadline + params.file_ms:
         yield f"J1: still assigned, filing closed at {deadline + params.file_ms}"

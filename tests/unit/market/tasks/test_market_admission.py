@@ -142,7 +142,7 @@ def submit(world, ue, *, wei=None, **fields):
         ("output_octets", 2**24, 2**24 + 1, Code.OUTPUT_SIZE),
         ("memory_pages", 1024, 1025, Code.MEMORY),
         ("flags", 1, 5, Code.FLAGS),
-        ("flags", 0, 128, Code.FLAGS),
+        ("flags", 128, 64, Code.FLAGS),
         ("source", 3, 4, Code.SOURCE_UNKNOWN),
     ],
 )

@@ -3,9 +3,12 @@
 import pytest
 
 from edgora.market.tasks import full_table
+from edgora.wire.ledger.blocks import Kind
+from edgora.wire.market.events import RoundClosed
 from edgora.wire.market.transactions import OfferFlag, TaskState
 from edgora.wire.tasks.runtimes import PAGE
 from unit.market.cores import Cores, M
+from unit.market.tasks.test_market_rounds import propose
 from unit.market.tasks.test_packs_in_turns import QUARTER, Crowded, beside_a_restarted_replica
 
 HALF = 2048 * 2**20 // PAGE
@@ -79,3 +82,45 @@ def test_a_full_table_drops_the_newest_task_of_whoever_has_most_for_their_deposi
     assert w.task(tasks[1]).reason.code == "DISPLACED"
     w.ue = poor
     assert w.refusal(**unwanted) == "TASKS_FULL"
+
+
+def test_money_in_locks_counts_like_a_deposit_in_a_full_table(monkeypatch):
+    monkeypatch.setattr(full_table, "MAX_OPEN", 3)
+    w = Cores()
+    w.sell(0, fine_ask=10**6)
+    locker, poor = w.new_ue(), w.funded_ue(10**9)
+    locked = w.submit_locked(locker, wei=10**15, flags=OfferFlag.AT_SOURCE | OfferFlag.BY_LOCK, fuel_limit=1, run_ms=1)
+    tasks = [locked, *(w.submit(ue, flags=OfferFlag.AT_SOURCE, fuel_limit=1) for ue in (poor, w.ue, w.ue))]
+    assert [w.task(task).state == TaskState.OPEN for task in tasks] == [True, False, True, True]
+
+
+def test_with_more_accounts_than_seats_each_gets_its_turn_whatever_the_others_offer():
+    w = Crowded(7)
+    beside_a_restarted_replica(w)
+    w.submit(w.ue, **LONG)
+    users, served = [w.funded_ue() for _ in range(3)], []
+    for user, price in zip(users, (500, 51, 900), strict=True):
+        for _ in range(3):
+            w.submit(user, fine_price=price, **LONG)
+    for _ in range(10):
+        (task,) = w.market.tasks(TaskState.ASSIGNED)
+        served.append(task.offer.ue)
+        w.file(task.offer_id)
+    assert served[1:] == [user.address for user in users] * 3
+
+
+def test_a_plan_of_more_value_loses_if_it_leaves_out_a_task_whose_turn_it_is():
+    w = Cores()
+    w.watch = None  # it knows no turns, and expects the highest value to win
+    w.sell(0, capacity=10**9, cores=8000)
+    w.sell(1, capacity=10**9, cores=8000, fine_ask=90)
+    w.sell(2, 3, fine_ask=10**6)
+    # Greedy gives the cheap server the largest task. The next two would fill it better.
+    offers = [(w.funded_ue(), fuel) for fuel in (600 * M, 500 * M, 500 * M, 1)]
+    offers = [(ue, w.offer(ue, fuel_limit=fuel)) for ue, fuel in offers]
+    w.block(*(w.tx(ue.key, Kind.TASK, ue.task(offer, ue.voucher_for(w.market, offer))) for ue, offer in offers))
+    assert propose(w, 1, ((0, 1), (1, 0), (2, 0))).code == 0
+    w.run(1_000)
+    closed = next(event for event in w.events if isinstance(event, RoundClosed))
+    assert closed.accepted[0].value > closed.value
+    assert None not in [choice.server for choice in closed.choices]

@@ -20,7 +20,7 @@ def _is_worth_sharing(value: Any) -> bool:
     if kind is tuple or kind is frozenset:
         return len(value) > _SHORT_TUPLE
     if kind in _BUILT_IN:
-        return kind.__hash__ is None and bool(value)
+        return bool(value) and kind.__hash__ is None
     return not issubclass(kind, (type, FunctionType, BuiltinFunctionType, Enum)) and kind.__module__ != "numpy.dtypes"
 
 

@@ -1,0 +1,57 @@
+"""On real processes, all calls succeed while the cheapest seller hangs and the next is killed."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import httpx2
+import psutil
+import pytest
+
+from e2e.local_platform import platform
+from e2e.test_sellers import OWNER, Machine
+from edgora import Client, Program
+from edgora.client import Wallet
+from embedded import binary
+from sizes import sized
+from waiting import until
+
+pytestmark = pytest.mark.timeout(600)
+NOTHING = binary('(module (memory (export "memory") 1) (func (export "_start")))')
+
+
+def test_all_calls_succeed_while_one_seller_hangs_and_another_is_killed(tmp_path, monkeypatch):
+    monkeypatch.setenv("EDGORA_RUNTIMES", "none")
+
+    def listed(seller):
+        return httpx2.get(f"{seller.node}/v1/servers/{seller.number}", timeout=60).json()
+
+    with ExitStack() as stack:
+        _, urls = stack.enter_context(platform(tmp_path / "run", tmp_path / "log", "--no-allocators"))
+        chain = f"http://127.0.0.1:{json.loads((tmp_path / 'run/scenario.json').read_text())['ports']['chain']}"
+        gift = {"method": "anvil_setBalance", "params": [f"0x{OWNER.address.hex()}", hex(10**18)]}
+        httpx2.post(chain, json={"jsonrpc": "2.0", "id": 1, **gift}, timeout=60)
+        sellers = hanging, killed = [Machine(tmp_path / ask, urls[0], chain, ask) for ask in ("0.002", "0.003")]
+        for seller in sellers:
+            stack.callback(seller.stop)
+            seller.start()
+        for seller in sellers:
+            seller.wait_for_number()
+            until(seller.is_live)
+        edge = stack.enter_context(Client(urls, Wallet.generate()))
+        edge.fund(10**17)
+
+        # Its consensus process keeps the links up, so no validator misses it.
+        (api,) = (
+            each for each in psutil.Process(hanging.process.pid).children() if "edgora.node.app" in each.cmdline()
+        )
+        api.suspend()
+        stack.callback(api.resume)
+        for process in (top := psutil.Process(killed.process.pid), *top.children()):
+            process.kill()
+        with ThreadPoolExecutor(4) as pool:
+            results = list(pool.map(lambda n: edge.run(Program(NOTHING, b"%d" % n)), range(sized(12, 100))))
+
+        assert all(result.ok and result.servers[0] < 4 for result in results)
+        until(lambda: listed(hanging)["last"])
+        until(lambda: not listed(killed)["live"])

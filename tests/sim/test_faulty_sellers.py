@@ -1,0 +1,41 @@
+"""Sellers that undercut and then fail, stop or die hold up no series of calls."""
+
+import pytest
+
+from edgora.deploy.cheats.search import scene_plans
+from edgora.deploy.cheats.series import SERIES, SERIES_CASES, SeriesCase, check_series
+from edgora.deploy.simulated import SimulatedPlatform, run_in_virtual_time
+from edgora.wire.versions import NEWEST_VERSION
+from sizes import sized
+
+pytestmark = pytest.mark.slow
+HANG = SeriesCase("hang", 2, has_policy=True)
+
+
+@pytest.mark.parametrize("case", sized([HANG, SeriesCase("are killed", 2, False)], SERIES_CASES), ids=str)
+def test_each_call_succeeds_in_bounded_time(case):
+    assert check_series(case, 0, NEWEST_VERSION) is None
+
+
+def test_the_check_finds_the_stall_of_version_6():
+    assert check_series(HANG, 0, 6).startswith("call 1 ")
+
+
+def test_a_search_of_all_scenes_has_the_series_and_other_pairs_in_each_scene():
+    series, *plans = scene_plans(["all"], 0, NEWEST_VERSION, full=False, pairs=3)
+    pairs = {tuple(case for case in plan.cases if len(case) == 2) for plan in plans}
+    assert (series.scene, list(map(len, pairs))) == (SERIES, [3] * len(plans))
+
+
+@pytest.mark.parametrize("version", [6, NEWEST_VERSION])
+def test_an_idle_server_withdraws_before_it_stops_and_sells_again_after_its_start(version):
+    async def restart():
+        async with SimulatedPlatform(strangers=1, version=version) as platform:
+            market = platform.ledger.market
+            await platform.nodes[4].drain()
+            assert market.server(4).has_withdrawn
+            await platform.reboot(4, seconds=10)
+            await platform.until(lambda: market.is_live(market.server(4)))
+            assert not market.execution.state.standings
+
+    run_in_virtual_time(restart())
