@@ -108,9 +108,9 @@ async def test_a_run_that_fails_tells_its_owner_why_and_nobody_else(platform: Pl
     executor = (await platform.clients[0].get(f"/v1/tasks/{task}")).json()["executor"]
     for server, client in enumerate(platform.clients):
         answer = await client.get(f"/v1/tasks/{task}/log")
-        if server != executor:
+        if server not in {executor, *(await client.get(f"/v1/tasks/{task}/result")).json()["holders"]}:
             assert answer.status_code == 404
-            continue
+            answer = await client.get(f"/v1/tasks/{task}/log?relay=true")
         envelope = Envelope.from_jwe(msgspec.json.decode(answer.content, type=rest.JweEnvelope))
         log = open_sealed(envelope, ue.sealing, context_of(platform.genesis, draft.offer), None).plaintext
         assert RunLog.unpack(log) == RunLog("trap", 3, b"cannot use the plain input")

@@ -334,7 +334,7 @@ async def test_both_clients_count_a_strangers_confirmation_only_if_it_is_admitte
 async def test_validators_verify_a_result_under_the_earlier_rules_too():
     async with SimulatedPlatform(version=3, strangers=1, adverts=[ADVERT] * 4 + [CHEAP]) as platform:
         user, order = platform.user(nearest=4), replace(ORDER, fuel_limit=10**9, verify=True)
-        with pytest.raises(Refused, match="must go to a live validator, and server 4 is none"):
+        with pytest.raises(Refused, match="or a live validator, and server 4 is none"):
             await user.compute(replace(order, source=4))
         delivery = await user.compute(order)
         assert len({delivery.executor, *delivery.confirmed_by} - {4}) == 2

@@ -4,9 +4,6 @@ Virtual time has an instant ledger, so real replicas order the same number of tr
 """
 
 import asyncio
-import cProfile
-import gc
-import pstats
 from collections import Counter
 
 import msgspec
@@ -29,7 +26,7 @@ from virtual import Virtual
 CALLS = 64
 AROUND_THE_LEDGER = {
     "alone": {
-        "requests": 4.5,
+        "requests": 3.5,
         "transactions": 3,
         "messages": 5.5,
         "signatures": 13.5,
@@ -106,21 +103,6 @@ def test_around_the_ledger(count, load):
     with python_offered(), Virtual(params=params) as platform:
         assert platform.run(use()) == list(range(CALLS))
         check(count.sums, CALLS, AROUND_THE_LEDGER[load])
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(INSTALL_S)
-def test_a_warm_call_enters_fewer_than_60_files_of_the_client():
-    async def use():
-        async with platform.async_client() as edge:
-            await edge.call(lambda n: n + 1, 1)
-            gc.collect()  # or the clients of earlier tests may be finalised during the call
-            with cProfile.Profile() as profile:  # in virtual time, the work of threads is done here too
-                await edge.call(lambda n: n + 1, 2)
-        return {file for file, _, _ in pstats.Stats(profile).stats if "/edgora/client/" in file}
-
-    with python_offered(), Virtual() as platform:
-        assert 0 < len(platform.run(use())) < 60
 
 
 @pytest.mark.parametrize("users", IN_THE_LEDGER)

@@ -1,5 +1,6 @@
 """Every way to run something is given the same limits and faults, and comes to the same end."""
 
+import asyncio
 import json
 from collections.abc import Iterator
 from contextlib import nullcontext
@@ -34,7 +35,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 Limits = dict[str, Any]
 ROW = {"x": np.ones((1, 8), np.float32)}
 ALL = {"seconds": 20, "memory": "256MiB", "max_cost": "0.001 ether", "max_price": 50, "verify": True, "deadline": 400}
-ALL |= {"price": 40, "runtime": "sandbox"}
+ALL |= {"price": 40, "runtime": "sandbox", "servers": "members"}
 
 
 @pytest.fixture(scope="module")
@@ -230,6 +231,26 @@ def test_an_operation_takes_every_limit_itself(user: User, way) -> None:
     check_all_limits(user.tasks())
 
 
+@pytest.mark.parametrize("way", [kernel_with_keywords, model_with_keywords, executor_with_keywords, kernel_over_http])
+def test_the_limit_to_members_holds_without_verify(user: User, way) -> None:
+    way(user, {"servers": "members"})
+    assert {bool(task.offer.flags & OfferFlag.MEMBERS) for task in user.tasks()} == {True}
+
+
+def test_calls_for_members_share_no_task_with_others_and_a_function_keeps_its_keyword(shared: Virtual) -> None:
+    async def use():
+        async with shared.async_client() as edge:
+            with pytest.warns(UserWarning, match="goes to the function"):
+                assert await edge.call(lambda servers: servers, servers="members") == "members"
+            runs = [edge.run(Program(b"pass", runtime="python"), share=True, servers=limit) for limit in limits]
+            return [result.ticket.offer.flags for result in await asyncio.gather(*runs)]
+
+    limits = [None, "members"] * 4
+    flags = shared.run(use())
+    assert [bool(each & OfferFlag.MEMBERS) for each in flags] == [bool(limit) for limit in limits]
+    assert any(each & OfferFlag.SHARED for each in flags)
+
+
 @pytest.mark.parametrize("verb", ["submit", "quote", "map", "classify", "detect", "embed", "chat", "transcribe"])
 def test_a_command_has_every_limit(verb: str) -> None:
     options = {name for parameter in get_group(app).commands[verb].params for name in parameter.opts}
@@ -242,6 +263,7 @@ def check_all_limits(tasks: list[rest.Task]) -> None:
         offer = offer_of(task.offer)
         assert offer.flags & OfferFlag.VERIFY
         assert 0 < offer.run_ms <= 20_000
+        assert offer.flags & OfferFlag.MEMBERS
         assert offer.memory_pages <= 4_096
         assert offer.max_cost <= 10**15
         assert offer.price == 40

@@ -10,6 +10,7 @@ from typing import Any
 
 from edgora.client.account.budget import require_budget
 from edgora.client.account.orders import LOWEST, Order, Price, exact_limit, exact_price
+from edgora.client.account.readers import MEMBERS, checked_servers
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.programs.environments import SANDBOX, Wanted, checked_choice, checked_cores
 from edgora.client.programs.plans import Plan
@@ -56,6 +57,7 @@ class Limits:
     expected_seconds: float | None = None
     unpickle: bool = field(default=False, compare=False)
     """The client's own setting, which no operation changes."""
+    servers: str | None = None
 
     @property
     def choices(self) -> dict[str, Any]:
@@ -72,7 +74,7 @@ class Limits:
         for name, value in given.items():
             if name == "verify" and not isinstance(value, bool | None):
                 raise Refused(f"verify is {value!r}", field=name, fix="give True or False")
-            if name != "verify" and value is not None:
+            if name not in {"verify", "servers"} and value is not None:
                 _measure(name, value)
         tighter = Limits(**self.keywords(given), runtime=runtime, unpickle=self.unpickle, **choices)
         tighter.keywords({})  # its own two prices must agree
@@ -95,6 +97,9 @@ class Limits:
                 joined[name] = min(own, ours, key=partial(_measure, name))
         if self.verify:
             joined["verify"] = True
+        own_servers = checked_servers(given.get("servers"))
+        if self.servers is not None and own_servers != MEMBERS:
+            joined["servers"] = self.servers
         price, highest = joined.get("price"), joined.get("max_price")
         # Between an operation's own two keywords, `price` wins.
         is_bound = (self.price, self.max_price) != (None, None) and None not in (price, highest)
@@ -151,7 +156,7 @@ class Limits:
                 raise Refused(f"the agreed plan goes beyond this client's {name}", field=name, fix=fix)
 
     def _terms(self, work: Program | Order) -> dict[str, Any]:
-        own = {"price": work.price, "max_price": work.max_price, "verify": work.verify}
+        own = {"price": work.price, "max_price": work.max_price, "verify": work.verify, "servers": work.servers}
         joined = self.keywords(own)
         return {name: joined[name] for name in own} | {
             "run_ms": self._least("seconds", work.run_ms),

@@ -19,6 +19,7 @@ from typing import Any, Generic, Self, TypeVar, get_args
 import httpx2
 
 from edgora.client.account.budget import Budget
+from edgora.client.account.readers import IMPLIED, checked_servers
 from edgora.client.account.session import Session
 from edgora.client.keys.claims import Claims, claims_of
 from edgora.client.keys.file_memory import FileMemory
@@ -87,6 +88,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
     only_given_nodes: Whether to wait for `nodes` when they all fail, and to choose no other source, which can read the
     input. Otherwise the client goes on with the other validators. With None, EDGORA_ONLY_GIVEN_NODES decides.
     unpickle: Whether to unpickle the results that would otherwise be `Opaque`. A server can then run any code on your machine.
+    servers: With "members", only validators and admitted servers can read input and result. `unpickle` implies it.
     """
 
     _new_http: Callable[..., HttpClient]
@@ -108,11 +110,13 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         spot_checks: float = 0,
         only_given_nodes: bool | None = None,
         unpickle: bool = False,
+        servers: str | None = None,
     ) -> None:
         if type(unpickle) is not bool:
             raise Refused(f"unpickle is {unpickle!r:.60}", field="unpickle", fix="give True or False")
         if not isinstance(budget, Budget | None):
             raise Refused(f"budget is {budget!r:.60}", field="budget", fix='give one such as Budget("0.01 ether")')
+        self._limits = Limits(unpickle=unpickle, servers=checked_servers(servers) or (IMPLIED if unpickle else None))
         self._pins: Pins | None = None
         """Where the consortium is still to be pinned."""
         self._own_journal: Journal | None = None
@@ -147,7 +151,6 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         self._saved_members = self.session.members
         self.journal = journal or MemoryJournal()
         self._handover = journal.handover() if isinstance(journal, Journal) else None
-        self._limits = Limits(unpickle=unpickle)
         self._maps = self._new_maps()
         self._ready_models: dict[str, Any] = {}
         self._on_progress = on_progress
@@ -175,6 +178,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         unless the code needs a C extension or threads, or is given a value of numpy. "sandbox" also holds for ONNX models.
         cores: How many cores of one server each Python task reserves and pays for. With more than one, it runs natively.
         expected_seconds: How long a native call takes, if you know. Its first attempt then gets eight times as long.
+        servers: With "members", only validators and admitted servers can read input and result. `verify` implies it.
         """
         other = copy(self)
         other._limits = self._limits.tightened(limits)  # noqa: SLF001 - of the same class

@@ -1,7 +1,7 @@
 """The options of a request, which stand in its URL."""
 
 from collections.abc import Callable
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any, Literal, TypeVar
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
@@ -38,6 +38,9 @@ class Limits(BaseModel):
         default=None,
         description="Answer in one round trip, on one server's signed word, which is certified seconds later. "
         "The default is the gateway's `--channels`.",
+    )
+    servers: Literal["members"] | None = Field(
+        default=None, description="`members` lets only validators and admitted servers read input and result."
     )
 
     def keywords(self, *without: str) -> dict[str, Any]:

@@ -23,7 +23,7 @@ import { isImageRequest, isProgram, decodeOutput, readRequest, prepareOrders } f
 /** @import { Work } from "./ticket.js" */
 
 const DEFAULT_DEPOSIT_WEI = 10n ** 16n;
-const CHANNEL_OPTIONS = ["args", "env", "files", "publicFiles", "seconds", "memory", "maxCost", "maxPrice", "audit", "top", "threshold", "runtime"];
+const CHANNEL_OPTIONS = ["args", "env", "files", "publicFiles", "seconds", "memory", "maxCost", "maxPrice", "audit", "top", "threshold", "runtime", "servers"];
 const QUOTE_WAIT_MS = 30_000; // how long a quote waits for unavailable nodes
 const MAX_WAIT_MS = 120_000; // how long a deposit or an exit waits
 const RETENTION_MS = 3_600_000; // how long nodes keep ended tasks; `resume` gives up on tickets older than this
@@ -32,15 +32,22 @@ const RETENTION_MS = 3_600_000; // how long nodes keep ended tasks; `resume` giv
 class UE {
   /** @type {Map<string, Ticket>} */
   #tickets = new Map();
+  #servers;
 
   /** @param {Session} session @param {Journal} journal @param {Settings} settings */
   constructor(session, journal, settings) {
     this.session = session;
     this.journal = journal;
     this.readPicture = settings.readPicture;
+    this.#servers = preferencesOf({ servers: settings.servers }).servers;
     this.onEvent = settings.onEvent ?? (() => {});
     /** @type {Report} */
     this.report = (stage, sentence, extra) => this.onEvent({ stage, sentence, ...extra });
+  }
+
+  /** @param {Options} options */
+  #preferencesOf(options) {
+    return preferencesOf({ ...options, servers: options.servers ?? this.#servers });
   }
 
   get address() {
@@ -76,7 +83,7 @@ class UE {
 
   /** @param {Runnable} kernel @param {InputFile} [file] @param {Options} [options] */
   async quote(kernel, file, options = {}) {
-    const preferences = preferencesOf(options);
+    const preferences = this.#preferencesOf(options);
     if (isModel(kernel) || isProgram(kernel, options)) {
       const { makePlan } = await import("./programs/index.js");
       const program = await this.#readProgram(kernel, file, options);
@@ -113,7 +120,7 @@ class UE {
     };
     const journal = options.resumable === false ? this.journal.forgetful() : this.journal;
     const read = async () => {
-      entry.wishes = preferencesOf(options);
+      entry.wishes = this.#preferencesOf(options);
       if (isModel(kernel)) entry.model = { url: kernel.url, top: options.top, threshold: options.threshold };
       if (isModel(kernel) || isProgram(kernel, options)) {
         entry.isProgram = true;
@@ -143,7 +150,7 @@ class UE {
     if (unfit) throw refused(`a channel has no option ${unfit}`, { field: unfit, fix: `there are ${CHANNEL_OPTIONS.join(", ")}` });
     if (!globalThis.WebSocket) throw refused("a channel needs WebSocket", { field: "channel", fix: "use Node 22, or node --experimental-websocket" });
     const { Channel, Packs, kernelWork, programWork } = await import("./channels/work.js"); // few pages need it
-    const packs = new Packs(this.session, this.journal, { ...preferencesOf(options), verify: options.audit === true });
+    const packs = new Packs(this.session, this.journal, { ...this.#preferencesOf(options), verify: options.audit === true });
     if (kernel === "chat" || kernel === "transcribe") return new Channel(packs, await (await import("./channels/generation.js")).generationWork(packs, kernel, options));
     if (typeof kernel === "string") return new Channel(packs, kernelWork(packs, kernel, (file) => readRequest(kernel, file, options, this.readPicture)));
     const model = isModel(kernel) ? await (await import("./models/index.js")).openModel(kernel.url) : null;
@@ -241,10 +248,11 @@ const isModel = (kernel) => typeof kernel === "object" && "card" in kernel;
 const balanceOf = ({ free, reserved, spent }) => ({ free: BigInt(free), reserved: BigInt(reserved), spent: BigInt(spent) });
 
 /** @param {Options} options @returns {Preferences} */
-function preferencesOf({ agreed, maxPrice, deadlineMs, verify, maxCost }) {
+function preferencesOf({ agreed, maxPrice, deadlineMs, verify, maxCost, servers }) {
+  if (servers !== undefined && servers !== "members") throw refused(`servers is ${servers}`, { field: "servers", fix: 'give "members", or leave it out' });
   if (maxPrice !== undefined && maxPrice !== "lowest" && !(maxPrice >= 0)) throw refused(`maxPrice is ${maxPrice}`, { field: "maxPrice", fix: "give gwei per Mfuel, such as 0.02" });
   if (maxCost !== undefined && !/^\d+$/.test(String(maxCost))) throw refused(`maxCost is ${maxCost}`, { field: "maxCost", fix: "give a bigint of wei" });
-  return { price: agreed?.price, maxPrice, deadlineMs, verify, maxCost: maxCost === undefined ? undefined : BigInt(maxCost) };
+  return { price: agreed?.price, maxPrice, deadlineMs, verify, servers, maxCost: maxCost === undefined ? undefined : BigInt(maxCost) };
 }
 
 /**

@@ -8,7 +8,7 @@ import { EdgoraError, isTransient, isRefusal, refused } from "./wire/errors.js";
 import { deliver } from "./tasks/delivery.js";
 import { postUntilAccepted, submit } from "./tasks/flow.js";
 import { describeStrip, mergeStrips } from "./kernels/images.js";
-import { mostFuel } from "./account/orders.js";
+import { afterFailureOf, mostFuel } from "./account/orders.js";
 import { cancel } from "./tasks/transactions.js";
 import { proofDocument } from "./tasks/proofs.js";
 import { fileBytes } from "./account/sellers.js";
@@ -211,7 +211,7 @@ export class Ticket {
     this.#uploads = uploads;
     this.outcome.then(({ code, fuelUsed }) => code === "OK" && program.remember?.(fuelUsed), () => {});
     this.#bringFiles = fileBringer(uploads, this.#report, signal);
-    await this.#retry(() => chooseHolder(session, plan, this.#bringFiles, this.#report));
+    await this.#retry(() => chooseHolder(session, plan, this.#bringFiles, this.#report, entry.wishes));
     entry.wishes = { ...entry.wishes, price: plan.price, maxCost: undefined }; // the plan keeps to the total
     await journal.saveEntry(entry);
     journal.saveInput(entry.id, plan);
@@ -290,12 +290,14 @@ export class Ticket {
         await this.journal.saveRecord(this.id, number, { ...record, stage: "delivered" });
         return { ...delivery, salt: record.salt };
       }
-      const { avoidSource, confirmLoss, isRepeated } = await import("./tasks/losses.js");
-      const isWanted = orders && !this.entry.cancelled && isRepeated(delivery.reason, losses, this.entry.wishes);
+      const { avoidSource, confirmLoss, isRepeated, reasonToBelieve } = await import("./tasks/losses.js");
+      const reason = await this.#retry(() => reasonToBelieve(this.session, delivery.state));
+      const isWanted = orders && !this.entry.cancelled && isRepeated(reason, losses, this.entry.wishes);
       if (!isWanted || !(delivery.isCertain || (await confirmLoss(this.session, record.task)))) {
         throw refused(`the task ended without a result: ${delivery.why}`, { field: "task", fix: "nothing was charged; submit it again" });
       }
       await this.#retry(() => avoidSource(this.session, JSON.parse(record.submission).offer.source, delivery.state));
+      this.entry.wishes = await this.#retry(() => afterFailureOf(this.session, orders.build(number), this.entry.wishes, delivery.state.executor));
       this.#report("again", `nothing was charged, and it is sent again: ${delivery.why}`);
       task = this.#retry(() => this.#submitTask(number, orders, record.task));
     }

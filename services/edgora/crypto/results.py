@@ -32,6 +32,7 @@ __all__ = [
     "SealedOutput",
     "is_reference",
     "open_log",
+    "open_relayed_log",
     "open_result",
     "proof_of_run",
     "referenced_file",
@@ -97,8 +98,13 @@ def open_log(envelope: Envelope, secret: bytes | None, rsa_key: SealingKey, cont
     """Servers up to release 8e880e7b seal a log with a random key. Raises TooLarge or a SealError."""
     if secret is not None:
         with suppress(SealError):
-            return open_with_key(envelope, ContentKey(_log_key(secret)), context).plaintext
+            return open_relayed_log(envelope, secret, context)
     return open_sealed(envelope, rsa_key, context, commit=None).plaintext
+
+
+def open_relayed_log(envelope: Envelope, secret: bytes, context: Context) -> bytes:
+    """Open a log that did not come from its executor. Only the derived key counts: anybody can seal to an RSA key."""
+    return open_with_key(envelope, ContentKey(_log_key(secret)), context).plaintext
 
 
 class SealedOutput(NamedTuple):

@@ -4,9 +4,10 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.files import Manifest
 
-__all__ = ["ChunkStore", "FoundFile", "PeerApi"]
+__all__ = ["ChunkStore", "FoundFile", "NotThere", "PeerApi"]
 
 
 class FoundFile(NamedTuple):
@@ -62,6 +63,10 @@ class ChunkStore(Protocol):
     def discard(self, manifest: Manifest) -> Path:
         """Free the file's name at once. The caller unlinks the returned path, which takes long for a large file."""
         ...
+
+
+class NotThere(Unavailable):
+    """The other node has answered with status 404."""
 
 
 class PeerApi(Protocol):

@@ -34,6 +34,18 @@ test("a program gets arguments, environment and files, and what it wrote survive
   writeFileSync("copied.json", JSON.stringify(result.proof));
 });
 
+test("a task for members has the flag and file keys of its own, and its log comes with the result", async (context) => {
+  const options = { args: ["data"], files: { data: randomBytes(100) } };
+  const asked = context.mock.method(globalThis, "fetch");
+  const results = [await ue.compute(copy, "", options), await (await connect(nodes, { storage, servers: "members" })).compute(copy, "", options)];
+  const requests = asked.mock.calls.map((call) => call.arguments);
+  const offers = requests.filter(([url]) => url.includes("/inputs/")).map(([, { body }]) => JSON.parse(body).offer);
+  assert.deepEqual([offers[0].flags & 128, offers.at(-1).flags & 128], [0, 128]);
+  assert.notEqual(offers[0].long.files[0].id, offers.at(-1).long.files[0].id);
+  assert.ok(results.every(({ log }) => log) && !requests.some(([url]) => url.endsWith("/log")));
+  await assert.rejects(ue.compute(copy, "", { servers: "all" }), { field: "servers" });
+});
+
 test("an upload that broke off goes on, is not repeated, and a large result comes back", async (context) => {
   const data = randomBytes(6 * MIB + 5);
   writeFileSync("data.bin", data);

@@ -59,6 +59,12 @@ class LimitOptions:
         str | None,
         limit_option("--runtime", "sandbox, native, or for Python an environment. Default: as the work needs.", "NAME"),
     ] = None
+    servers: Annotated[
+        str | None,
+        limit_option(
+            "--servers", "With `members`, only validators and admitted servers can read input and result.", "members"
+        ),
+    ] = None
 
     def keywords(self, *without: str) -> dict[str, Any]:
         """Return the limits as the SDK's operations take them."""

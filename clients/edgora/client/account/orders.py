@@ -5,6 +5,7 @@ The source is the server that the input is uploaded to. Up to f servers may lie.
 here they are computed as fine prices, whole thousandths of that.
 """
 
+import warnings
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
@@ -12,11 +13,13 @@ from functools import lru_cache
 from statistics import median_low
 
 from edgora.client.account.budget import require_budget
+from edgora.client.account.readers import IMPLIED, checked_servers, may_read, members_or_all, sources_among
 from edgora.client.account.sellers import (
     Seller,
     advertisers,
     auditors_among,
     live_sellers,
+    members_among,
     upgrade_needed,
     validators_among,
 )
@@ -32,7 +35,7 @@ from edgora.client.account.session import (
 from edgora.client.amounts import format_bytes, format_money, format_ms
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import ask_several
-from edgora.client.network.steps import Flow, Http, UnixTime
+from edgora.client.network.steps import Entropy, Flow, Http, UnixTime
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.hashing import keccak
@@ -60,9 +63,11 @@ __all__ = [
     "module_name",
     "most_fuel",
     "needs_validator_source",
+    "no_member_error",
     "quote",
     "server_url",
     "settlement_fee",
+    "within_readers",
 ]
 
 _DESIRED_FACTOR = 2
@@ -138,11 +143,18 @@ class Order:
     """For an environment, the cores among which `fuel_limit` is divided."""
     shared: bool = False
     """Whether `plaintext` is that of several calls. The client sets it for calls that are made at the same time."""
+    servers: str | None = None
+    """With "members", only validators and admitted servers can read the input and the result. `verify` implies it."""
+
+    @property
+    def is_for_members(self) -> bool:
+        """Whether only validators and admitted servers may read the task."""
+        return self.verify or self.servers is not None
 
     @property
     def needs_trust(self) -> bool:
         """Whether only validators and admitted servers may compute the task."""
-        return self.verify or not kind_of(self.runtime).is_repeatable
+        return self.is_for_members or not kind_of(self.runtime).is_repeatable
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -261,21 +273,21 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
     platform = yield from get_listing(session, max_age_ms)
     info, trust = platform.info, session.known()[0]
     validators = len(trust.validators)
+    order = within_readers(session, order, platform)
     is_long = _is_long(order, platform)
     _check_limits(order, info.limits)
     sellers = advertisers(platform.servers)
     live = live_sellers(sellers)
-    if needs_validator_source(order, platform, trust.validators):
-        source = yield from _choose_validator(session, live, order)
-        live, order = validators_among(live, trust.validators), replace(order, at_source=True)
-    else:
-        source = yield from _choose_source(session, live, order)
-        live = live_sellers(auditors_among(sellers, trust.validators)) if order.needs_trust else live
-    run_ms = (order.run_ms or _default_run_ms(order, live)) if is_long else 0
+    if order.is_for_members:
+        live = _live_members(session, live, order)
+    source = yield from _choose_source(session, live, order)
+    if order.needs_trust:
+        live = live_sellers(auditors_among(live, trust.validators))
+    run_ms = (order.run_ms or _default_run_ms(order, live, members_or_all(session, live))) if is_long else 0
     unpriced = draft_offer(order, 0, run_ms, validators)
     price, max_price = _choose_price(order, unpriced, live, source, info.params.slack_ms, trust.validators)
     offer = draft_offer(order, price, run_ms, validators)
-    takers, refusals = _find_takers(offer, live, price)
+    takers, refusals = _find_takers(offer, [source] if order.at_source and order.is_for_members else live, price)
     settling = settlement_fee(order, offer.price, trust.genesis, is_long=is_long, gas_cost=info.gas_cost)
     if order.auditable:
         _check_auditable(offer, auditors_among(sellers, trust.validators), info, trust.genesis)
@@ -322,12 +334,41 @@ def needs_validator_source(order: Order, platform: Listing, validators: Sequence
     return len(validators_among(live, validators)) < len(live)
 
 
-def _choose_validator(session: Session, live: Sequence[Seller], order: Order) -> Flow[Seller]:
-    validators = live_sellers(validators_among(live, session.known()[0].validators))
-    if order.source is not None and all(seller.id != order.source for seller in validators):
-        detail = f"under these rules a verified task must go to a live validator, and server {order.source} is none"
-        raise NoSource(detail, field="source", fix="leave the choice to the client")
-    return (yield from _choose_source(session, validators, order))
+def within_readers(session: Session, order: Order, platform: Listing) -> Order:
+    """Return the order in a form that keeps strangers from running it under the consortium's rules. Raises Refused.
+
+    The version of the rules is a node's word. If it is too high, the ledger refuses the offer's flag.
+    """
+    checked_servers(order.servers)
+    if not order.is_for_members or platform.rules.members_only:
+        return order
+    if platform.rules.admission:  # these rules give verified and native tasks to members, and all audits
+        return order if order.verify or not kind_of(order.runtime).is_repeatable else replace(order, at_source=True)
+    cause = "under this consortium's rules any server may audit a task, and so read it"
+    fix = "ask its operators to run `edgora consortium upgrade`"
+    if order.servers not in {None, IMPLIED}:
+        raise Refused(f"servers is {order.servers!r}, but {cause}", field="servers", fix=fix)
+    if not order.verify and cause not in session.told:
+        session.told.add(cause)
+        warnings.warn(f"unpickle=True trusts every server here, not only members: {cause}; {fix}", stacklevel=1)
+    has_strangers = needs_validator_source(replace(order, verify=True), platform, session.known()[0].validators)
+    return replace(order, at_source=True) if has_strangers and platform.has_terms else order
+
+
+def _live_members(session: Session, live: Sequence[Seller], order: Order) -> list[Seller]:
+    """Raises NoSource if the order names a stranger as its source, and NoServers if no member is live."""
+    members = [seller for seller in live if may_read(session, seller.server, for_members=True)]
+    if any(seller.id == order.source for seller in live) and all(seller.id != order.source for seller in members):
+        raise no_member_error(order.source)
+    if not members:
+        detail = "the task is for members only, and no validator or admitted server is live"
+        raise NoServers(detail, field="servers", fix="ask again in a few seconds")
+    return members
+
+
+def no_member_error(source: int | None) -> NoSource:
+    detail = f"the task must go to an admitted server or a live validator, and server {source} is none"
+    return NoSource(detail, field="source", fix="leave the choice to the client")
 
 
 def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:
@@ -342,7 +383,7 @@ def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:
         needed = _auditors_needed(auditors, platform.info)
         audit_ms = platform.info.params.audit_max_ms
         auditable = sorted(s.advert.speed * (MAX_RUN_MS if s.terms.cores else audit_ms) // 1000 for s in auditors)
-        max_room = max(seller.room for seller in live_sellers(auditors))
+        max_room = max(seller.room for seller in members_or_all(session, live_sellers(auditors)))
         return min(auditable[-needed], max_room, kind_of(CLASSIC).limits.fuel)
 
     return (yield from retry_unavailable(session, compute_limit, patience_ms))
@@ -370,10 +411,10 @@ def _is_long(order: Order, platform: Listing) -> bool:
     return platform.has_terms and price <= _MAX_LONG_PRICE
 
 
-def _default_run_ms(order: Order, live: Sequence[Seller]) -> int:
+def _default_run_ms(order: Order, live: Sequence[Seller], members: Sequence[Seller]) -> int:
     """Return as much processor time as the fuel allows on any server. More would only prolong audit and voucher."""
     wanted_ms = times.budget_ms(order.fuel_limit, 0, min(seller.advert.speed for seller in live))
-    return min(wanted_ms, median_low(seller.terms.limits.run_ms for seller in live))
+    return min(wanted_ms, median_low(seller.terms.limits.run_ms for seller in members))
 
 
 def _generous_ms(taker: Seller, offer: Offer, source: Seller) -> int:
@@ -408,7 +449,7 @@ def _choose_price(
         if s.objection(offer) is None
         and (order.patience_ms is None or s.expected_ms(offer, source) + slack_ms <= order.patience_ms)
     }
-    counted = auditors_among(live, validators)
+    counted = members_among(live, validators)
     voters = counted if any(s.id in costs for s in counted) else live
     wanted = sorted(costs[s.id] for s in voters if s.id in costs)[: max_faulty(len(validators)) + 1]
     if order.max_price is None or order.max_price == LOWEST:
@@ -575,11 +616,22 @@ def _choose_source(session: Session, live: Sequence[Seller], order: Order) -> Fl
         return chosen[0]
     if not reachable:
         raise Unavailable("no live server has published its key document yet", field="source")
-    nearest = session.nodes[0].rstrip("/")  # the user lists the nearest node first
+    if order.at_source or (order.channel and len(members_or_all(session, live)) < len(live)):
+        # A pack that its source does not take may go to a stranger, whom the user would have to reach.
+        reachable = _able_to_run(session, reachable, order) or reachable
+    reachable = sources_among(session, reachable, for_members=order.is_for_members)
     urls = {s.id: server_url(session, s.server) or "" for s in reachable}
-    ranked = sorted(
-        reachable, key=lambda s: (urls[s.id] in session.demoted, urls[s.id] != nearest, s.server.tasks, s.id)
-    )
+    nearest = session.nodes[0].rstrip("/")  # the user lists the nearest node first
+    if order.at_source and order.spread:  # the ledger cannot spread such tasks
+        nearest = list(urls.values())[int.from_bytes((yield Entropy(2))) % len(urls)]
+
+    def rank(seller: Seller) -> tuple[bool, bool, bool, int, int]:
+        url = urls[seller.id]
+        # A record is one of runs, so it does not overrule the user's choice of a node that only passes the input on.
+        is_last = seller.server.last and (url != nearest or order.at_source or order.channel)
+        return url in session.demoted, is_last, url != nearest, seller.server.tasks, seller.id
+
+    ranked = sorted(reachable, key=rank)
     ranked_urls = [urls[server.id] for server in ranked]
     if ranked_urls[0] in session.responsive:
         return ranked[0]
@@ -594,6 +646,20 @@ def _choose_source(session: Session, live: Sequence[Seller], order: Order) -> Fl
         ) from None
     answering_url, _ = answers[0]
     return ranked[ranked_urls.index(answering_url)]
+
+
+def _able_to_run(session: Session, sellers: Sequence[Seller], order: Order) -> list[Seller]:
+    """Return the servers that would run the order themselves, within its price."""
+    offer = draft_offer(order, 0, order.run_ms or 1, validators=1)
+    able = [seller for seller in sellers if seller.objection(offer) is None]
+    limit = order.max_price if order.price is None else order.price
+    if limit is None:
+        highest = _MAX_PRICE_FACTOR * median_low(seller.terms.fine_ask for seller in members_or_all(session, sellers))
+    elif limit == LOWEST:
+        highest = min((seller.terms.fine_ask for seller in members_or_all(session, able)), default=0)
+    else:
+        highest = exact_price(limit, "max_price" if order.price is None else "price")
+    return [seller for seller in able if seller.terms.fine_ask <= highest]
 
 
 _cached_digest = lru_cache(8)(keccak)  # consecutive orders usually have the same module

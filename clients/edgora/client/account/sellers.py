@@ -13,7 +13,15 @@ from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import FINE_PER_WHOLE
 from edgora.wire.versions import rules_of
 
-__all__ = ["Seller", "advertisers", "auditors_among", "live_sellers", "upgrade_needed", "validators_among"]
+__all__ = [
+    "Seller",
+    "advertisers",
+    "auditors_among",
+    "live_sellers",
+    "members_among",
+    "upgrade_needed",
+    "validators_among",
+]
 
 
 class Seller(NamedTuple):
@@ -77,6 +85,12 @@ def auditors_among(sellers: Sequence[Seller], validators: Sequence[bytes]) -> li
     """Return those that audit and run verified tasks. Admission is a node's word, which cannot take a validator away."""
     voting = {seller.id for seller in validators_among(sellers, validators)}
     return [seller for seller in sellers if seller.server.audits or seller.id in voting]
+
+
+def members_among(sellers: Sequence[Seller], validators: Sequence[bytes]) -> list[Seller]:
+    """Return the validators and the admitted servers. In a `Listing`, both are proven."""
+    voting = {seller.id for seller in validators_among(sellers, validators)}
+    return [seller for seller in sellers if seller.server.admitted or seller.id in voting]
 
 
 def validators_among(sellers: Sequence[Seller], validators: Sequence[bytes]) -> list[Seller]:

@@ -29,11 +29,11 @@ from edgora.client.network.nodes import (
     get,
     weak_quorum_size,
 )
-from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Tell, UnixTime
+from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Tell, Together, UnixTime
 from edgora.crypto.seal import ContentKey, Envelope, SharedKey
 from edgora.wire import errors, rest
 from edgora.wire.ledger.state_proof import StateProof
-from edgora.wire.market.state_records import server_key
+from edgora.wire.market.state_records import ServerAdmission, admission_key, read_record, server_key
 from edgora.wire.market.transactions import Offer
 from edgora.wire.versions import RuleSet, rules_of
 
@@ -143,6 +143,8 @@ class Session(Nodes):
     """When `leave_if_cut_off` may ask again (`Now`)."""
     is_detached: bool = False
     """Whether the tasks of interrupted operations go on (`Shell.detach`)."""
+    member_tasks: set[bytes] = field(default_factory=set)
+    """The tasks in `sealed_inputs` that have the limit `servers`. Under older rules, their offers do not show it."""
 
     def clear_cache(self) -> None:
         """Clear the cached data that may have gone stale."""
@@ -190,12 +192,27 @@ def _fetch_listing(session: Session) -> Flow[Listing]:
     if not rules_of(_version_of(oldest)).measured_time and rules_of(_version_of(info)).measured_time:
         info = replace(info, rules=oldest.rules)  # one node must not make us sign generously where all is paid
     certified = yield from _certified_servers(session, info.time_ms)
+    if claimed := sorted({server.id for server in certified if server.admitted}):
+        proven = dict(zip(claimed, (yield Together([_is_admitted(session, each) for each in claimed])), strict=True))
+        certified = [replace(server, admitted=proven.get(server.id, False)) for server in certified]
     current = session.listing = Listing(at_ms, info, certified)
     session.shared_keys.clear()
     signers = set(map(hex0x, session.known()[0].validators))
     by_signer = {server.signer: server_url(session, server) for server in certified if server.signer in signers}
     session.learn_members(filter(None, by_signer.values()))
     return current
+
+
+def _is_admitted(session: Session, server: int) -> Flow[bool]:
+    """Whether a server's admission is proven, for a state that is no older than its advert's."""
+    try:
+        proof = yield from fetch_state_proof(session, admission_key(server))
+    except errors.EdgoraError:  # it counts as a stranger until the next listing
+        return False
+    listed_height, _ = session.known()[0].terms[server]
+    return (
+        proof.height >= listed_height and proof.value is not None and read_record(proof.value, ServerAdmission).admitted
+    )
 
 
 def _version_of(info: rest.Info) -> int:

@@ -3,11 +3,12 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from edgora.client.account.budget import Spending, require_budget
-from edgora.client.account.orders import Order, Quote
+from edgora.client.account.orders import Order, Quote, exact_price
+from edgora.client.account.readers import is_member, may_read, sources_among
 from edgora.client.account.sellers import Seller, advertisers, auditors_among, live_sellers
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, server_url, source_url, url_of
 from edgora.client.channels.pack import Pack, PackTerms
@@ -81,12 +82,13 @@ class Packs:
         if avoided := {*without, *(server for server, until_s in self._avoided_until.items() if until_s > now_s)}:
             places = {url.rstrip("/"): place for place, url in enumerate(session.nodes)}
 
-            def rank(seller: Seller) -> tuple[bool, bool, bool, bool, int]:
+            def rank(seller: Seller) -> tuple[bool, bool, bool, bool, bool, int]:
                 url = server_url(session, seller.server) or ""
                 return (
                     seller.id in without[:1],
                     seller.id in avoided,
                     url in session.demoted,
+                    seller.server.last,
                     seller.id != self.near,
                     places.get(url, len(places)),
                 )
@@ -94,7 +96,10 @@ class Packs:
             live = live_sellers(await self.sellers())
             live = [seller for seller in live if source_url(session, seller.server)] or live
             able = [seller for seller in live if seller.terms.engine(order.runtime)]
-            source = min(able or live, key=rank).id
+            others = [seller for seller in able or live if seller.id not in without[:1]]
+            sources = sources_among(session, others, for_members=order.is_for_members)
+            sources += [seller for seller in others if seller.id == self.near]  # the user has named it
+            source = min(sources or able or live, key=rank).id
         brought: tuple[Quote, Sequence[Uploaded]] = await self.client.run(
             bring_files(session, source, files, order, _PATIENCE_MS)
         )
@@ -102,11 +107,13 @@ class Packs:
 
     async def submit(self, terms: PackTerms, quote: Quote) -> Pack:
         """Raises OverBudget, or what `submit` does."""
-        session = self.client.session
+        session, order = self.client.session, terms.order
+        if self._avoided_until and await self._must_stay_at_source(order, quote):
+            order = replace(order, at_source=True)
         require_budget(self.spending.left, quote.maximum, "the next pack")
         self.spending.reserve(quote.maximum)
         try:
-            flow = submit_with_files(session, terms.order, terms.files, quote, {"name": self.name}, _PATIENCE_MS)
+            flow = submit_with_files(session, order, terms.files, quote, {"name": self.name}, _PATIENCE_MS)
             ticket: Ticket = await self.client.run(flow)
         finally:  # if it reached the ledger after all, it gets no call and costs nothing
             self.spending.settle(quote.maximum)
@@ -114,11 +121,23 @@ class Packs:
         self.tasks.append(ticket.task)
         return Pack(terms, ticket, quote.settling, session.known()[0])
 
+    async def _must_stay_at_source(self, order: Order, quote: Quote) -> bool:
+        """Whether a stranger has just lost a pack, so that the next waits for its source and not for another stranger."""
+        session, sellers, now_s = self.client.session, await self.sellers(), asyncio.get_running_loop().time()
+        price = exact_price(quote.price, "price")
+        takers = [each.id for each in sellers if each.terms.engine(order.runtime) and each.terms.fine_ask <= price]
+        avoided = [each for each in sellers if self._avoided_until.get(each.id, now_s) > now_s]
+        return quote.source in takers and not all(is_member(session, each.server) for each in avoided)
+
     async def connect(self, pack: Pack) -> None:
         """Raises EdgoraError."""
         loop, session = asyncio.get_running_loop(), self.client.session
         until_s, sellers = loop.time() + _ASSIGNMENT_S, await self.sellers()
-        urls = {seller.id: server_url(session, seller.server) for seller in sellers}
+        urls = {
+            seller.id: server_url(session, seller.server)
+            for seller in sellers
+            if may_read(session, seller.server, for_members=pack.terms.order.is_for_members)
+        }
         while loop.time() < until_s and (url := urls.get(pack.server)) and not pack.is_ended:
             socket = await self.client.connect(
                 f"{url}/v1/tasks/{hex0x(pack.ticket.task)}/calls?token={hex0x(pack.token())}"

@@ -7,6 +7,7 @@ from statistics import median_low
 from typing import Any
 
 from edgora.client.account.orders import Order
+from edgora.client.account.readers import IMPLIED, members_or_all
 from edgora.client.account.session import account
 from edgora.client.amounts import format_money
 from edgora.client.channels.audits import not_repeatable
@@ -117,7 +118,7 @@ class Sizing:
 
         Beside another pack, it takes at most half of what is left. Raises EdgoraError.
         """
-        packs, sellers = self._packs, await self._packs.sellers()
+        packs, sellers = self._packs, members_or_all(self._packs.client.session, await self._packs.sellers())
         fuel = median_low(min(CORE_MS * s.advert.speed // 1000, s.room // _SHARE_OF_SERVER) for s in sellers)
         if self.needs_seat:
             fuel = median_low(_SEAT_MS * s.advert.speed // 1000 for s in sellers)
@@ -184,6 +185,7 @@ class Sizing:
             "runtime": order.runtime or WASI,
             "channel": True,
             "verify": self._audits_all,
+            "servers": order.servers or (IMPLIED if self._audits_all else None),
             "label": "",
         }
         return replace(order, plaintext=b"?", **limits, **kind)

@@ -53,23 +53,28 @@ class Uploaded(NamedTuple):
         return f"Uploaded(0x{self.id.hex()}, {self.size} bytes, {self.sent} sent)"
 
 
-def upload_files(session: Session, files: Sequence[LocalFile], url: str) -> Flow[list[Uploaded]]:
+def upload_files(
+    session: Session, files: Sequence[LocalFile], url: str, *, for_members: bool = False
+) -> Flow[list[Uploaded]]:
     """See to it that the node at `url` has these files. Nothing is paid, and a repeated call goes on where one stopped.
+
+    With `for_members`, a file gets a key of its own, because strangers may know the one that other tasks use.
 
     Raises Refused if a file cannot be read or changes, NoSpace if the node has no room, and Unavailable if it fails.
     """
     uploaded = []
     confirmed, uploading = session.files.confirmed, session.files.uploading
     for file in files:
+        owner = _key_owner(session, file, for_members=for_members)
         while (url, file.fingerprint) in uploading:  # another call sends the same
             yield Pause(_TURN_MS)
         try:
-            if not session.files.is_at(url, session.wallet.address, file.fingerprint):
+            if not session.files.is_at(url, owner, file.fingerprint):
                 uploading.add((url, file.fingerprint))
-            known, cipher = yield from _identify(session, file)
+            known, cipher = yield from _identify(session, file, owner)
             manifest, sent = known.manifest, 0
             if not (yield from _is_confirmed(session, url, manifest)):
-                sent = yield from _upload(session, file, manifest, cipher, url)
+                sent = yield from _upload(session, file, owner, manifest, cipher, url)
                 if len(confirmed) >= _MAX_CONFIRMED:
                     confirmed.clear()
                 confirmed[url, manifest.id] = yield Now()
@@ -79,13 +84,20 @@ def upload_files(session: Session, files: Sequence[LocalFile], url: str) -> Flow
     return uploaded
 
 
-def find_source(session: Session, files: Sequence[LocalFile], urls: Sequence[str]) -> Flow[str | None]:
+def find_source(
+    session: Session, files: Sequence[LocalFile], urls: Sequence[str], *, for_members: bool = False
+) -> Flow[str | None]:
     """Return the first of `urls` that has most of these files, whole or in part. None if none is known to have any."""
     large = sorted((file for file in files if file.size > CHUNK_BYTES), key=lambda file: -file.size)
     manifests = []
     for file in large[:_PROBED_FILES]:
+        owner = _key_owner(session, file, for_members=for_members)
         # Somebody else may have uploaded a public file. A private one that we do not know is nowhere.
-        known = (yield from _identify(session, file))[0] if file.public else (yield from _recall(session, file))
+        known = (
+            (yield from _identify(session, file, owner))[0]
+            if file.public
+            else (yield from _recall(session, file, owner))
+        )
         if known is not None:
             manifests.append(known.manifest)
     if not manifests:
@@ -133,13 +145,18 @@ def _chunks_at(session: Session, url: str, manifest: Manifest, timeout_ms: int) 
 # ---- key and manifest
 
 
-def _recall(session: Session, file: LocalFile) -> Flow[KnownFile | None]:
-    return (yield from in_thread(partial(session.files.recall, session.wallet.address, file.fingerprint)))
+def _key_owner(session: Session, file: LocalFile, *, for_members: bool) -> bytes:
+    """Return the name under which `FileMemory` keeps a file's key."""
+    return session.wallet.address + (b"members" if for_members and not file.public else b"")
 
 
-def _identify(session: Session, file: LocalFile) -> Flow[tuple[KnownFile, FileCipher]]:
+def _recall(session: Session, file: LocalFile, owner: bytes) -> Flow[KnownFile | None]:
+    return (yield from in_thread(partial(session.files.recall, owner, file.fingerprint)))
+
+
+def _identify(session: Session, file: LocalFile, owner: bytes) -> Flow[tuple[KnownFile, FileCipher]]:
     """Return a file's key and manifest, from memory or else by reading it, and its cipher."""
-    known = yield from _recall(session, file)
+    known = yield from _recall(session, file, owner)
     if known is not None:
         return known, FileCipher(known.key)
     key = b"" if file.public else (yield Entropy(KEY_BYTES))
@@ -159,7 +176,7 @@ def _identify(session: Session, file: LocalFile) -> Flow[tuple[KnownFile, FileCi
         yield from meter.tell(min(file.size, len(hashes) * CHUNK_BYTES))
     content = sha256(bytes([file.public]) + b"".join(plain for plain, _ in hashes)).digest()
     known = KnownFile(Manifest.of(file.size, b"".join(stored for _, stored in hashes), sealed=not file.public), key)
-    remember = partial(session.files.remember, session.wallet.address, file.fingerprint, content, known)
+    remember = partial(session.files.remember, owner, file.fingerprint, content, known)
     known = yield from in_thread(remember)  # with an earlier key, if the content is known
     return known, cipher if known.key == key else FileCipher(known.key)
 
@@ -167,13 +184,15 @@ def _identify(session: Session, file: LocalFile) -> Flow[tuple[KnownFile, FileCi
 # ---- chunks
 
 
-def _upload(session: Session, file: LocalFile, manifest: Manifest, cipher: FileCipher, url: str) -> Flow[int]:
+def _upload(
+    session: Session, file: LocalFile, owner: bytes, manifest: Manifest, cipher: FileCipher, url: str
+) -> Flow[int]:
     """Return the number of bytes sent."""
     sent: list[int] = []
     for _ in range(_MAX_STARTS):
         stored = yield from _put_manifest(session, manifest, url)
         try:
-            yield from _put_chunks(session, file, manifest, cipher, url, stored, sent)
+            yield from _put_chunks(session, file, owner, manifest, cipher, url, stored, sent)
         except NotFound:
             continue
         sent_bytes = sum(map(manifest.plain_length, sent))
@@ -195,6 +214,7 @@ def _put_manifest(session: Session, manifest: Manifest, url: str) -> Flow[Stored
 def _put_chunks(
     session: Session,
     file: LocalFile,
+    owner: bytes,
     manifest: Manifest,
     cipher: FileCipher,
     url: str,
@@ -214,7 +234,7 @@ def _put_chunks(
             return None
         # The file's times do not show every change.
         if not all(manifest.matches(index, chunk) for index, chunk in manifest.cut(run.start, body).items()):
-            yield from in_thread(partial(session.files.forget, session.wallet.address, file.fingerprint))
+            yield from in_thread(partial(session.files.forget, owner, file.fingerprint))
             raise changed_error(file.label)
         return error_from_response(reply.status, reply.body, f"PUT {target}")
 

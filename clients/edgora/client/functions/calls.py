@@ -10,6 +10,7 @@ import secrets
 import sys
 import threading
 import time
+import warnings
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -19,6 +20,7 @@ from importlib.util import find_spec
 from pathlib import PurePath
 from typing import Any, Literal, NamedTuple, TextIO
 
+from edgora.client.account.readers import MEMBERS
 from edgora.client.files import LocalFile
 from edgora.client.files.local import InMemory
 from edgora.client.files.outputs import STAND_IN, Unfinished
@@ -694,6 +696,9 @@ def single_call(
         if name in keywords and not _accepts(function, name):
             options[name] = keywords[name]
     kwargs = {name: value for name, value in keywords.items() if name not in options}
+    if isinstance(servers := kwargs.get("servers"), str) and servers == MEMBERS:
+        fix = 'to keep the call from other servers, write edge.limited(servers="members").call(...)'
+        warnings.warn(f'servers="members" goes to the function, which accepts that keyword; {fix}', stacklevel=1)
     asked = options.pop("runtime", None)
     runtime = runtime_for(runtime if asked is None else checked_choice(asked), options.get("cores"))
     if inspect.isfunction(function) or inspect.ismethod(function) or isinstance(function, functools.partial):

@@ -403,7 +403,7 @@ def _as_certified(server: rest.Server, terms: ServerTerms, now_ms: int) -> rest.
     if keys is not None:
         document = _verify_key_document(server.id, keys, terms.meta_hash)
         keys = replace(keys, public_url=document.public_url, network_url=document.endpoint)
-    live, signer = terms.is_live(now_ms), hex0x(terms.signer)
+    live, signer = terms.is_live(now_ms) and server.may_sell, hex0x(terms.signer)
     return replace(server, signer=signer, live=live, credit=terms.credit, advert=_advert_of(terms), keys=keys)
 
 

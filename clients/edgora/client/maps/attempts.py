@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from edgora.client.account.budget import BudgetHeld, BudgetSpent, require_budget
 from edgora.client.account.holds import update_budget
 from edgora.client.account.orders import Order, Quote, compute_quote, draft_offer, exact_price
+from edgora.client.account.readers import is_unnamed_stranger, sources_among
 from edgora.client.account.sellers import advertisers, auditors_among
 from edgora.client.account.session import (
     CACHE_TTL_MS,
@@ -381,11 +382,15 @@ class Attempts:
         platform = yield from get_listing(session)
         offer = draft_offer(order, price, quote.run_ms, len(platform.info.validators))
         sellers = advertisers(platform.servers)
-        others = [
-            (url in session.demoted, seller.server.tasks, seller.terms.fine_ask, seller.id)
+        takers = [
+            seller
             for seller in (auditors_among(sellers, session.known()[0].validators) if order.needs_trust else sellers)
-            if (url := source_url(session, seller.server)) is not None and seller.id not in avoid and seller.server.live
-            if seller.terms.fine_ask <= price and seller.objection(offer) is None
+            if seller.server.live and seller.terms.fine_ask <= price and seller.objection(offer) is None
+        ]
+        takers = [seller for seller in takers if seller.id not in avoid]
+        others = [
+            (source_url(session, server) in session.demoted, server.last, server.tasks, terms.fine_ask, server.id)
+            for server, _, terms in sources_among(session, takers, for_members=order.is_for_members)
         ]
         # Only a long offer can name its server, and the owner may have chosen who gets the input.
         if not others or not quote.run_ms or order.source is not None:
@@ -483,7 +488,7 @@ class Attempts:
             return ending._replace(is_lost=is_certain, most=0 if is_certain else attempt.reserve)
         if attempt.is_given_up and error.reason == "CANCELLED":
             error.given_up(attempt.cause)
-        if not (attempt.is_given_up or is_lost(error.reason)):
+        if not (attempt.is_given_up or is_lost(error.reason) or (yield from self._is_strangers_claim(error))):
             return ending
         if (refusal := (yield from compile_error(session, ticket, error))) is not None:
             self.refusal = refusal
@@ -500,6 +505,12 @@ class Attempts:
             self.source = None
             session.clear_cache()
         return ending._replace(is_lost=True)
+
+    def _is_strangers_claim(self, error: NoResult) -> Flow[bool]:
+        """Whether a stranger has blamed the work. Any number of them could agree on that, so a member must try it."""
+        if error.reason not in {"BAD_INPUT", "BAD_MODULE"}:
+            return False
+        return is_unnamed_stranger(self.session, (yield from get_listing(self.session, CACHE_TTL_MS)), error.executor)
 
     def _ended(self, attempt: Attempt, ticket: Ticket, delivery: Delivery, settling: int) -> Flow[Ended]:
         most = most_cost(ticket.offer, delivery)
@@ -560,14 +571,18 @@ class Attempts:
         url = url_of(session, platform, server)
         path = f"/v1/tasks/{state.id}/progress"
         probe = Http("GET", f"{url}{path}", headers=session.headers, timeout_ms=_PROBE_MS)
-        is_silent = url is not None and not isinstance((yield probe), Reply)
+        progress = None
+        if state.state == "ASSIGNED" and is_unnamed_stranger(session, platform, server):
+            progress = yield from get(session, path, rest.TaskProgress)  # the user need not reach it while nodes do
+        is_heard = progress is not None and progress.stage != "unknown"
+        is_silent = url is not None and not is_heard and not isinstance((yield probe), Reply)
         if url is not None and is_silent:
             yield from demote_node(session, url)
         if state.state == "OPEN":  # it waits for a free server, unless none can fetch its input or may take it
             is_unwanted = any(reason.code == "NOTHING_FITS" for reason in (yield from why(session, task)).reasons)
             withholds = state.reason is not None and state.reason.code == "UNAVAILABLE"
             return Seen(server, is_silent, is_stranded=True, withholds=withholds) if is_silent or is_unwanted else None
-        progress = yield from get(session, path, rest.TaskProgress)
+        progress = progress or (yield from get(session, path, rest.TaskProgress))
         if progress.stage == "unknown":
             may_cancel = state.offer.long is not None and not state.cancelling
             return Seen(server, is_silent=True, is_stranded=may_cancel) if is_silent else None

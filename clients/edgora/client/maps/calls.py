@@ -165,6 +165,8 @@ class FunctionWork(CallWork):
         self.function = function
         self.is_generator = function.is_generator
         self.name, self.fingerprint = function.name, f"{function.fingerprint} {limits.get('verify', False)}"
+        if limits.get("servers"):
+            self.fingerprint += " members"
 
     def open(self, session: Session, _first: Any, /) -> Flow[None]:
         self._session = session

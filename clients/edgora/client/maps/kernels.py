@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from edgora.client.account.orders import Order, Price, Quote, exact_limit, most_fuel, quote
+from edgora.client.account.readers import checked_servers, members_or_all
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
@@ -171,6 +172,7 @@ class KernelWork:
         lock: bool = False,
         source: int | None = None,
         memory: int | str | None = None,
+        servers: str | None = None,
     ) -> None:
         self.name, self._options = kernel, parse_options(options or {})
         for name, value in (("price", price), ("max_price", max_price)):
@@ -187,8 +189,11 @@ class KernelWork:
             "verify": verify,
             "lock": lock,
             "source": source,
+            "servers": checked_servers(servers),
         }
-        self.fingerprint = f"{load(kernel).digest.hex()} {verify} {lock} {fuel_limit} {seconds}"
+        self.fingerprint = f"{load(kernel).digest.hex()} {verify} {lock} {fuel_limit} {seconds}" + (
+            " members" if servers else ""
+        )
         self.may_repeat = may_repeat(deadline, lock=lock)
         self._may_pack = fuel_limit is None and seconds is None
         self._most_fuel = self._speed = 0
@@ -199,13 +204,13 @@ class KernelWork:
 
     def within(self, narrow: Callable[[Mapping[str, Any]], Mapping[str, Any]]) -> "KernelWork":
         """Return the same work with the keywords that `narrow` makes of its present ones."""
-        present = {name: self._limits[name] for name in ("price", "max_price", "verify", "lock", "source")}
+        present = {name: self._limits[name] for name in ("price", "max_price", "verify", "lock", "source", "servers")}
         return KernelWork(self.name, self._options, **narrow({**present, **self._given}))
 
     def open(self, session: Session, _first: Any, /) -> Flow[None]:
         self._most_fuel = yield from most_fuel(session)
         sellers = advertisers((yield from get_listing(session, CACHE_TTL_MS)).servers)
-        self._speed = min(seller.advert.speed for seller in sellers)
+        self._speed = min(seller.advert.speed for seller in members_or_all(session, sellers))
         self._may_pack &= any(seller.terms.engine(WASI) for seller in sellers)
         self._trust, _ = session.known()
 

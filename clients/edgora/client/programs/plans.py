@@ -7,8 +7,25 @@ from dataclasses import dataclass, field, replace
 from statistics import median_low
 
 from edgora.client.account.budget import require_budget
-from edgora.client.account.orders import LEDGER_MS, LOWEST, Order, Quote, compute_quote, draft_offer, exact_price
-from edgora.client.account.sellers import Seller, advertisers, auditors_among, live_sellers, upgrade_needed
+from edgora.client.account.orders import (
+    LEDGER_MS,
+    LOWEST,
+    Order,
+    Quote,
+    compute_quote,
+    draft_offer,
+    exact_price,
+    within_readers,
+)
+from edgora.client.account.readers import IMPLIED, may_read, sources_among
+from edgora.client.account.sellers import (
+    Seller,
+    advertisers,
+    auditors_among,
+    live_sellers,
+    members_among,
+    upgrade_needed,
+)
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable, source_url
 from edgora.client.amounts import format_bytes, format_ms
 from edgora.client.files import Uploaded, find_source
@@ -72,8 +89,7 @@ class Bounds:
     def ladder(self, sellers: Sequence[Seller], source: int | None = None) -> tuple[Ladder, int]:
         """Return the ladder for a task that one of `sellers` runs, and its most processor time. Raises Refused."""
         program, needs = self._program, self._needs
-        if program.verify or program.wanted:
-            sellers = auditors_among(sellers, self._validators) or sellers
+        sellers = members_among(sellers, self._validators) or sellers  # strangers could outnumber them with any advert
         whole = self._without_deadline(sellers)
         if program.patience_ms is None:
             return whole
@@ -274,24 +290,32 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         platform = yield from with_runtime(session, platform, runtime, program.patience_ms)
     sellers = [seller for seller in live_sellers(advertisers(platform.servers)) if seller.terms.engine(runtime)]
     sellers = [seller for seller in sellers if seller.terms.has_cores(program.cores)]
+    for_members = program.verify or program.servers is not None
+    sellers = [seller for seller in sellers if may_read(session, seller.server, for_members=for_members)]
     if not sellers:
-        raise NoLiveRuntime(f"no live server has the runtime {runtime}", field="runtime", fix="see `edgora doctor`")
+        raise NoLiveRuntime(
+            f"no live {'member' if for_members else 'server'} has the runtime {runtime}",
+            field="runtime",
+            fix="see `edgora doctor`",
+        )
     known = program.known_needs((yield ReadJournal()))
     # The price follows from the first attempt, and the top of the ladder from the servers that accept that price.
     bounds = Bounds(program, known, platform, session.known()[0])
     ladder, run_ms = bounds.ladder(sellers)
     order = _order(program, ladder, _first_rung(ladder, known), run_ms)
     source = program.source
-    if source is None and program.files:
-        numbers = {url: s.id for s in sellers if (url := source_url(session, s.server))}
-        holder = yield from find_source(session, program.files, list(numbers))
+    sources = [seller for seller in sources_among(session, sellers, for_members=for_members) if not seller.server.last]
+    # A source that must run the task is chosen by its price, and not by its files.
+    if source is None and program.files and not within_readers(session, order, platform).at_source:
+        numbers = {url: s.id for s in sources if (url := source_url(session, s.server))}
+        holder = yield from find_source(session, program.files, list(numbers), for_members=for_members)
         source = None if holder is None else numbers[holder]
     quote = yield from compute_quote(session, replace(order, source=source), CACHE_TTL_MS)
     price = exact_price(quote.price, "price")
     offer = draft_offer(order, price, quote.run_ms, len(platform.info.validators))
     takers = [seller for seller in sellers if seller.terms.fine_ask <= price and seller.objection(offer) is None]
     if source is None and program.input_bytes > _FORWARDED_BYTES:
-        quote = yield from _sent_to_taker(session, quote, takers)
+        quote = yield from _sent_to_taker(session, quote, [taker for taker in takers if taker in sources])
     ladder, run_ms = bounds.ladder(takers or sellers, quote.source)
     if program.max_cost is not None:
         require_budget(program.max_cost, _reserve(quote, 1), "the task")
@@ -396,6 +420,7 @@ def _order(
         source=program.source,
         lock=program.lock,
         verify=program.verify,
+        servers=program.servers or (IMPLIED if program.verify else None),
         cores=program.cores,
         run_ms=run_ms
         and (

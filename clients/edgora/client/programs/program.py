@@ -9,6 +9,7 @@ from pathlib import Path, PurePath, PurePosixPath
 from weakref import WeakKeyDictionary
 
 from edgora.client.account.orders import Price, exact_limit
+from edgora.client.account.readers import checked_servers
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.files import LocalFile
 from edgora.client.files.databases import is_journal
@@ -72,6 +73,7 @@ class Program:
     runtime: "wasi" or "python". None means "python" for a path that ends in `.py` or `.pyz`, and else "wasi".
     cores: For Python, how many cores of one server to reserve and pay for. With more than one, it runs natively.
     expected_seconds: How long a native run takes, if you know. The first attempt then gets eight times as long.
+    servers: With "members", only validators and admitted servers can read input and result. `verify` implies it.
     """
 
     def __init__(
@@ -98,7 +100,9 @@ class Program:
         runtime: str | None = None,
         cores: int | None = None,
         expected_seconds: float | None = None,
+        servers: str | None = None,
     ) -> None:
+        self.servers = checked_servers(servers)
         self.runtime = self._runtime_for(module, runtime)
         self.wanted: Wanted | None = None
         """Set if a Python program is to run in a native environment."""
@@ -296,7 +300,8 @@ class Program:
     def fingerprint(self) -> str:
         """Return a name for the computation: it changes with the module and with anything that the program is given."""
         parts = (self.info.digest, self.plaintext(), *(file.fingerprint for file in self.files))
-        return sha256(b"".join(parts)).hexdigest()
+        # A run for members must not take up the task or the result of an unrestricted one.
+        return sha256(b"".join(parts) + (b"members" if self.servers else b"")).hexdigest()
 
     def known_needs(self, journal: Entries) -> Known | None:
         """Return what a run is expected to need."""

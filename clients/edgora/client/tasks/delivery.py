@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
+from edgora.client.account.readers import is_unnamed_stranger
 from edgora.client.account.session import (
     CACHE_TTL_MS,
     Session,
@@ -22,22 +23,14 @@ from edgora.client.account.session import (
     leave_if_cut_off,
     retry_unavailable,
     server_url,
-    url_of,
 )
 from edgora.client.files import download_result
 from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
-from edgora.client.network.nodes import (
-    PROBE_TIMEOUT_MS,
-    ask_several,
-    decode_reply,
-    demote_node,
-    get,
-    learn_epochs,
-    weak_quorum_size,
-)
-from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, UnixTime, Unreachable, WriteJournal
+from edgora.client.network.nodes import ask_several, decode_reply, demote_node, get, learn_epochs, weak_quorum_size
+from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, UnixTime, WriteJournal
 from edgora.client.tasks.agreement import validators_agree
 from edgora.client.tasks.inputs import upload_to_executor
+from edgora.client.tasks.logs import context_of, log_of_member, log_of_result
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tasks.transactions import post_task_action
 from edgora.client.tasks.watch import (
@@ -50,8 +43,8 @@ from edgora.client.tasks.watch import (
     timeout_error,
     watch,
 )
-from edgora.crypto.results import is_reference, open_log, open_result, result_key
-from edgora.crypto.seal import Context, Envelope, SealError
+from edgora.crypto.results import is_reference, open_result, result_key
+from edgora.crypto.seal import Envelope, SealError
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NoRoute, NotFound, Refused, RuleRefused, WireError
 from edgora.wire.ledger.blocks import Kind
@@ -86,8 +79,6 @@ _HELD_WITH_STANDBY_MS = 3_000
 """A node that hangs is noticed only after its poll is due."""
 _AFTER_DEADLINE_MS = 120_000
 """How long after an attempt's deadline its end is still awaited."""
-_PROGRAM_LOG_MS = 10_000
-"""A program's log has its stderr and says which limit to raise, so a busy executor is worth waiting for."""
 
 
 class Share(NamedTuple):
@@ -365,7 +356,7 @@ def _verify_and_open(
         if doubt := trust.doubt_of(certified, proofs.confirmations, offer.runs):
             fix = "ask the consortium's operators to run `edgora consortium upgrade`"
             raise Untrusted(f"the result is not verified: {doubt}", field="verify", fix=fix)
-    context, sealing_key = _context_of(session, offer), session.wallet.sealing
+    context, sealing_key = context_of(session, offer), session.wallet.sealing
     try:
         if offer.runtime and ticket.secret is not None and is_reference(envelope):
             key = result_key(ticket.secret, ticket.task, certified.result_digest)
@@ -380,8 +371,10 @@ def _verify_and_open(
     if output is None:
         raise _ExecutorLied(f"server {certified.executor} sealed another result than it filed", field="result")
     is_quiet = ticket.label or offer.is_channel  # bundled kernels, which alone have a label, and packs
-    has_log = certified.code is not ResultCode.OK or not is_quiet
-    log = (yield from _fetch_log(session, ticket, certified.executor)) if has_log else None
+    has_failed, log = certified.code is not ResultCode.OK, None
+    if has_failed or not is_quiet:
+        is_expected = has_failed or bool(offer.runtime)
+        log = yield from log_of_result(session, ticket, sealed, certified.executor, is_expected=is_expected)
     was_slow = yield from _was_slow(session, offer, certified)
     return Delivery(
         task=ticket.task,
@@ -391,7 +384,7 @@ def _verify_and_open(
         cost=_cost(offer, certified, confirmed_by, was_slow=was_slow),
         executor=certified.executor,
         certified=certified,
-        sealed=sealed,
+        sealed=replace(sealed, log=None),  # maps keep their deliveries, and need the log only once
         proofs=proofs,
         log=log,
         confirmed_by=confirmed_by,
@@ -414,7 +407,9 @@ def _holder_urls(session: Session, holders: Sequence[int]) -> Flow[list[str]]:
     """The first of the holders is the executor, which alone still has the result in its cache."""
     platform = yield from get_listing(session, CACHE_TTL_MS)
     servers = sorted(platform.servers, key=lambda server: (server.id != holders[0], server.id not in holders))
-    return [url for server in servers if (url := server_url(session, server)) is not None] + session.nodes
+    urls = {server.id: url for server in servers if (url := server_url(session, server)) is not None}
+    strangers = [urls.pop(number) for number in list(urls) if is_unnamed_stranger(session, platform, number)]
+    return [*urls.values(), *session.nodes, *strangers]
 
 
 def _was_slow(session: Session, offer: Offer, result: CertifiedResult) -> Flow[bool]:
@@ -481,31 +476,9 @@ def compile_error(session: Session, ticket: Ticket, lost: NoResult) -> Flow[Refu
     """Return the error for a task whose last server could not compile its module."""
     if lost.reason != "UNAVAILABLE" or lost.executor is None or not ticket.offer.runtime_kind.has_module:
         return None
-    log = yield from _fetch_log(session, ticket, lost.executor)
+    log = yield from log_of_member(session, ticket, lost.executor)
     if log is None or NOT_COMPILED not in log.reason:
         return None
     lost.detail = f"{NOT_COMPILED} within the time and memory that server {lost.executor} allows"
     lost.args, lost.fix = (lost.detail,), "nothing was charged; build it with smaller functions"
     return lost
-
-
-def _context_of(session: Session, offer: Offer) -> Context:
-    trust, _ = session.known()
-    return Context(trust.genesis.chain_id, trust.id, offer.ue, offer.nonce, offer.module_digest)
-
-
-def _fetch_log(session: Session, ticket: Ticket, executor: int) -> Flow[RunLog | None]:
-    """Fetch the run's log from the executor. Return None on any error, because the result is valid without the log."""
-    context = _context_of(session, ticket.offer)
-    timeout_ms = _PROGRAM_LOG_MS if ticket.offer.runtime else PROBE_TIMEOUT_MS
-    try:
-        if (url := url_of(session, (yield from get_listing(session, CACHE_TTL_MS)), executor)) is None:
-            return None
-        path = f"/v1/tasks/{hex0x(ticket.task)}/log"
-        reply = yield Http("GET", url + path, headers=session.headers, timeout_ms=timeout_ms)
-        if isinstance(reply, Unreachable) or reply.status >= 300:
-            return None
-        envelope = Envelope.from_jwe(decode_reply(reply, rest.JweEnvelope))
-        return RunLog.unpack(open_log(envelope, ticket.secret, session.wallet.sealing, context))
-    except EdgoraError:
-        return None

@@ -69,10 +69,12 @@ _STALE_OFFER_RULES = frozenset(
         "DEADLINE_TOO_FAR",
         "DEADLINE_TOO_SOON",
         "FINE_PRICE_TOO_LOW",
+        "FLAGS",
         "FUEL_TOO_LARGE",
         "NO_SERVER_FITS",
         "NOT_AUDITABLE",
         "PRICE_TOO_LOW",
+        "SOURCE_BARRED",
         "VOUCHER_TOO_LATE",
     )
 )

@@ -10,15 +10,16 @@ from typing import Any
 from urllib.parse import quote_plus
 
 from edgora.client.account.orders import Order, module_name
+from edgora.client.account.readers import is_unnamed_stranger, may_read
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, server_url
 from edgora.client.files import LocalFile, upload_files
 from edgora.client.keys.trust import hex0x, offer_body, unhex
-from edgora.client.network.nodes import ask, decode_reply
+from edgora.client.network.nodes import ask, decode_reply, is_reachable
 from edgora.client.network.steps import Flow, Tell
 from edgora.crypto.seal import ContentKey, Envelope, reseal_with_key
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound
-from edgora.wire.market.transactions import Offer
+from edgora.wire.market.transactions import Offer, OfferFlag
 from edgora.wire.tasks.runtimes import kind_of
 
 __all__ = ["cache_input", "upload_input", "upload_module_to", "upload_options", "upload_to_executor"]
@@ -27,6 +28,7 @@ _RETRY_UPLOAD_TIMEOUT_MS = 60_000
 """The upload timeout after a first source has failed."""
 _FIRST_UPLOAD_TIMEOUT_MS = 500
 """The shortest upload timeout for the first source; see `upload_options`."""
+_STRANGER_TIMEOUT_MS = 5_000
 _MODULE_CHECK_MS = 5_000
 _MAX_CACHED_OCTETS = 64 * 1024 * 1024
 """The most bytes of sealed inputs kept in memory, and of modules. What is evicted can no longer be sent to an executor."""
@@ -102,6 +104,9 @@ def cache_input(
         session.task_files[offer.digest(trust.market)] = files
     for task in session.task_files.keys() - session.sealed_inputs.keys():
         session.task_files.pop(task, None)
+    if order is not None and order.servers is not None:
+        session.member_tasks.add(offer.digest(trust.market))
+    session.member_tasks.intersection_update(list(session.sealed_inputs))
     if order is not None:
         _cache_module(session, offer.module_digest, order)
 
@@ -127,19 +132,27 @@ def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
     if cached is None or executor is None or not input_missing or (state.id, executor) in session.direct_uploads:
         return
     offer, envelope, key = cached
+    has_limit = unhex(state.id) in session.member_tasks
     try:
         trust, _ = session.known()
         platform = yield from get_listing(session, CACHE_TTL_MS)
         server = next((server for server in platform.servers if server.id == executor), None)
         if server is None or (url := server_url(session, server)) is None:
             return
+        if not may_read(session, server, for_members=has_limit or bool(offer.flags & OfferFlag.VERIFY)):
+            return  # that it is the executor is one node's word
+        timeout_ms = _RETRY_UPLOAD_TIMEOUT_MS
+        if is_unnamed_stranger(session, platform, executor):  # the result may come from a member meanwhile
+            if url in session.demoted or not (yield from is_reachable(session, url)):
+                return
+            timeout_ms = _STRANGER_TIMEOUT_MS + offer.input_octets // 1_000
         sealed = reseal_with_key(envelope, key, trust.server_key(server))
         # An executor waits for files that are arriving, but not for its input. The source has that already.
         files = session.task_files.get(unhex(state.id), ())
         if not files or executor != offer.source:
-            yield from upload_input(session, offer, sealed, url, timeout_ms=60_000, once=True)
+            yield from upload_input(session, offer, sealed, url, timeout_ms=timeout_ms, once=True)
         session.files.confirmed.clear()
-        yield from upload_files(session, files, url)
+        yield from upload_files(session, files, url, for_members=has_limit)
         if order := session.task_modules.get(offer.module_digest):
             session.stored_modules.discard((url, module_name(order)))
             yield from upload_module_to(session, order, url, is_retry=True)

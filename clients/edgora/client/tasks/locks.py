@@ -114,4 +114,4 @@ def _fingerprint(order: Order) -> str:
     """Covers what is computed, and the limits. The source and the times may differ from run to run."""
     limits = order.fuel_limit, order.memory_pages, order.output_octets, order.verify, order.price, order.max_price
     described = module_name(order), order.runtime, order.files, sha256(order.plaintext).digest(), limits
-    return sha256(repr(described).encode()).hexdigest()
+    return sha256(repr(described).encode() + (b"members" if order.servers else b"")).hexdigest()

@@ -20,11 +20,22 @@ from edgora.client.account.orders import (
     draft_offer,
     exact_price,
     module_digest,
-    needs_validator_source,
+    no_member_error,
     quote,
     settlement_fee,
+    within_readers,
 )
-from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, require_quorum, retry_unavailable
+from edgora.client.account.readers import may_read
+from edgora.client.account.sellers import advertisers
+from edgora.client.account.session import (
+    CACHE_TTL_MS,
+    Listing,
+    Session,
+    account,
+    get_listing,
+    require_quorum,
+    retry_unavailable,
+)
 from edgora.client.files import LocalFile, upload_files
 from edgora.client.keys.trust import unhex
 from edgora.client.network.nodes import demote_node, is_reachable
@@ -101,7 +112,7 @@ def prepare_offer(
     offer, envelope, key = yield from _seal_offer(session, order, bid)
     try:
         if files:
-            yield from upload_files(session, files, bid.source_url)
+            yield from upload_files(session, files, bid.source_url, for_members=order.servers is not None)
         stored = yield from _store_input(session, offer, envelope, bid, is_retry=is_retry)
     except EdgoraError as error:
         yield from demote_node(session, bid.source_url)
@@ -125,11 +136,26 @@ def _choose_quote(
     settlement_fee(order, whole_price(exact_price(agreed.price, "price")), trust.genesis, is_long=agreed.run_ms > 0)
     if not agreed.run_ms and (order.verify or order.runtime or order.run_ms):
         raise Refused("the agreed quote is for another order", field="agreed", fix="get a quote for this one")
-    yield from get_listing(session, CACHE_TTL_MS)  # after a refresh, `is_reachable` probes the source again
-    if agreed.source_url not in session.demoted and (yield from is_reachable(session, agreed.source_url)):
+    listing = yield from get_listing(session, CACHE_TTL_MS)  # after a refresh, `is_reachable` probes the source again
+    if (
+        _suits_readers(session, order, agreed, listing)
+        and agreed.source_url not in session.demoted
+        and (yield from is_reachable(session, agreed.source_url))
+    ):
         return agreed
     new_quote = yield from quote(session, replace(order, price=agreed.price), patience_ms)
     return replace(agreed, source=new_quote.source, source_url=new_quote.source_url)
+
+
+def _suits_readers(session: Session, order: Order, agreed: Quote, listing: Listing) -> bool:
+    """Whether a quote's source suits the order's limit `servers`. The quote may be for an order without one."""
+    if not order.is_for_members:
+        return True
+    source = next((seller for seller in advertisers(listing.servers) if seller.id == agreed.source), None)
+    if source is None or not may_read(session, source.server, for_members=True):
+        return False
+    takes_price = source.terms.fine_ask <= exact_price(agreed.price, "price")
+    return takes_price or not within_readers(session, order, listing).at_source
 
 
 def upload_module(session: Session, order: Order, bid: Quote, *, is_retry: bool) -> Flow[None]:
@@ -158,6 +184,8 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
     source = next((server for server in platform.servers if server.id == bid.source), None)
     if source is None:
         raise NoSource(f"there is no server {bid.source}", field="source", fix="leave the choice to the client")
+    if not may_read(session, source, for_members=order.is_for_members):
+        raise no_member_error(source.id)
     source_key = trust.server_key(source)
     deadline_ms = bid.deadline_ms
     if bid.patience_ms:  # the time allowed until the deadline; count it from now, because the quote may be old
@@ -173,8 +201,7 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
             session.shared_keys[source_key.digest] = SharedKey(source_key, fresh)
         envelope = session.shared_keys[source_key.digest].reseal(envelope, content_key, fresh)
     run_ms = bid.run_ms and (order.run_ms or bid.run_ms)
-    if needs_validator_source(order, platform, trust.validators):
-        order = replace(order, at_source=True)
+    order = within_readers(session, order, platform)
     offer = structs.replace(
         draft_offer(order, exact_price(bid.price, "price"), run_ms, len(trust.validators)),
         ue=session.wallet.address,
@@ -187,6 +214,8 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
         key_commit=content_key.commit,
         source=bid.source,
     )
+    if order.is_for_members and platform.rules.members_only:
+        offer = structs.replace(offer, flags=offer.flags | OfferFlag.MEMBERS)
     # The quote decides, not today's cost of gas: the user has agreed to its maximum.
     if bid.settling > max_settlement_fee(trust.genesis.market, len(trust.genesis.validators)):
         offer = structs.replace(offer, flags=offer.flags | OfferFlag.DEAR_GAS)

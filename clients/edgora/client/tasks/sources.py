@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from edgora.client.account.orders import Order, Quote, compute_quote
+from edgora.client.account.readers import sources_among
+from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import CACHE_TTL_MS, Session, retry_unavailable, source_url
 from edgora.client.files import LocalFile, Uploaded, find_source, upload_files
 from edgora.client.network.nodes import demote_node
@@ -32,16 +34,26 @@ def bring_files(
                 session.clear_cache()
         return (yield from compute_quote(session, order, CACHE_TTL_MS))
 
+    # The verified repeat of an unrestricted task reads that task's files, so `verify` alone does not choose the keys.
+    for_members = order.servers is not None
     if source is None and order.source is None and files and session.listing:
-        numbers = {url: each.id for each in session.listing.servers if each.live and (url := source_url(session, each))}
+        live = [seller for seller in advertisers(session.listing.servers) if seller.server.live]
+        sources = sources_among(session, live, for_members=order.is_for_members)
+        numbers = {
+            url: each.id for each in sources if not each.server.last and (url := source_url(session, each.server))
+        }
         holders = [url for url in numbers if url not in session.demoted]
-        source = numbers.get((yield from find_source(session, files, holders)) or "")
+        source = numbers.get((yield from find_source(session, files, holders, for_members=for_members)) or "")
     for tries_left in reversed(range(_SOURCES_TRIED)):
         quote = yield from retry_unavailable(session, make_quote, patience_ms)
         try:
             if order.runtime and len(order.module) > _LARGE_MODULE_BYTES:
                 yield from upload_module(session, order, quote, is_retry=False)
-            uploaded = (yield from upload_files(session, files, quote.source_url)) if order.files else []
+            uploaded = (
+                (yield from upload_files(session, files, quote.source_url, for_members=for_members))
+                if order.files
+                else []
+            )
         except Unavailable as error:
             if not tries_left or order.source is not None:
                 raise

@@ -5,10 +5,10 @@
 
 import { maxFaulty } from "../keys/certificates.js";
 import { formatBytes, formatCount, formatMoney, formatMs, PAGE_BYTES } from "../wire/amounts.js";
-import { hex0x } from "../wire/bytes.js";
 import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
 import { costWei, FINE_PER_WHOLE, gasFlags, maxCost, minTaskPay, maxSettlementFee } from "../wire/prices.js";
 import { allowedMs, auditMaxMs, budgetMs, ceilDiv, MAX_RUN_MS, payableAfterMs, transferMs } from "../wire/times.js";
+import { isForMembers, isMember, isUnnamedStranger, mayRead, membersOrAll, mustRunAtSource, preferably } from "./readers.js";
 import { advertisers, fileBytes, haveTerms, liveSellers, median, rulesOf, upgradeNeeded } from "./sellers.js";
 import { CACHE_TTL_MS } from "./session.js";
 
@@ -36,8 +36,8 @@ import { CACHE_TTL_MS } from "./session.js";
 
 /** @typedef {(server: number, url: string) => Promise<void>} BringFiles uploads what a server lacks of an order's files */
 /**
- * @typedef {{price?: number, maxPrice?: number | "lowest", deadlineMs?: number, verify?: boolean, maxCost?: bigint}} Preferences
- *   `price` is from an accepted quote
+ * @typedef {{price?: number, maxPrice?: number | "lowest", deadlineMs?: number, verify?: boolean, maxCost?: bigint, servers?: "members", avoidsStrangers?: boolean}} Preferences
+ *   `price` is from an accepted quote. `avoidsStrangers` is set for a repeat of what a stranger has failed
  */
 
 /**
@@ -53,6 +53,7 @@ import { CACHE_TTL_MS } from "./session.js";
  * @property {number} timeToDeadlineMs the time from submission to the deadline
  * @property {number} fuelLimit
  * @property {boolean} atSource whether only the source may compute it
+ * @property {boolean} membersOnly whether the offer has the flag MEMBERS
  * @property {number} servers how many servers would take the task
  * @property {string[]} refusals why each other live server would not
  * @property {{price: number, long?: LongFields}} terms the offer's price in whole gwei per Mfuel, and its part of version 3
@@ -84,26 +85,39 @@ export const finePrice = (price) => Math.floor(price * FINE_PER_WHOLE + 1e-4); /
 export async function quoteOrders(session, orders, preferences, maxAgeMs) {
   const { info, servers } = await session.getListing(maxAgeMs);
   for (const order of orders) checkLimits(order, info.limits);
-  const sources = needsValidatorSource(session, preferences, info, servers) ? servers.filter((server) => isValidator(session, server)) : servers;
-  const source = await chooseSource(session, liveSellers(sources), orders[0].source);
+  const atSource = mustRunAtSource(session, preferences, info, servers);
+  const live = liveSellers(servers).filter(({ server }) => mayRead(session, server, preferences));
+  if (!live.length) throw unavailable("the task is for members only, and no validator or admitted server is live", { field: "servers", fix: "ask again in a few seconds" });
+  // A pack that its source does not take may go to a stranger, whom the user would have to reach.
+  const shouldRun = atSource || (orders[0].isChannel && membersOrAll(session, live).length < live.length);
+  const source = await chooseSource(session, live, orders[0].source, shouldRun ? ableToRun(session, live, orders[0], preferences) : undefined);
   return orders.map((order) => computeQuote(session, order, preferences, info, servers, source));
 }
 
-/** @param {Session} session @param {any} server */
-const isValidator = (session, { signer }) => session.trust.validators.some((address) => hex0x(address) === signer);
+/** The servers that would run an order themselves, within its price. @param {Session} session @param {Seller[]} live @param {Order} order @param {Preferences} preferences */
+function ableToRun(session, live, order, { price, maxPrice }) {
+  const able = live.filter((seller) => !seller.objection(order));
+  const [limit, asks] = [price ?? maxPrice, membersOrAll(session, able).map(({ terms }) => terms.fineAsk)];
+  const highest = limit === undefined ? MAX_PRICE_FACTOR * median(asks) : limit === "lowest" ? Math.min(...asks) : finePrice(limit);
+  return able.filter(({ terms }) => terms.fineAsk <= highest);
+}
+
+/**
+ * Return the preferences for a repeat of what `server` has failed. After a stranger it goes to a member, if one would take it.
+ * @param {Session} session @param {Order} order @param {Preferences} preferences @param {number} server
+ */
+export async function afterFailureOf(session, order, preferences, server) {
+  const failed = (await session.getListing(CACHE_TTL_MS)).servers.find(({ id }) => id === server);
+  if (!failed || isMember(session, failed)) return preferences;
+  const narrower = { ...preferences, avoidsStrangers: true };
+  return quoteOrders(session, [order], narrower, CACHE_TTL_MS).then(() => narrower, () => preferences);
+}
 
 /**
  * Only validators and admitted servers audit and run verified tasks. Admission is a node's word, which cannot take a validator away.
  * @param {Session} session @param {any} server
  */
-export const isAuditor = (session, server) => server.audits !== false || isValidator(session, server);
-
-/**
- * Whether the rules could give a verified task to a stranger. Its result would be paid, and prove nothing.
- * @param {Session} session @param {Preferences} preferences @param {any} info @param {any[]} listed
- */
-const needsValidatorSource = (session, { verify }, info, listed) =>
-  Boolean(verify) && !rulesOf(info).admission && listed.some((server) => server.live && !isValidator(session, server));
+export const isAuditor = (session, server) => server.audits !== false || isMember(session, server);
 
 /**
  * Return the largest fuel limit that enough servers can audit in time and that at least one server has room for.
@@ -113,7 +127,7 @@ export async function mostFuel(session) {
   const { info, servers } = await session.getListing(CACHE_TTL_MS);
   const { sellers, needed } = auditors(servers, info);
   const auditable = sellers.map(({ advert, terms }) => Math.floor((advert.speed * (terms.cores ? MAX_RUN_MS : info.params.audit_max_ms)) / 1000));
-  return Math.min(auditable.sort((a, b) => b - a)[needed - 1], Math.max(...liveSellers(servers).map(({ room }) => room)));
+  return Math.min(auditable.sort((a, b) => b - a)[needed - 1], Math.max(...membersOrAll(session, liveSellers(servers)).map(({ room }) => room)));
 }
 
 /**
@@ -126,20 +140,19 @@ export async function mostFuel(session) {
  * @returns {OrderQuote}
  */
 function computeQuote(session, wanted, preferences, info, listed, source) {
-  const mayVerify = (/** @type {any} */ server) => isAuditor(session, server);
-  const atSource = needsValidatorSource(session, preferences, info, listed);
-  const live = atSource ? [source] : liveSellers(preferences.verify ? listed.filter(mayVerify) : listed);
+  const atSource = mustRunAtSource(session, preferences, info, listed);
+  const live = atSource ? [source] : liveSellers(listed).filter(({ server }) => mayRead(session, server, preferences));
   if (preferences.verify && !haveTerms(listed)) throw upgradeNeeded(info, "a verified result", "verify", "leave it out");
   const runs = maxFaulty(session.trust.validators.length) + 1;
-  const order = { ...wanted, runMs: haveTerms(listed) ? (wanted.runMs ?? defaultRunMs(wanted, live)) : 0 };
+  const order = { ...wanted, runMs: haveTerms(listed) ? (wanted.runMs ?? defaultRunMs(wanted, live, membersOrAll(session, live))) : 0 };
   const { fuelLimit, runMs, module, runtime = "", files = [] } = order;
   const inTime = live.filter((seller) => seller.expectedMs(order, source) + info.params.slack_ms <= (preferences.deadlineMs ?? Infinity));
   // Anybody can register servers, so strangers have a say in the price only if no other server can take the order.
-  const counted = live.filter(({ server }) => mayVerify(server));
+  const counted = live.filter(({ server }) => isMember(session, server));
   const voters = counted.some((seller) => inTime.includes(seller) && !seller.objection(order)) ? counted : live;
   const { fine, maxFine } = choosePrice(order, preferences, voters, inTime.filter((seller) => voters.includes(seller)), source, runs);
   const isLong = runMs > 0 && fine <= MAX_FINE_PRICE;
-  if (!isLong && (runtime || preferences.verify)) throw refused(`the price is above ${MAX_FINE_PRICE / FINE_PER_WHOLE} gwei/Mfuel`, { field: "price" });
+  if (!isLong && (runtime || preferences.verify || atSource)) throw refused(`the price is above ${MAX_FINE_PRICE / FINE_PER_WHOLE} gwei/Mfuel`, { field: "price" });
   const terms = {
     price: ceilDiv(fine, FINE_PER_WHOLE), ...(isLong ? { long: { finePrice: fine, runMs, runs, moduleBytes: module.length, runtime, files } } : {}),
   };
@@ -169,6 +182,7 @@ function computeQuote(session, wanted, preferences, info, listed, source) {
   return {
     source: source.id, sourceUrl: /** @type {string} */ (session.serverUrl(source.server)), price, maxPrice: maxFine / FINE_PER_WHOLE,
     maximum, settling, expectedMs, desiredMs, timeToDeadlineMs, fuelLimit, servers: takers.length, refusals, terms, atSource,
+    membersOnly: isForMembers(preferences) && rulesOf(info).membersOnly,
   };
 }
 
@@ -176,9 +190,9 @@ function computeQuote(session, wanted, preferences, info, listed, source) {
 export const tooDear = (allowed, needed) =>
   refused(`${formatMoney(allowed)} are allowed, and the task can cost ${formatMoney(needed)}`, { field: "maxCost", fix: "allow more" });
 
-/** As much processor time as the fuel allows on any server. More would only prolong an audit. @param {Order} order @param {Seller[]} live */
-const defaultRunMs = ({ fuelLimit }, live) =>
-  Math.min(budgetMs(fuelLimit, 0, Math.min(...live.map(({ advert }) => advert.speed))), median(live.map(({ terms }) => terms.limits.runMs)));
+/** As much processor time as the fuel allows on any server. More would only prolong an audit. @param {Order} order @param {Seller[]} live @param {Seller[]} members */
+const defaultRunMs = ({ fuelLimit }, live, members) =>
+  Math.min(budgetMs(fuelLimit, 0, Math.min(...live.map(({ advert }) => advert.speed))), median(members.map(({ terms }) => terms.limits.runMs)));
 
 /**
  * A time to the deadline that a busy server keeps, even with a module that is slow for its fuel.
@@ -324,8 +338,9 @@ function checkAuditable(order, listed, info) {
  * @param {Session} session
  * @param {Seller[]} live
  * @param {number} [preferred]
+ * @param {Seller[]} [takers] those that would run the task, if its source should
  */
-async function chooseSource(session, live, preferred) {
+async function chooseSource(session, live, preferred, takers) {
   const published = live.filter(({ server }) => session.serverUrl(server));
   if (!published.length) throw unavailable("no live server has published its key document yet", { field: "source" });
   const url = (/** @type {Seller} */ { server }) => /** @type {string} */ (session.serverUrl(server));
@@ -335,9 +350,13 @@ async function chooseSource(session, live, preferred) {
       field: "onlyGivenNodes", fix: "give a live node that you trust by the URL that it publishes, or switch that off",
     });
   }
+  const able = preferably(reachable, (seller) => takers?.includes(seller));
+  const candidates = preferably(able, ({ id, server }) => id === preferred || !isUnnamedStranger(session, server));
+  // A record is one of runs, so it does not overrule the user's choice of a node that only passes the input on.
+  const isLast = (/** @type {Seller} */ seller) => Boolean(seller.server.last && (takers || url(seller) !== session.nodes[0]));
   const sortKey = (/** @type {Seller} */ seller) =>
-    [session.isDemoted(url(seller)), seller.id !== preferred, url(seller) !== session.nodes[0], seller.server.tasks, seller.id].map(Number);
-  const ranked = [...reachable].sort((a, b) => {
+    [session.isDemoted(url(seller)), seller.id !== preferred, isLast(seller), url(seller) !== session.nodes[0], seller.server.tasks, seller.id].map(Number);
+  const ranked = [...candidates].sort((a, b) => {
     const [left, right] = [sortKey(a), sortKey(b)];
     return left.map((value, index) => value - right[index]).find((difference) => difference) ?? 0;
   });

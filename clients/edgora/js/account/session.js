@@ -3,11 +3,12 @@
 // While the cache is fresh, the client sends a task without any query first. If the cache turns out to be stale, a node
 // refuses or does not answer; the client then clears the cache and queries again.
 
-import { hex0x } from "../wire/bytes.js";
+import { bigEndian, concat, hex0x, utf8 } from "../wire/bytes.js";
 import { isTransient, NoAnswer, NoQuorum, untrusted } from "../wire/errors.js";
 import { Nodes, SILENCE_MESSAGE } from "../network/nodes.js";
 import { EventFeed, monotonicMs, pause } from "../network/transport.js";
 import { serverStateKey } from "../keys/trust.js";
+import { unpack } from "../wire/msgpack.js";
 import { Upload } from "../wire/structures.js";
 
 /** @import { Octets } from "../wire/bytes.js" */
@@ -24,7 +25,7 @@ import { Upload } from "../wire/structures.js";
  *   by a quorum
  */
 
-/** @typedef {{offer: OfferFields, envelope: Jwe, contentKey: Octets, bringFiles?: import("./orders.js").BringFiles}} SealedInput */
+/** @typedef {{offer: OfferFields, envelope: Jwe, contentKey: Octets, bringFiles?: import("./orders.js").BringFiles, preferences?: import("./orders.js").Preferences}} SealedInput */
 
 const RETRY_MS = 300;
 const CONTACT_CHECK_MS = 3_000;
@@ -102,10 +103,19 @@ export class Session extends Nodes {
     const clockSkew = (/** @type {any} */ info) => Math.abs(info.time_ms - fetchedMs);
     // A node may lie about the time, so take the answer closest to our own clock.
     const info = answers.map(([, answer]) => answer).reduce((a, b) => (clockSkew(a) <= clockSkew(b) ? a : b));
-    this.#listing = { fetchedMs, info, servers: await this.#certifiedServers(info.time_ms) };
+    const servers = await this.#certifiedServers(info.time_ms);
+    await Promise.all(servers.map(async (server) => { server.admitted &&= await this.#isAdmitted(server.id); }));
+    this.#listing = { fetchedMs, info, servers };
     const urls = new Map(this.#listing.servers.map((server) => [server.signer, this.serverUrl(server)]));
     this.learnMembers(this.trust.validators.flatMap((address) => urls.get(hex0x(address)) ?? []));
     return this.#listing;
+  }
+
+  /** Whether a server's admission is proven, for a state that is no older than its advert's. @param {number} server */
+  async #isAdmitted(server) {
+    const proven = await this.fetchStateProof(hex0x(concat(utf8("m/A/"), bigEndian(server, 2)))).catch(() => null);
+    if (!proven?.value || proven.height < this.trust.provenHeightOf(server)) return false;
+    return /** @type {unknown[]} */ (unpack(proven.value))[0] === true;
   }
 
   /** @param {number} nowMs @returns {Promise<any[]>} */

@@ -5,6 +5,7 @@ import { pack as packed } from "../wire/msgpack.js";
 import { RESULT_CODES } from "../wire/structures.js";
 import { newSigner } from "../keys/wallet.js";
 import { tooDear } from "../account/orders.js";
+import { membersOrAll } from "../account/readers.js";
 import { advertisers, median, rulesOf } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { REPEATS } from "../tasks/losses.js";
@@ -111,7 +112,7 @@ export class Channel {
     const packs = this.#packs;
     const { info, servers } = await packs.session.getListing(CACHE_TTL_MS);
     if (!rulesOf(info).channels) throw new EdgoraError("no_channels", "this consortium's rules have no channels", { field: "channel", fix: "ask its operators to run `edgora consortium upgrade`" });
-    const sellers = advertisers(servers);
+    const sellers = membersOrAll(packs.session, advertisers(servers));
     const roomy = median(sellers.map(({ advert, room }) => Math.floor(Math.min((CORE_MS * advert.speed) / 1000, room / SHARE_OF_SERVER))));
     if (GENERATING.test(wanted.runtime ?? "")) this.#seatFuel = median(sellers.map(({ advert }) => (OPEN_MS * advert.speed) / 1000));
     const most = median(sellers.map(({ room, terms }) => Math.min(room, terms.limits.fuel)));

@@ -25,7 +25,7 @@ const Connect = typedStructure("Connect", { offerId: digest, server: uint(16) })
 const Called = typedStructure("Called", { offerId: digest, calls: digest, received: uint(32) });
 const Answered = typedStructure("Answered", { offerId: digest, calls: digest, answers: digest });
 const CallResult = structure("CallResult", { code: uint(8), fuel: uint(48), output: octets() });
-const ChannelOutput = structure("ChannelOutput", { calls: digest, received: uint(32), answers: digest, rest: list(CallResult), unfinished: octets() });
+export const ChannelOutput = structure("ChannelOutput", { calls: digest, received: uint(32), answers: digest, rest: list(CallResult), unfinished: octets() });
 const Greeting = structure("Greeting", { state: text, server: uint(16), engine: text, openMs: uint(32) });
 
 const summaryOf = async (/** @type {Answer} */ { code, fuel, output }) => concat(Uint8Array.of(code), bigEndian(fuel, 8), await sha256(output));

@@ -4,6 +4,7 @@
 // reliable about a file but its content, so the storage keeps a file's key under the hash of that:
 //
 //   file/ADDRESS/HASH   a KnownFile
+//   members-file/ADDRESS/HASH   the same for tasks that only members may read: strangers may know the other key
 
 import { sha256 } from "../keys/wallet.js";
 import { monotonicMs, pause } from "../network/transport.js";
@@ -44,8 +45,8 @@ export class Upload {
    * Find a file's key and manifest. Nothing is sent.
    * @param {Session} session @param {Storage} storage @param {LocalFile} file @param {Report} report @param {AbortSignal} [signal]
    */
-  static async of(session, storage, file, report, signal) {
-    const prefix = `file/${session.address}/`;
+  static async of(session, storage, file, report, signal, isForMembers = false) {
+    const prefix = `${isForMembers && !file.isPublic ? "members-file" : "file"}/${session.address}/`;
     const recall = async (/** @type {string} */ name) => /** @type {KnownFile | undefined} */ (await storage.get(name));
     const before = readBefore.get(file.blob);
     let name = before?.storage === storage && before.isPublic === file.isPublic && before.name.startsWith(prefix) ? before.name : "";

@@ -150,6 +150,15 @@ export async function openResult(jwe, wallet, context, digest, task, secret) {
 }
 
 /**
+ * Decrypt a log that did not come from its executor. Only the derived key counts: anybody can seal to our RSA key.
+ * @param {Jwe} jwe @param {string} secret from `seal` @param {Octets} context
+ */
+export async function openRelayedLog(jwe, secret, context) {
+  const hmacKey = await subtleCrypto().importKey("raw", unhex(secret), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
+  return openWithKey(decodeEnvelope(jwe), await subtleCrypto().sign("HMAC", hmacKey, utf8("edgora log key")), context);
+}
+
+/**
  * Decrypt an envelope whose key is wrapped for our wallet.
  * @param {Jwe} jwe
  * @param {Wallet} wallet

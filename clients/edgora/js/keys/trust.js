@@ -223,6 +223,11 @@ export class Trust {
     return { ...server, terms: terms && Math.ceil(terms.fineAsk / FINE_PER_WHOLE) === server.advert?.ask ? terms : null };
   }
 
+  /** The height of the newest proof of a server's record. @param {number} server */
+  provenHeightOf(server) {
+    return this.#terms.get(server)?.height ?? 0n;
+  }
+
   /** The certified address with which a server signs; empty if none is known. @param {number} server */
   signerOf(server) {
     return new Uint8Array(this.#serverRecord(server)?.signer ?? []);
@@ -363,7 +368,7 @@ function asCertified(server, { advert, credit, fit, leaving, metaHash, registere
   return {
     ...server,
     signer: hex0x(signer),
-    live: Boolean(advert && advert.capacity > 0 && advert.untilMs > nowMs && fit && registered && !leaving),
+    live: Boolean(advert && advert.capacity > 0 && advert.untilMs > nowMs && fit && registered && !leaving && server.may_sell !== false),
     credit,
     advert: advert && { ...advert, forward: String(advert.forward), until_ms: advert.untilMs },
     keys: metadata && { ...server.keys, public_url: metadata.publicUrl, network_url: metadata.endpoint },

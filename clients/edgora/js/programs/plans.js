@@ -5,6 +5,7 @@
 //   needs/MODULE   a KnownRun
 
 import { finePrice, isAuditor, LEDGER_MS, quoteOrders, SIGNING_MS, tooDear } from "../account/orders.js";
+import { isForMembers, isUnnamedStranger, membersOrAll, preferably } from "../account/readers.js";
 import { haveTerms, liveSellers, median, overheadBytes, upgradeNeeded } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { Upload } from "../files/upload.js";
@@ -104,7 +105,8 @@ export async function makePlan(session, storage, program, options, preferences, 
     const cut = ladderWithin(whole.ladder, ms, whole.runMs, median(takers.map(({ advert }) => advert.uplink)), !takers.some(({ terms }) => terms.cores));
     return needs && (needs.fuel > cut.ladder.top.fuel || needs.runMs > cut.runMs) ? whole : cut; // cut short, it would be paid for nothing
   };
-  const executors = preferences.verify && auditors.length ? auditors : sellers;
+  const executors = membersOrAll(session, sellers);
+  const sources = preferably(sellers, ({ server }) => !isUnnamedStranger(session, server)).filter(({ server }) => !server.last);
   let { ladder, runMs } = ladderFor(executors);
   const quoteFor = async (/** @type {Order} */ order) => (await quoteOrders(session, [order], { ...preferences, maxCost: undefined }, CACHE_TTL_MS))[0];
   if (program.uploads.length) { // refuse what is too large before it is read
@@ -112,10 +114,10 @@ export async function makePlan(session, storage, program, options, preferences, 
     await quoteFor(orderOf({ runtime, module, plaintext: program.plaintext([]), files, ladder, runMs }, firstRung(ladder)));
   }
   const uploads = [];
-  for (const file of program.uploads) uploads.push(await Upload.of(session, storage, file, report, signal));
+  for (const file of program.uploads) uploads.push(await Upload.of(session, storage, file, report, signal, isForMembers(preferences)));
   const files = uploads.map(({ known, file }) => ({ id: known.id, size: file.blob.size }));
   const plaintext = program.plaintext(uploads.map(({ known }) => known.key));
-  const holder = uploads.filter(({ known }) => known.server !== undefined).sort((a, b) => b.file.blob.size - a.file.blob.size)[0]?.known.server;
+  const holder = uploads.filter(({ known }) => sources.some(({ id }) => id === known.server)).sort((a, b) => b.file.blob.size - a.file.blob.size)[0]?.known.server;
   const job = hex0x(await sha256(concat(plaintext, ...files.map(({ id }) => id))));
   const known = /** @type {KnownRun | undefined} */ (module.length ? await storage.get(needsKey(module)) : undefined);
   const exact = known?.job === job && known.ended ? known.needs : undefined;
@@ -124,13 +126,13 @@ export async function makePlan(session, storage, program, options, preferences, 
   const quoteFrom = (/** @type {number | undefined} */ source) => quoteFor(orderOf({ runtime, module, plaintext, files, source, ladder, runMs }, first()));
   let quote = await quoteFrom(holder);
   if (holder === undefined && program.inputBytes > FORWARDED_BYTES) { // large files travel once if their source runs the task
-    const [cheapest] = [...sellers].sort((a, b) => a.terms.fineAsk - b.terms.fineAsk);
-    if (cheapest.id !== quote.source) quote = await quoteFrom(cheapest.id);
+    const able = sources.filter(({ terms }) => terms.fineAsk <= finePrice(quote.price)).sort((a, b) => a.terms.fineAsk - b.terms.fineAsk);
+    if (able.length && !able.some(({ id }) => id === quote.source)) quote = await quoteFrom(able[0].id);
   }
   const { price, maxPrice, settling, source, sourceUrl, refusals } = quote;
   const pricing = { price, runs, settling };
   // The price follows from the first attempt. Later ones must fit a server that accepts it.
-  const takers = executors.filter(({ terms }) => terms.fineAsk <= finePrice(price));
+  const takers = membersOrAll(session, sellers.filter(({ terms }) => terms.fineAsk <= finePrice(price)));
   ({ ladder, runMs } = ladderFor(takers, exact, source));
   const { maxCost } = preferences;
   if (maxCost !== undefined) ladder.top.fuel = Math.min(ladder.top.fuel, affordableFuel(pricing, maxCost));

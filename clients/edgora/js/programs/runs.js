@@ -25,10 +25,11 @@ const SOURCES_TRIED = 3;
 /**
  * Upload the files to the plan's source. If that fails or is full, make another server the source.
  * @param {Session} session @param {Plan} plan @param {Order["bringFiles"]} bringFiles @param {Report} report
+ * @param {import("../account/orders.js").Preferences} [preferences]
  */
-export async function chooseHolder(session, plan, bringFiles, report) {
+export async function chooseHolder(session, plan, bringFiles, report, { servers, verify } = {}) {
   for (let triesLeft = SOURCES_TRIED - 1; bringFiles; triesLeft -= 1) {
-    const [{ source, sourceUrl }] = await quoteOrders(session, [orderOf(plan, plan.first)], { price: plan.price }, CACHE_TTL_MS);
+    const [{ source, sourceUrl }] = await quoteOrders(session, [orderOf(plan, plan.first)], { price: plan.price, servers, verify }, CACHE_TTL_MS);
     try {
       await bringFiles(source, sourceUrl);
       plan.source = source;

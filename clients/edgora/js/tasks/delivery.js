@@ -8,14 +8,14 @@ import { hex0x, bytesEqual, unhex } from "../wire/bytes.js";
 import { EdgoraError, isRefusal, NoRoute, untrusted } from "../wire/errors.js";
 import { uploadToExecutor } from "./inputs.js";
 import { runCost } from "../wire/prices.js";
-import { sealContext, openSealed, openResult, decodeEnvelope, isReference, resultKeyAndIv, saltedDigest } from "../keys/sealing.js";
+import { sealContext, openResult, decodeEnvelope, isReference, resultKeyAndIv, saltedDigest } from "../keys/sealing.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { dispute } from "./transactions.js";
 import { monotonicMs, pause } from "../network/transport.js";
 import { newestEpoch, offerOf } from "../keys/trust.js";
 import { retryNotFound, PAST_ASSIGNED, hasEndedEmpty, hasResult, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
-import { unpack } from "../wire/msgpack.js";
-import { RunFigures, RunLog, VERIFY, CHANNEL } from "../wire/structures.js";
+import { isUnnamedStranger } from "../account/readers.js";
+import { VERIFY, CHANNEL } from "../wire/structures.js";
 import { isSlow } from "../wire/times.js";
 
 /** @import { TaskRecord } from "./flow.js" */
@@ -26,7 +26,6 @@ const FIRST_POLL_MS = 600; // the first long-poll timeout if there are several n
 const MAX_POLL_MS = 10_000;
 const STANDBY_POLL_MS = 3_000; // a node that hangs is noticed only after its poll is due
 const QUIET_MS = 1_000; // how long `watch` waits for an event before it asks another node
-const PROGRAM_LOG_MS = 10_000; // a program's log has its stderr and says which limit to raise, so it is worth waiting for
 const STOPPED_CODES = ["SLOW", "CANCELLED"]; // of runs that have no output, and so none to verify
 
 /** A certified result fails to decrypt or to match its digest, which means that its executor lied. */
@@ -174,7 +173,7 @@ async function fetchInParts(session, task) {
  * @param {boolean} isOwnModule
  * @param {Report} report
  */
-async function verifyAndOpen(session, { task, salt, secret, submission }, { envelope, holders }, { items, confirmations = [] }, isOwnModule, report) {
+async function verifyAndOpen(session, { task, salt, secret, submission }, { envelope, holders, log: sealedLog }, { items, confirmations = [] }, isOwnModule, report) {
   const { trust, wallet } = session;
   const offer = offerOf(JSON.parse(submission).offer);
   await session.learnEpochs(newestEpoch([...items, ...confirmations]));
@@ -201,7 +200,7 @@ async function verifyAndOpen(session, { task, salt, secret, submission }, { enve
   if (!bytesEqual(await saltedDigest(unhex(salt), code, output), resultDigest)) {
     throw new ExecutorLied(`server ${executor} sealed another result than it filed`);
   }
-  const log = code || isOwnModule ? await fetchRunLog(session, task, executor, offer) : null; // code 0 is OK
+  const log = code || isOwnModule ? await (await import("./logs.js")).logOfResult(session, { task, secret, offer }, certified, { log: sealedLog, holders }) : null; // code 0 is OK
   const wasSlow = await ranSlowly(session, offer, certified);
   // A slow run is paid by its time, and so are its auditors. Nobody gets more than the executor claimed.
   const paidRuns = Math.min(offer.long?.runs ?? 1, wasSlow ? Infinity : 1 + confirmedBy.length);
@@ -210,10 +209,12 @@ async function verifyAndOpen(session, { task, salt, secret, submission }, { enve
   return { task, certified, output, cost, wasSlow, offer, proofs: items, confirmations: mustAgree > 1 ? confirmations : [], confirmedBy, log };
 }
 
-/** The URLs of all servers and nodes, those of `holders` first. @param {Session} session @param {number[]} holders */
+/** The URLs of all servers and nodes, those of `holders` first and of strangers last. @param {Session} session @param {number[]} holders */
 async function holderUrls(session, holders) {
   const { servers } = await session.getListing(CACHE_TTL_MS);
-  return [...servers.filter(({ id }) => holders.includes(id)), ...servers].flatMap((server) => session.serverUrl(server) ?? []).concat(session.nodes);
+  const urlsOf = (/** @type {any[]} */ some) => some.flatMap((server) => session.serverUrl(server) ?? []);
+  const near = servers.filter((server) => !isUnnamedStranger(session, server));
+  return [...urlsOf(near.filter(({ id }) => holders.includes(id))), ...urlsOf(near), ...session.nodes, ...urlsOf(servers)];
 }
 
 /**
@@ -247,25 +248,4 @@ async function disputeAndWait(session, task, lie, report, maxWaitMs) {
   }
   const { state } = await watch(session, task, PAST_ASSIGNED.filter((name) => name !== "DONE"), QUIET_MS, maxWaitMs, report);
   if (refusal && !NO_RESULT_STATES.includes(state)) throw cannotDispute(refusal);
-}
-
-/**
- * Fetch the run's log (reason, exit status, stderr) from the executor. Return null on failure: the log is optional.
- * @param {Session} session
- * @param {string} task
- * @param {number} executor
- * @param {OfferFields} offer
- */
-async function fetchRunLog(session, task, executor, offer) {
-  try {
-    const { servers } = await session.getListing(CACHE_TTL_MS);
-    const node = session.serverUrl(servers.find((/** @type {any} */ { id }) => id === executor)) ?? undefined;
-    const envelope = JSON.parse(await session.ask("GET", `/v1/tasks/${task}/log`, { node, singlePass: true, timeoutMs: offer.long?.runtime ? PROGRAM_LOG_MS : 2_000 }));
-    const fields = unpack(await openSealed(envelope, session.wallet, sealContext(session.trust, offer)));
-    const { reason, exitStatus, stderr } = RunLog.read(fields);
-    const figures = Array.isArray(fields) && fields.length > 3 ? RunFigures.read(fields) : null;
-    return { reason, exitStatus, stderr: new TextDecoder().decode(stderr), figures };
-  } catch {
-    return null;
-  }
 }

@@ -46,6 +46,7 @@ const DEPOSIT_RETRIES = 4; // how often a refusal for a short deposit is retried
 // Rules that refuse an offer made from outdated adverts or an outdated clock.
 const STALE_OFFER_RULES = [
   "DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FINE_PRICE_TOO_LOW", "FUEL_TOO_LARGE", "NO_SERVER_FITS", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE",
+  "FLAGS", "SOURCE_BARRED",
 ];
 // Rules that refuse a submission signed from outdated account data, or sent while a node or the chain is behind.
 const TRANSIENT_RULES = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT", "SETTLEMENT_BEHIND"];

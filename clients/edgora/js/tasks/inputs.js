@@ -4,6 +4,7 @@
 import { hex0x } from "../wire/bytes.js";
 import { EdgoraError } from "../wire/errors.js";
 import { reseal } from "../keys/sealing.js";
+import { isUnnamedStranger, mayRead } from "../account/readers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { offerBody } from "../keys/trust.js";
 import { Offer } from "../wire/structures.js";
@@ -13,6 +14,7 @@ import { Offer } from "../wire/structures.js";
 /** @import { OfferFields } from "../wire/structures.js" */
 
 export const UPLOAD_TIMEOUT_MS = 60_000;
+const STRANGER_TIMEOUT_MS = 2_000;
 const MAX_CACHED_OCTETS = 64 * 1024 * 1024; // the most bytes of sealed inputs to keep in memory
 
 /**
@@ -61,9 +63,12 @@ export async function uploadToExecutor(session, state, report) {
     const { servers } = await session.getListing(CACHE_TTL_MS);
     const executor = servers.find(({ id }) => id === state.executor);
     const node = executor && session.serverUrl(executor);
-    if (!node) return;
+    if (!node || !mayRead(session, executor, input.preferences ?? {})) return; // that it is the executor is one node's word
+    const isStranger = isUnnamedStranger(session, executor); // the result may come from a member meanwhile
+    if (isStranger && session.isDemoted(node)) return;
+    const timeoutMs = isStranger ? STRANGER_TIMEOUT_MS + Math.ceil(input.offer.inputOctets / 1_000) : UPLOAD_TIMEOUT_MS;
     const envelope = await reseal(input.envelope, input.contentKey, session.trust.serverKey(executor));
-    await uploadInput(session, input.offer, envelope, (text) => text, { node, timeoutMs: UPLOAD_TIMEOUT_MS, singlePass: true });
+    await uploadInput(session, input.offer, envelope, (text) => text, { node, timeoutMs, singlePass: true });
     await input.bringFiles?.(executor.id, node); // an executor waits for files that are arriving, but not for its input
     session.directUploads.add(uploadKey);
     report("brought", `server ${input.offer.source} forwarded no input; server ${executor.id} has it from here`, { task: state.id });

@@ -2,6 +2,7 @@
 //
 // Such a task costs nothing, so its work is sent again, unless another task would end alike or its owner has ruled that out.
 
+import { isUnnamedStranger } from "../account/readers.js";
 import { validatorsAgree } from "./agreement.js";
 import { hasEndedEmpty } from "./watch.js";
 
@@ -33,4 +34,14 @@ export async function avoidSource(session, source, { reason, executor, reopened 
   const url = server && session.serverUrl(server);
   if (url) session.demoteNode(url);
   session.clearCache();
+}
+
+/**
+ * The ledger's code for a task's end, unless a stranger has blamed the work. Any number of them could agree on that.
+ * @param {import("../account/session.js").Session} session @param {any} state @returns {Promise<string | null>}
+ */
+export async function reasonToBelieve(session, { reason, executor }) {
+  if (!["BAD_INPUT", "BAD_MODULE"].includes(reason?.code)) return reason?.code ?? null;
+  const server = (await session.getListing(Infinity)).servers.find(({ id }) => id === executor);
+  return server && isUnnamedStranger(session, server) ? "UNAVAILABLE" : reason.code;
 }

@@ -3,15 +3,16 @@
 import { formatBytes } from "../wire/amounts.js";
 import { fromBigEndian, hex0x, unhex } from "../wire/bytes.js";
 import { deposit } from "../account/funding.js";
-import { EdgoraError } from "../wire/errors.js";
+import { EdgoraError, unavailable } from "../wire/errors.js";
 import { moduleDigest } from "../wire/hashing.js";
 import { cacheInput, uploadInput, UPLOAD_TIMEOUT_MS } from "./inputs.js";
 import { quoteOrders } from "../account/orders.js";
+import { mayRead } from "../account/readers.js";
 import { DEAR_GAS, maxSettlementFee } from "../wire/prices.js";
 import { sealContext, seal } from "../keys/sealing.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { decode, encode } from "../wire/shapes.js";
-import { AT_SOURCE, AUDITABLE, CHANNEL, Offer, VERIFY } from "../wire/structures.js";
+import { AT_SOURCE, AUDITABLE, CHANNEL, MEMBERS, Offer, VERIFY } from "../wire/structures.js";
 
 /** @import { Order, OrderQuote, Preferences } from "../account/orders.js" */
 /** @import { Session, Report } from "../account/session.js" */
@@ -64,7 +65,7 @@ export async function prepareOffer(session, order, preferences, report, maxWaitM
     return { reply: answer, sourceSignature: signature };
   }, { node: quote.sourceUrl, ...uploadOptions(offer.inputOctets) });
   uploading.source = "";
-  cacheInput(session, { offer, envelope, contentKey, bringFiles: order.bringFiles });
+  cacheInput(session, { offer, envelope, contentKey, bringFiles: order.bringFiles, preferences });
   report("stored", `server ${offer.source} keeps the sealed input, ${formatBytes(offer.inputOctets)}`);
   // The source's answer may include the account. Take the newer of that and `fundedAccount`; null if neither is known.
   const account = reply.account && reply.account.height >= (fundedAccount?.height ?? 0) ? reply.account : fundedAccount;
@@ -109,10 +110,12 @@ export async function ensureFunds(session, maximum, account, maxWaitMs, report) 
 }
 
 /** @param {Session} session @param {Order} order @param {OrderQuote} quote @param {Preferences} preferences */
-async function sealOffer(session, order, quote, { verify }) {
+async function sealOffer(session, order, quote, preferences) {
   const { trust, wallet } = session;
   const { servers } = await session.getListing(CACHE_TTL_MS);
-  const recipient = trust.serverKey(servers.find(({ id }) => id === quote.source) ?? { id: quote.source });
+  const source = servers.find(({ id }) => id === quote.source) ?? { id: quote.source };
+  if (!mayRead(session, source, preferences)) throw unavailable(`server ${source.id} is no longer a member`, { field: "source", fix: "ask again" });
+  const recipient = trust.serverKey(source);
   const nonce = fromBigEndian(crypto.getRandomValues(new Uint8Array(8))) >> 11n; // 53 bits, so exact in JSON
   const binding = { ue: wallet.address, nonce, moduleDigest: moduleDigest(order.module) };
   const { envelope, key, octets, digest, commit, salt, secret } = await seal(order.plaintext, recipient, sealContext(trust, binding));
@@ -121,8 +124,8 @@ async function sealOffer(session, order, quote, { verify }) {
     ...binding, inputDigest: digest, inputOctets: octets, outputOctets: order.outputOctets, memoryPages: order.memoryPages,
     fuelLimit: order.fuelLimit, ...quote.terms, desiredMs: quote.desiredMs, deadlineMs: (await session.nodeTimeMs()) + quote.timeToDeadlineMs,
     resultKey: wallet.rsaKeyId, keyCommit: commit, source: quote.source,
-    flags: AUDITABLE | (verify ? VERIFY : 0) | (quote.atSource ? AT_SOURCE : 0) | (order.isChannel ? CHANNEL : 0)
-      | (quote.settling > maxSettlementFee(trust) ? DEAR_GAS : 0),
+    flags: AUDITABLE | (preferences.verify ? VERIFY : 0) | (quote.atSource ? AT_SOURCE : 0) | (order.isChannel ? CHANNEL : 0)
+      | (quote.settling > maxSettlementFee(trust) ? DEAR_GAS : 0) | (quote.membersOnly ? MEMBERS : 0),
   };
   // Encoding and decoding checks the offer's fields against their wire types.
   return { offer: decode(Offer, encode(Offer, offer)), envelope, contentKey: key, secrets: { salt: hex0x(salt), secret: hex0x(secret) } };

@@ -115,6 +115,8 @@ export interface Settings {
    * By default the client goes on with the other validators.
    */
   onlyGivenNodes?: boolean;
+  /** The option `servers` for all tasks and channels of this client. */
+  servers?: "members";
   /** Decodes an image file into pixels. */
   readPicture?: (file: Blob) => Promise<Pixels>;
 }
@@ -136,6 +138,8 @@ export interface Options {
   maxCost?: bigint;
   /** Deliver the result only after f + 1 servers computed the same. Each of them is paid. */
   verify?: boolean;
+  /** Let only validators and admitted servers read the input and the result. `verify` implies it. */
+  servers?: "members";
   /** A quote that the user has accepted. The task is offered at that quote's price, and a program keeps to its `maximum`. */
   agreed?: Quote;
   /** The highest price to offer, in gwei per Mfuel, such as 0.02, or the lowest that a server takes. The default is twice the median ask plus forwarding cost. */
@@ -365,7 +369,7 @@ export declare class EdgoraError extends Error {
 export declare function toPng(picture: Picture): Promise<Octets>;
 
 /** `maxCost` is for all calls of the channel. */
-export interface ChannelOptions extends Pick<Options, "args" | "env" | "files" | "publicFiles" | "seconds" | "memory" | "maxCost" | "maxPrice" | "top" | "threshold" | "runtime"> {
+export interface ChannelOptions extends Pick<Options, "args" | "env" | "files" | "publicFiles" | "seconds" | "memory" | "maxCost" | "maxPrice" | "top" | "threshold" | "runtime" | "servers"> {
   /** Whether f + 1 servers compute every pack. Each of them is paid. */
   audit?: boolean;
 }
@@ -373,7 +377,7 @@ export interface ChannelOptions extends Pick<Options, "args" | "env" | "files" |
 /** One server's signed word, until its pack is certified. */
 export type Answer = Omit<Result, "fix" | "confirmedBy" | "uploaded" | "checks" | "proof">;
 
-export type GenerationOptions = Pick<ChannelOptions, "maxCost" | "maxPrice" | "audit">;
+export type GenerationOptions = Pick<ChannelOptions, "maxCost" | "maxPrice" | "audit" | "servers">;
 
 export interface Question {
   messages: { role: "system" | "user" | "assistant"; content: string }[];

@@ -90,6 +90,7 @@ export const AUDITABLE = 1; // auditors may recompute the task
 export const VERIFY = 4; // they always do, and the UE pays them
 export const AT_SOURCE = 16; // only the source may compute the task
 export const CHANNEL = 32; // the task is a pack of a channel
+export const MEMBERS = 128; // only validators and admitted servers may be its source or executor
 
 export const Computed = typedStructure("Computed", { offerId: digest, server: uint(16) });
 export const Stored = typedStructure("Stored", { offerId: digest });

@@ -12,6 +12,7 @@ import httpx2
 
 from edgora.adapters.net.dial import url_origin
 from edgora.outbound.clients import async_http_client, failure_name
+from edgora.ports.files import NotThere
 from edgora.wire.errors import Conflict, Unavailable
 from edgora.wire.problems import proxy_refusal
 
@@ -60,7 +61,11 @@ async def _read_body(response: httpx2.Response, limit: int) -> bytes:
     if "json" not in response.headers.get("content-type", "") and (refusal := proxy_refusal(response.status_code)):
         raise Unavailable(f"it refuses (HTTP {response.status_code}): {refusal[0]}", fix=refusal[1])
     if not response.is_success:
-        raise Unavailable("it does not have it" if response.status_code == HTTPStatus.NOT_FOUND else "it refuses")
+        raise (
+            NotThere("it does not have it")
+            if response.status_code == HTTPStatus.NOT_FOUND
+            else Unavailable("it refuses")
+        )
     parts, length = [], 0
     async for part in response.aiter_raw():
         length += len(part)

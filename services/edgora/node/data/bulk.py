@@ -253,7 +253,7 @@ class Bulk:
             await self.put(StorageArea.LOGS, offer_id, encode(log), durable=False)
 
     async def read_log(self, offer_id: bytes) -> Envelope | None:
-        """Return the sealed log of a run on this server, or None."""
+        """Return the sealed log of a run that this server has made or holds, or None."""
         return await self.read_record(StorageArea.LOGS, offer_id, Envelope)
 
     def _other_servers(self, servers: Sequence[int]) -> list[int]:
@@ -327,7 +327,8 @@ class Bulk:
     async def _hold(self, server: int, result: ResultRecord) -> HeldPart:
         """Have a server hold a result. Raises Unavailable for a confirmation that would cost us the task."""
         member = self._member
-        reply = await self._peers.hold(server, result)
+        log = await self.get(StorageArea.LOGS, result.offer_id)
+        reply = await self._peers.hold(server, result, log or b"")
         signature, holder, task = (
             reply.signature or b"",
             member.market.server(server),

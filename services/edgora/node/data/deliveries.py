@@ -25,6 +25,8 @@ MAX_AWAITED = 16_384
 """The maximum number of tasks with a wake-up event. A request whose event is evicted wakes after POLL_S."""
 POLL_S = 5.0
 """The interval at which a waiting request checks its task even without a ledger event."""
+_RELAY_S = 4.0
+"""How long other servers are asked for a log. A client waits a little longer."""
 _UNFILED = frozenset((TaskState.OPEN, TaskState.ASSIGNED))
 """The states before the executor has filed a result on the ledger."""
 
@@ -65,6 +67,7 @@ class Deliveries:
             )
         servers = [*filed.holders, filed.executor]
         envelope, server = await self._bulk.sealed_result(record.offer_id, filed.code, filed.cipher_digest, servers)
+        log = await self._bulk.read_log(record.offer_id)
         return resources.build(
             rest.SealedResult,
             filed,
@@ -72,7 +75,23 @@ class Deliveries:
             code=filed_code(record.offer, ResultCode(filed.code)),
             envelope=envelope.to_jwe(),
             server=server,
+            log=None if log is None else log.to_jwe(),
         )
+
+    async def relayed_log(self, record: TaskRecord) -> rest.JweEnvelope | None:
+        """Fetch a result's sealed log for a user who may not reach its servers. None if its executor says there is none.
+
+        Raises NotFound if no server gives it in time.
+        """
+        if (filed := record.result) is not None:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_RELAY_S):
+                    for server in (*filed.holders, filed.executor):
+                        with contextlib.suppress(Unavailable):
+                            log = await self._bulk.files.downloads.log(server, record.offer_id, _RELAY_S / 3)
+                            if log is not None or server == filed.executor:
+                                return log
+        raise NotFound("neither its executor nor a holder gives this task's log", field="id", fix="ask them yourself")
 
     async def wait_for_delivery(self, offer_id: bytes, timeout_ms: int, *, attested: bool = False) -> rest.TaskDelivery:
         """Return a task with its proofs and, if available, its result.

@@ -1,7 +1,7 @@
 """Fetches files and large modules from other servers over HTTP, which keeps them out of the consensus process.
 
 Rule 1: only the URL in a server's certified key document is called.
-Rule 2: nothing is kept or passed on unless it matches the id or digest that was asked for.
+Rule 2: nothing is kept or passed on unless it matches the id or digest that was asked for. Only the user can check a log.
 Rule 3: several servers work off one list of missing chunks. A chunk that one lacks or falsifies comes from another,
         and a slow server gets fewer chunks instead of setting the pace.
 Rule 4: while a slow server or client keeps a download going, those that did not answer are asked again.
@@ -13,11 +13,14 @@ from dataclasses import dataclass, field
 from io import BytesIO
 from weakref import WeakValueDictionary
 
+import msgspec
+
 from edgora.node.data.files import Files, KeptFile
 from edgora.ports.clock import Clock
-from edgora.ports.files import PeerApi
+from edgora.ports.files import NotThere, PeerApi
 from edgora.wire.encoding.hashing import keccak_large
 from edgora.wire.errors import Conflict, NoSpace, Refused, Unavailable, WireError
+from edgora.wire.rest import JweEnvelope
 from edgora.wire.tasks.files import (
     CHUNK_BYTES,
     MAX_MANIFEST_BYTES,
@@ -44,6 +47,7 @@ _UPLOAD_SILENCE_MS = 20_000
 """A client that has brought no chunk for this long is no longer waited for."""
 _ASK_AGAIN_MS = 5_000
 _POLL_S = 0.1
+_MAX_LOG_BYTES = 4 * 2**20
 
 
 @dataclass(slots=True)
@@ -167,6 +171,16 @@ class Downloads:
             holder.lacks.update(run if len(run) == 1 else ())
             if len(holder.lacks) >= _MAX_MISSES:
                 holder.failure = "it lacks or falsifies many chunks"
+
+    async def log(self, server: int, offer_id: bytes, timeout_s: float) -> JweEnvelope | None:
+        """Fetch a task's sealed log, or None if the server says that it has none. Raises Unavailable."""
+        try:
+            body = await self._get(server, f"/v1/tasks/0x{offer_id.hex()}/log", _MAX_LOG_BYTES, timeout_s)
+            return msgspec.json.decode(body, type=JweEnvelope)
+        except NotThere:
+            return None
+        except (Conflict, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+            raise Unavailable(f"server {server} sends a malformed log") from None
 
     async def module(self, server: int, digest: bytes, size: int) -> bytes:
         """Fetch a module in pieces, so that the sender never holds more than one. Raises Unavailable."""

@@ -29,7 +29,7 @@ from edgora.ports.consensus import Consensus
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, NotFound, Refused, TooLarge, Unavailable
-from edgora.wire.market.transactions import Held, TaskState
+from edgora.wire.market.transactions import Held, OfferFlag, TaskState
 from edgora.wire.tasks import peer
 
 __all__ = ["PeerAnswers"]
@@ -185,6 +185,9 @@ class PeerAnswers:
 
         With `shared`, use an AES key that is shared with the caller, which is faster. Otherwise use its RSA key.
         """
+        if record.offer.flags & OfferFlag.MEMBERS and not self._member.market.execution.is_trusted(caller):
+            # Its admission may have ended since the ledger chose it.
+            raise Refused(f"the task is for members only, and server {caller} is none")
         caller_key = await self._directory.sealing_key(caller)
         try:
             key = await self._keys.unwrap(record)
@@ -207,6 +210,10 @@ class PeerAnswers:
         envelope = decode(sealed, Envelope)
         if envelope.cipher_digest != request.cipher_digest:
             raise Refused("the sealed result is not the announced one")
+        if isinstance(request, peer.HoldWithLog):
+            if len(request.log) > peer.MAX_LOG:
+                raise TooLarge(f"a log of {len(request.log)} bytes; at most {peer.MAX_LOG} are held")
+            await self._bulk.store_log(offer_id, decode(request.log, Envelope))
         if is_reference(envelope) and not await self._bulk.files.hold_result(offer_id, envelope, caller):
             return peer.Kept(member.index, seen_ms=0, signature=None)
         record = encode(ResultRecord(offer_id, request.code, request.result_digest, envelope))

@@ -9,6 +9,7 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import TypeVar
 
 import msgspec
@@ -181,14 +182,22 @@ class Peers:
             raise Unavailable(f"server {server} sent an input that does not match {input_digest.hex()}")
         return envelope, first.result_key
 
-    async def hold(self, server: int, result: ResultRecord) -> peer.Kept:
-        """Send a sealed result for `server` to hold. Return its last answer, which has its signed confirmation."""
+    async def hold(self, server: int, result: ResultRecord, log: bytes = b"") -> peer.Kept:
+        """Send a sealed result and log for `server` to hold. Return its last answer, which has its signed confirmation."""
         offer_id, code, digest, envelope = result.offer_id, result.code, result.result_digest, result.envelope
         data = encode(envelope)
-        for offset in range(0, len(data), peer.CHUNK):
-            chunk = data[offset : offset + peer.CHUNK]
-            request = peer.HoldResult(offer_id, code, digest, envelope.cipher_digest, len(data), offset, chunk)
-            reply = await self._call(server, request, peer.Kept)
+        log = log if len(log) <= peer.MAX_LOG else b""
+        offsets = list(range(0, len(data), peer.CHUNK))
+        if len(data) - offsets[-1] + len(log) > peer.CHUNK:  # the last request needs room for the log
+            offsets.append(len(data) - 1)
+        for offset, end in pairwise([*offsets, len(data)]):
+            fields = offer_id, code, digest, envelope.cipher_digest, len(data), offset, data[offset:end]
+            request = peer.HoldResult(*fields)
+            try:
+                sent = peer.HoldWithLog(*fields, log) if log and end == len(data) else request
+                reply = await self._call(server, sent, peer.Kept)
+            except _UnknownRequest:  # not remembered, so that it gets logs as soon as it is upgraded
+                reply = await self._call(server, request, peer.Kept)
         while reply.signature is None and is_reference(envelope):  # it is still fetching the result's file from us
             await asyncio.sleep(_ASK_AGAIN_S)
             reply = await self._call(server, request, peer.Kept)

@@ -241,7 +241,10 @@ class Runs:
 
         work.stage = "storing"
         work.advance(0, self._member.market.execution.f + 1)
-        if outcome.code is not ResultCode.OK or outcome.log.stderr or outcome.log.peak_memory or outcome.log.cpu_ms:
+        has_news = (
+            outcome.code is not ResultCode.OK or outcome.log.stderr or outcome.log.peak_memory or outcome.log.cpu_ms
+        )
+        if has_news or (duty.offer.runtime and not duty.offer.is_channel):  # its user can then tell that a log is lost
             await self._bulk.store_log(duty.offer_id, await self._runner.seal_log(record, outcome.log))
         output_file = outcome.output_file
         size = len(outcome.sealed_output.ciphertext) + (0 if output_file is None else output_file.manifest.size)

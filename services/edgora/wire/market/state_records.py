@@ -12,7 +12,16 @@ from edgora.wire.encoding.codec import B20, B32, U16, U48, U96
 from edgora.wire.errors import WireError
 from edgora.wire.market.transactions import Advert
 
-__all__ = ["AccountTotals", "ServerTerms", "account_key", "read_record", "server_key", "terms_key"]
+__all__ = [
+    "AccountTotals",
+    "ServerAdmission",
+    "ServerTerms",
+    "account_key",
+    "admission_key",
+    "read_record",
+    "server_key",
+    "terms_key",
+]
 
 R = TypeVar("R", bound=msgspec.Struct)
 
@@ -24,6 +33,11 @@ def server_key(server: int) -> bytes:
 def terms_key(server: int) -> bytes:
     """The key of the server's `terms.Terms`. It has no value if the server's newest advert has no terms."""
     return b"m/o/" + server.to_bytes(2, "big")
+
+
+def admission_key(server: int) -> bytes:
+    """The key of the server's `ServerAdmission`. It has no value until a validator has voted on the server."""
+    return b"m/A/" + server.to_bytes(2, "big")
 
 
 def account_key(ue: bytes) -> bytes:
@@ -59,6 +73,12 @@ class ServerTerms(msgspec.Struct, frozen=True, array_like=True):
         """Return whether the server may get new work."""
         sells = self.advert is not None and self.advert.capacity > 0 and self.advert.until_ms > now_ms
         return sells and self.fit and self.registered and not self.leaving
+
+
+class ServerAdmission(msgspec.Struct, frozen=True, array_like=True):
+    """Whether a quorum has admitted a server to audit."""
+
+    admitted: bool = False
 
 
 class AccountTotals(msgspec.Struct, frozen=True, array_like=True):

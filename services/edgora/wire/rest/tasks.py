@@ -241,6 +241,8 @@ class SealedResult:
     holders: list[int]
     server: int
     """The server that supplied this copy of the result."""
+    log: JweEnvelope | None = None
+    """The sealed log of the run, if this node holds it. No quorum certifies it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,6 +12,7 @@ from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U48
 
 __all__ = [
     "CHUNK",
+    "MAX_LOG",
     "Answer",
     "Attestation",
     "CallBack",
@@ -29,6 +30,7 @@ __all__ = [
     "GetProgress",
     "GetResult",
     "HoldResult",
+    "HoldWithLog",
     "InputAnswer",
     "Kept",
     "Prepared",
@@ -42,6 +44,8 @@ __all__ = [
 
 CHUNK = 1024 * 1024
 """The most bytes of bulk data in one answer or request."""
+MAX_LOG = CHUNK // 2
+"""The largest sealed log that holders keep. A larger one is fetched from its executor."""
 
 
 # ---- requests --------------------------------------------------------------------------------------------------------
@@ -77,6 +81,12 @@ class HoldResult(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unk
     total: U32
     offset: U32
     data: bytes
+
+
+class HoldWithLog(HoldResult, frozen=True, tag=20):
+    """The last HoldResult of a result, with the run's sealed log. Servers up to 0.5 refuse it as undecodable."""
+
+    log: bytes
 
 
 class GetResult(msgspec.Struct, frozen=True, array_like=True, tag=4, forbid_unknown_fields=True):
@@ -141,6 +151,7 @@ _OfFollower = GetDocuments | CallBack | WantHead
 Request = (
     _Push
     | _OfFollower
+    | HoldWithLog
     | (Describe | GetCalls | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress | GetPrepared)
 )
 

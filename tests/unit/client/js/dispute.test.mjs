@@ -72,7 +72,7 @@ test("an input that its source does not forward goes to the next executor, as so
     trust: Object.assign(new Trust(vectors.genesis, vectors.genesis_id), { serverKey: () => wallet.rsaSpki }),
     wallet, nodes: ["one"], standby: [], leaveIfCutOff() {}, countDistinct: (urls) => urls.size, firstNode: "one", responsive: new Set(), preferNext() {}, serverUrl: ({ id }) => `server ${id}`,
     sealedInputs: new Map([[task, { offer: offerOf(offer), envelope, contentKey: key }]]), directUploads: new Set(),
-    getListing: async () => ({ servers: [{ id: 1 }, { id: 2 }] }), uploadQuery: async () => "",
+    getListing: async () => ({ servers: [{ id: 1 }, { id: 2 }] }), isDemoted: () => false, uploadQuery: async () => "",
     askSeveral: async (method, path, accept, options) => [["one", accept(await session.ask(method, path, options ?? {}))]],
     ask: async (method, path, { body, node }) => {
       if (method !== "PUT") return JSON.stringify({ task: state, proofs: { items: [] }, result: null });
@@ -88,4 +88,19 @@ test("an input that its source does not forward goes to the next executor, as so
   assert.equal(sealed.ciphertext, envelope.ciphertext);
   const unwrapped = await crypto.subtle.decrypt({ name: "RSA-OAEP" }, wallet.privateRsaKey, Buffer.from(sealed.recipients[0].encrypted_key, "base64url"));
   assert.deepEqual(new Uint8Array(unwrapped), key);
+});
+
+test("the input of a task for members goes to no stranger, whom a node may call its executor", async () => {
+  const { uploadToExecutor } = await load("tasks/inputs.js");
+  for (const [preferences, admitted, expected] of [[{}, false, 1], [{ servers: "members" }, false, 0], [{ verify: true }, false, 0], [{ verify: true }, true, 1]]) {
+    let uploads = 0;
+    const session = {
+      trust: Object.assign(new Trust(vectors.genesis, vectors.genesis_id), { serverKey: () => wallet.rsaSpki }),
+      wallet, nodes: [], serverUrl: () => "url", isDemoted: () => false, uploadQuery: async () => "", directUploads: new Set(),
+      sealedInputs: new Map([[task, { offer: offerOf(offer), envelope, contentKey: new Uint8Array(32), preferences }]]),
+      getListing: async () => ({ servers: [{ id: 9, admitted }] }), askSeveral: async () => { uploads += 1; },
+    };
+    await uploadToExecutor(session, { id: task, state: "ASSIGNED", executor: 9, reason: { code: "UNAVAILABLE" } }, () => {});
+    assert.equal(uploads, expected);
+  }
 });

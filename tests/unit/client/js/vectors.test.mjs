@@ -12,7 +12,7 @@ const { EdgoraError } = await load("wire/errors.js");
 const { keccak } = await load("wire/hashing.js");
 const { decodeValue } = await load("kernels/calls.js");
 const { sha256, Wallet } = await load("keys/wallet.js");
-const { mostFuel, quoteOrders } = await load("account/orders.js");
+const { afterFailureOf, mostFuel, quoteOrders } = await load("account/orders.js");
 const { describeStrip, mergeStrips, chooseStrips, writeRaster } = await load("kernels/images.js");
 const { prepareOffer } = await load("tasks/offers.js");
 const { proofDocument } = await load("tasks/proofs.js");
@@ -20,7 +20,7 @@ const { sealContext, openSealed, openResult, decodeEnvelope, saltedDigest, seal 
 const { Session } = await load("account/session.js");
 const { decode, encode } = await load("wire/shapes.js");
 const { Trust, offerBody, offerOf } = await load("keys/trust.js");
-const { AT_SOURCE, Offer, TaskPayload, Tx, Voucher } = await load("wire/structures.js");
+const { AT_SOURCE, MEMBERS, Offer, TaskPayload, Tx, Voucher } = await load("wire/structures.js");
 const { readRequest, prepareOrders } = await load("kernels/request.js");
 const { fileCipher, packManifest } = await load("files/chunks.js");
 const { rungAbove } = await load("programs/ladder.js");
@@ -246,9 +246,24 @@ test("a verified task is bound to a validator where the rules could give it to a
     return [source, Boolean(flags & AT_SOURCE), long.finePrice];
   };
   assert.deepEqual(await placed(sessionWithStranger(3), true), [0, true, 20]);
-  assert.deepEqual(await placed(sessionWithStranger(3), false), [4, false, 17]);
+  assert.deepEqual(await placed(sessionWithStranger(3), false), [4, false, 18]);
   assert.deepEqual(await placed(sessionWithStranger(3, false), true), [0, false, 18]);
-  assert.deepEqual(await placed(sessionWithStranger(4), true), [4, false, 18]);
+  assert.deepEqual(await placed(sessionWithStranger(4), true), [0, false, 18]);
+});
+
+test("a stranger gets no task for members, no repeat of its own failure, and unless it is named no input", async () => {
+  const order = { module: new Uint8Array(), plaintext: new Uint8Array(1), fuelLimit: 1e6, outputOctets: 1, memoryPages: 1 };
+  const placed = async (session, wishes) => {
+    const { offer: { source, flags } } = await prepareOffer(session, order, wishes, () => {}, 0, true, false, {});
+    return [source, flags & (AT_SOURCE | MEMBERS)];
+  };
+  const session = sessionWithStranger(7);
+  assert.deepEqual(await placed(session, { servers: "members" }), [0, MEMBERS]);
+  assert.deepEqual(await placed(sessionWithStranger(6), { servers: "members", maxPrice: 0.018 }), [2, AT_SOURCE]);
+  await assert.rejects(placed(sessionWithStranger(3), { servers: "members" }), { field: "servers" });
+  assert.deepEqual(await placed(session, await afterFailureOf(session, order, {}, 4)), [0, MEMBERS]);
+  for (const server of (await session.getListing()).servers.slice(0, 4)) Object.assign(server, { tasks: 9, last: server.id === 0 });
+  assert.deepEqual(await placed({ ...session, nodes: ["proxy"] }, {}), [1, 0]);
 });
 
 test("a plan's second attempt fits into its deadline", async () => {
@@ -261,7 +276,7 @@ test("a plan's second attempt fits into its deadline", async () => {
 test("a server that is away has no room for a task", async () => {
   const seller = (id, live, credit) => ({ id, live, credit, advert: { speed: 1e8, capacity: 1e9 } });
   const servers = [seller(0, true, 1e6), seller(1, true, 1e6), seller(2, false, 1e9)];
-  assert.equal(await mostFuel({ getListing: async () => ({ info: vectors.info, servers }) }), 1e6);
+  assert.equal(await mostFuel({ trust, getListing: async () => ({ info: vectors.info, servers }) }), 1e6);
 });
 
 test("what JavaScript makes is left for Python to read", async () => {

@@ -82,13 +82,22 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
             deliveries.wait_for_delivery(offer_id, timeout_ms, attested=attested), request.receive
         )
 
-    @routes.get("/tasks/{id}/log", responses=errors(404))
-    async def get_log(id: Hash) -> rest.JweEnvelope:
-        """The log of the task's run on this server, sealed to the task's owner: end reason, exit status and stderr."""
-        log = await bulk.read_log(resources.unhex(id, "id"))
-        if log is None:
-            raise NotFound("no run of this task left a log on this server", field="id", fix="ask its executor")
-        return log.to_jwe()
+    @routes.get(
+        "/tasks/{id}/log",
+        response_model=rest.JweEnvelope,
+        responses={204: {"description": "with `relay`: the executor says that the run left no log"}, **errors(404)},
+    )
+    async def get_log(id: Hash, *, relay: bool = False) -> rest.JweEnvelope | Response:
+        """The log of the task's run, sealed to the task's owner: end reason, exit status and stderr.
+
+        The executor and the holders of the result have it. With `relay`, any other node fetches it from them.
+        """
+        offer_id = resources.unhex(id, "id")
+        if (log := await bulk.read_log(offer_id)) is not None:
+            return log.to_jwe()
+        if not relay:
+            raise NotFound("this server has no log of this task", field="id", fix="ask with relay=true")
+        return await deliveries.relayed_log(member.follower.archive.task(offer_id)) or Response(status_code=204)
 
     @routes.put(
         "/modules/{digest}",
