@@ -1,6 +1,7 @@
 """Checks that each of a series of calls succeeds in bounded time, beside any number of faulty sellers that undercut."""
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Mapping
 from itertools import product
 from typing import NamedTuple
@@ -80,7 +81,12 @@ class _Runner(EchoRunner):
 
 def check_series(case: SeriesCase, seed: int, version: int) -> str | None:
     """Return what went wrong with the first call that failed or took too long, or None."""
-    return run_in_virtual_time(_call_in_turn(case, seed, version))
+    level = logging.root.manager.disable
+    logging.disable()  # the nodes would report each staged fault
+    try:
+        return run_in_virtual_time(_call_in_turn(case, seed, version))
+    finally:
+        logging.disable(level)
 
 
 async def _call_in_turn(case: SeriesCase, seed: int, version: int) -> str | None:

@@ -301,7 +301,7 @@ class Execution:
         seen = self._as_open(task, long=long)
         if shunned := self.convicted_strangers():
             seen = self._preferably_without(seen, shunned)
-        if self.rules.standings and task.reopened and not all(map(self.counts, task.excluded)):
+        if self.rules.standings and task.reopened:  # this is its last attempt
             seen = self._preferably_without(seen, [server.id for server in self.live() if not self.counts(server.id)])
         return seen
 
@@ -316,11 +316,15 @@ class Execution:
         ]
 
     def _preferably_without(self, task: OpenTask, servers: list[int]) -> OpenTask:
-        """Exclude these servers from a task, unless no other can run it at its price."""
-        excluded, sellers = {*task.excluded, *servers}, {seller.id: seller for seller in self.sellers()}
-        others = (seller for seller in sellers.values() if seller.id not in excluded)
-        if any(pair_value(task, seller, sellers.get(task.source)) >= 0 for seller in others):
-            return replace(task, excluded=tuple(sorted(excluded)))
+        """Exclude these servers from a task, unless no other would take it even when idle."""
+        narrow = replace(task, excluded=tuple(sorted({*task.excluded, *servers})))
+        sellers = {seller.id: seller for seller in self.sellers()}
+        source, closes_ms = sellers.get(task.source), self.now_ms + self.params.proposal_ms
+        for seller in sellers.values():
+            room = min(seller.capacity, seller.credit)
+            fits = pair_ok(narrow, seller, source, now_ms=closes_ms, slack_ms=self.params.slack_ms, room=room)
+            if fits and pair_value(task, seller, source) >= 0:
+                return narrow
         return task
 
     def _as_open(self, task: Task, *, long: bool) -> OpenTask:

@@ -517,6 +517,8 @@ class Turn(_Record, frozen=True):
     """When an account that still has OPEN tasks was last served (since rules version 7)."""
 
     order: U64
+    skipped: U16 = 0
+    """In a long queue, how many tasks after its first are passed over, because no server wanted them."""
 
 
 class Sweep(_Record, frozen=True):

@@ -296,10 +296,15 @@ class State:
         if begins_or_ends:
             self._set_expiries()
 
-    def send_to_back(self, ue: bytes) -> None:
+    def send_to_back(self, ue: bytes, skipped: int | None = None) -> None:
         """Put an account behind all that wait now, if it has OPEN tasks."""
         if ue in self.open_of:
-            self._put_turn(ue, records.Turn(self.next_order()))
+            self._put_turn(ue, records.Turn(self.next_order(), self.skipped_of(ue) if skipped is None else skipped))
+
+    def skipped_of(self, ue: bytes) -> int:
+        """`Turn.skipped` of an account with OPEN tasks. Past the end of its tasks, it begins again."""
+        turn = self._turns.get(ue)
+        return turn.skipped if turn and self.sweep and turn.skipped + 1 < self.open_of[ue] else 0
 
     def forget_turn(self, ue: bytes) -> None:
         """Delete the turn of an account, if it has no OPEN task any more."""

@@ -231,6 +231,8 @@ def assign(execution: Execution, task: Task, executor: int, round_: int, weight:
     done_by_ms = execution.now_ms + expected_ms + times.OPEN_MS * task.offer.is_channel
     if execution.rules.timed_runs:
         run = _new_run(execution, task.offer, server, done_by_ms)
+        if execution.rules.standings and not (execution.counts(executor) or task.reopened):
+            run = _with_time_for_a_member(execution, task, server, run)
         done_by_ms = run.excused_ms
         task = with_run(task, run if run.cores else replace(run, excused_ms=0))
     file_by_ms = 0 if task.reopened else done_by_ms + params.slack_ms + params.file_ms
@@ -253,6 +255,17 @@ def assign(execution: Execution, task: Task, executor: int, round_: int, weight:
     closes_ms = task.offer.deadline_ms + params.file_ms
     due_ms = min(file_by_ms or closes_ms, closes_ms)
     execution.emit(events.TaskAssigned(task.offer_id, executor, round_, expected_ms, due_ms, weight))
+
+
+def _with_time_for_a_member(execution: Execution, task: Task, stranger: Server, run: RunRecord) -> RunRecord:
+    """Cut the time of a stranger with a very slow advert to half of what is left, so that another can still take over."""
+    members = [seller for seller in execution.sellers() if execution.counts(seller.id)]
+    own_ms = standing.excused_ms(task.offer, execution.as_seller(stranger))
+    excess_ms = own_ms - standing.most_excused_ms(task.offer, members)
+    if excess_ms <= 0 or not can_reassign(execution, task, stranger.id):
+        return run
+    half_ms = (execution.now_ms + task.offer.deadline_ms) // 2
+    return replace(run, excused_ms=min(run.excused_ms, max(half_ms, run.excused_ms - excess_ms)))
 
 
 def _new_run(execution: Execution, offer: Offer, server: Server, expected_at_ms: int) -> RunRecord:

@@ -57,7 +57,7 @@ class _Room:
 
 
 class _Queue:
-    """The `waiting` offers that have been OPEN since `opened_by_ms` or longer, beside the room of each of the `sellers`.
+    """The offers that have been OPEN since `opened_by_ms` or longer, beside the room of each of the `sellers`.
 
     If there is such a pack, all tasks count, because even the youngest keeps it waiting.
     """
@@ -69,7 +69,6 @@ class _Queue:
         sellers: Sequence[LiveServer],
         opening_ms: int,
         opened_by_ms: int,
-        waiting: Sequence[Task],
     ) -> None:
         self._execution, self._placements, self._sellers = execution, placements, sellers
         self._start_ms = opening_ms + execution.params.proposal_ms + execution.params.slack_ms
@@ -77,6 +76,8 @@ class _Queue:
         self._packs_of, state = Counter[bytes](), execution.state
         for offer_id in state.assigned:
             self._count_running(state.tasks[offer_id])
+        front = [state.tasks[offer_id] for _, offer_id in state.open[: sweeps.most_misses(execution)]]
+        waiting = [*front, *(task for task in sweeps.further_tasks(execution) if task.order > front[-1].order)]
         self._packs = [task for task in waiting if task.offer.is_channel and task.opened_ms <= opened_by_ms]
         for task in waiting:
             if not task.offer.is_channel and (self._packs or task.opened_ms <= opened_by_ms):
@@ -128,9 +129,7 @@ def in_turns(
     """
     if not execution.state.open_packs:
         return {}
-    front = [execution.state.tasks[offer_id] for _, offer_id in execution.state.open[: sweeps.most_misses(execution)]]
-    waiting = [*front, *(task for task in sweeps.further_tasks(execution) if task.order > front[-1].order)]
-    queue, chosen = _Queue(execution, placements, sellers, opening_ms, execution.now_ms, waiting), {}
+    queue, chosen = _Queue(execution, placements, sellers, opening_ms, execution.now_ms), {}
     by_id, lightest = {seller.id: seller for seller in sellers}, {s.id: rules.slot_weight(s) for s in sellers}
     for task in queue.packs():
         takers = [seller for seller in queue.takers(task) if lightest[seller.id] <= queue.rooms[seller.id].free]
@@ -147,9 +146,13 @@ def in_turns(
 def nearest_first(
     execution: Execution, pack: OpenTask, takers: Sequence[LiveServer], source: LiveServer | None
 ) -> list[LiveServer]:
-    return sorted(
-        takers, key=lambda s: (s is not source, _is_troubled(execution, pack, s.id), -rules.pair_value(pack, s, source))
-    )
+    def rank(seller: LiveServer) -> tuple[bool, bool, bool, int]:
+        # A user must reach a pack's server, and a stranger could close each pack for free.
+        is_stranger = execution.rules.standings and not execution.counts(seller.id)
+        is_troubled = _is_troubled(execution, pack, seller.id)
+        return seller is not source, is_troubled, is_stranger, -rules.pair_value(pack, seller, source)
+
+    return sorted(takers, key=rank)
 
 
 def _is_troubled(execution: Execution, pack: OpenTask, server: int) -> bool:
@@ -174,8 +177,7 @@ def wanted_room(
     if not execution.state.open or all(seller.id != server for seller in sellers):
         return WantedRoom(0, 0)
     placements.drop_if_stale(execution, sellers)
-    waiting = [execution.state.tasks[offer_id] for _, offer_id in execution.state.open]
-    queue = _Queue(execution, placements, sellers, now_ms, now_ms - waited_ms, waiting)
+    queue = _Queue(execution, placements, sellers, now_ms, now_ms - waited_ms)
     room = queue.rooms[server]
     for_tasks = max(0, room.waiting - room.free) if room.waiting else 0
     beyond_share = max(0, min(for_tasks, room.of_packs - room.for_packs))

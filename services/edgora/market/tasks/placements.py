@@ -30,9 +30,8 @@ class PlacementCache:
             tuple(state.terms.values()),
             tuple(state.terms.ordered()),
             execution.engines(),
-            execution.convicted_strangers(),
-            state.validator_set,
-            tuple(state.admissions.values()),  # a task may name a server that is not live
+            # Whether a task can do without these follows from the time, and from the others' sizes.
+            (convicted := execution.convicted_strangers()) and (convicted, execution.now_ms, tuple(sellers)),
             *state.bans.ordered(),
         )
         if cache_key != self._cache_key or len(self._cache) > 2 * len(execution.state.open) + 64:
@@ -43,7 +42,8 @@ class PlacementCache:
     ) -> tuple[tuple[int, int], ...]:
         """Return (index in `sellers`, milliseconds needed) for each server that could take the task."""
         cached = self._cache.get(task.offer_id)
-        if cached is not None and cached[0] is task:  # records are immutable, so the task has not changed
+        # Records are immutable, so the task has not changed. A reopened one's servers also depend on the time.
+        if cached is not None and cached[0] is task and not (task.reopened and execution.rules.standings):
             return cached[2]
         open_task = execution.as_open(task)
         source = next((seller for seller in sellers if seller.id == open_task.source), None)

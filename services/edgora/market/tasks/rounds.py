@@ -94,7 +94,8 @@ def placeable(
                 return placements.open_task(task)
         return None
 
-    return _in_order_of_arrival(execution, if_it_fits, most), sellers
+    # Each task of a round costs its block a row, so a long queue fills a round no more than a short one can.
+    return _in_order_of_arrival(execution, if_it_fits, min(most, 2 * sweeps.most_misses(execution))), sellers
 
 
 def _in_order_of_arrival(
@@ -193,13 +194,17 @@ def _next_instance(execution: Execution, placement_cache: PlacementCache) -> Rou
     head = (state.meta.round + 1, execution.now_ms + params.proposal_ms, params.slack_ms)
     if not any(isinstance(task, LongOpenTask) for task in tasks):
         return RoundInstance(*head, tuple(tasks), tuple(sellers))
-    long_tasks = tuple(
-        task
-        if isinstance(task, LongOpenTask)
-        else cast(LongOpenTask, execution.as_open(state.tasks[task.offer_id], long=True))
-        for task in tasks
-    )
+    long_tasks = tuple(_as_long(execution, task) for task in tasks)
     return LongInstance(*head, long_tasks, tuple(map(execution.as_long_seller, sellers)))
+
+
+def _as_long(execution: Execution, task: OpenTask) -> LongOpenTask:
+    if isinstance(task, LongOpenTask):
+        return task
+    long = cast(LongOpenTask, execution.as_open(execution.state.tasks[task.offer_id], long=True))
+    return (
+        replace(long, excluded=tuple(sorted({*long.excluded, *task.excluded}))) if execution.rules.standings else long
+    )
 
 
 def next_opening_ms(execution: Execution, placements: PlacementCache) -> int | None:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from edgora.market.model import rules
 from edgora.market.model.execution import Execution
 from edgora.market.tasks.absence import is_unreached
-from edgora.market.tasks.standing import is_last
+from edgora.market.tasks.standing import excused_ms, is_last, most_excused_ms
 from edgora.wire.market import times
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.market.transactions import LiveServer, OpenTask
@@ -25,8 +25,6 @@ _SPREAD_PERCENT, _SPREAD_MS = 150, 20
 """So much later still counts as equally soon, because alike hosts do not measure exactly the same speed."""
 _TROUBLE_FACTOR, _TROUBLE_MS = 2, 5_000
 """What is assumed of a server that is not reached, or has just failed a task of this user from this source."""
-_EXCUSED_FACTOR, _EXCUSED_MS = 2, 10_000
-"""How much longer than a member a stranger may be allowed to take."""
 
 
 def narrowed(execution: Execution, tasks: Sequence[OpenTask], sellers: Sequence[LiveServer]) -> list[OpenTask]:
@@ -100,15 +98,11 @@ class Loads:
         return sorted((s for s in takers if ends_ms[s.id] <= latest_ms), key=lambda seller: -values[seller.id])
 
     def _without_slow_strangers(self, task: OpenTask, takers: Sequence[LiveServer]) -> Sequence[LiveServer]:
-        def excused_ms(seller: LiveServer) -> int:
-            allowed_ms = times.allowed_ms(task.fuel_limit, task.run_ms, 0, seller, seller.cores)
-            return allowed_ms + times.transfer_ms(task.output_octets, seller.uplink)
-
         if not self._strangers:
             return takers
         members = (seller for seller in self._sellers.values() if seller.id not in self._strangers)
-        most_ms = _EXCUSED_FACTOR * max(map(excused_ms, members), default=0) + _EXCUSED_MS
-        return [seller for seller in takers if excused_ms(seller) <= most_ms]
+        most_ms = most_excused_ms(task, members)
+        return [seller for seller in takers if excused_ms(task, seller) <= most_ms]
 
     def add(self, task: OpenTask, seller: LiveServer, *, is_pack: bool = False) -> None:
         self.rooms[seller.id] -= rules.pair_weight(task, seller)

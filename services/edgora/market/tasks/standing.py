@@ -8,14 +8,26 @@ A stranger could come back with a new key. So the strangers that have not yet pr
 which the faults of all strangers lower.
 """
 
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
 from edgora.market.model.execution import BAN_MS, Execution
 from edgora.market.model.records import FirstPay, Standing, Task
 from edgora.market.tasks import standstills
-from edgora.wire.market.transactions import Reason
+from edgora.wire.market import times
+from edgora.wire.market.transactions import LiveServer, Offer, OpenTask, Reason
 
-__all__ = ["avoid_for_user", "count_fault", "count_silence", "is_last", "note_pay", "why_last"]
+__all__ = [
+    "avoid_for_user",
+    "count_fault",
+    "count_silence",
+    "excused_ms",
+    "is_last",
+    "most_excused_ms",
+    "note_pay",
+    "why_last",
+]
 
 _MINUTE_MS, _HOUR_MS, _DAY_MS = 60_000, 3_600_000, 86_400_000
 _FIRST_PERIOD_MS = {"ABSENT": _MINUTE_MS // 2, "LATE": _MINUTE_MS, "LOST_AUDIT": _HOUR_MS}
@@ -24,6 +36,7 @@ _FORGET_MS = 6 * _HOUR_MS
 """One fault is forgotten for each such time in which a server is not last."""
 _PROVING_MS = 10 * _MINUTE_MS
 """A stranger is spared the faults that others commit this long after its first paid result, or later."""
+_EXCUSED_FACTOR, _EXCUSED_MS = 2, 10_000
 
 
 def _lowered(before: Standing | None, cause: str, now_ms: int, began_ms: int, most_ms: int) -> Standing:
@@ -53,7 +66,7 @@ def count_silence(execution: Execution, task: Task) -> None:
     if not standstills.excuses(execution, task):
         avoid_for_user(execution, task)
         # A user's near deadline or early CANCEL can bring a timeout while the server still compiles or sends.
-        if execution.now_ms > max(task.run.excused_ms, task.assigned_ms + task.expected_ms):
+        if execution.now_ms > (task.run.excused_ms or task.assigned_ms + task.expected_ms):
             count_fault(execution, task.executor, "LATE", task.assigned_ms)
 
 
@@ -63,6 +76,17 @@ def avoid_for_user(execution: Execution, task: Task) -> None:
     if execution.rules.standings and not execution.counts(task.executor):
         execution.state.put_ban(task.offer.source, task.executor, execution.now_ms + BAN_MS)
         execution.state.add_ban_cause(task.offer.source, task.executor, task.offer.ue)
+
+
+def excused_ms(task: OpenTask | Offer, seller: LiveServer) -> int:
+    """How long a server's advert allows it to run a task and send its result."""
+    allowed_ms = times.allowed_ms(task.fuel_limit, task.run_ms, 0, seller, seller.cores)
+    return allowed_ms + times.transfer_ms(task.output_octets, seller.uplink)
+
+
+def most_excused_ms(task: OpenTask | Offer, members: Iterable[LiveServer]) -> int:
+    """The most of that which is plausible for a stranger. It writes its own advert, and so its own excuse."""
+    return _EXCUSED_FACTOR * max((excused_ms(task, member) for member in members), default=0) + _EXCUSED_MS
 
 
 def note_pay(execution: Execution, server: int) -> None:

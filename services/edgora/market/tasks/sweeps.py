@@ -60,7 +60,9 @@ def advance(execution: Execution, *, has_searched: bool) -> None:
     state = execution.state
     if (sweep := state.sweep) is None:
         return
-    position, new_from, left = sweep.position, sweep.new_from, len(state.open) if execution.events else sweep.left
+    has_recovery = any(state.meta.time_ms < each.until_ms <= execution.now_ms for each in state.standings.values())
+    left = len(state.open) if execution.events or has_recovery else sweep.left
+    position, new_from = sweep.position, sweep.new_from
     if all(room_of(seller) < max(1, slot_weight(seller)) for seller in execution.sellers()):
         left = 0
     if has_searched:

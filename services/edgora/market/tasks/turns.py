@@ -48,7 +48,7 @@ def next_tasks(
 
 
 def pass_over_unwanted(execution: Execution, placements: PlacementCache) -> None:
-    """In a long queue, send accounts from the front to the back if no server would take their next task even when idle.
+    """In a long queue, send accounts from the front to the back if no server would take their next tasks even when idle.
 
     Such offers are free. They would stay at the front until they expire, and the search would reach no other's turn.
     """
@@ -58,8 +58,9 @@ def pass_over_unwanted(execution: Execution, placements: PlacementCache) -> None
     placements.drop_if_stale(execution, sellers)
     line = _Line(execution, placements, sellers, execution.now_ms)
     for _, ue in state.queues.line[: sweeps.most_misses(execution)]:
-        if not line.is_wanted(state.tasks[state.queues.tasks[ue][0][-1]]):
-            state.send_to_back(ue)
+        queue, skipped = state.queues.tasks[ue], state.skipped_of(ue)
+        if not any(line.is_wanted(state.tasks[entry[-1]]) for entry in (queue[0], *queue[skipped + 1 : skipped + 2])):
+            state.send_to_back(ue, skipped + 1)
 
 
 class _Line:
@@ -123,7 +124,7 @@ class _Line:
             if state.sweep is not None and misses[ue] == _MISSES_PER_ACCOUNT:
                 self.is_scarce = True
             elif place + 1 < len(queues.tasks[ue]):
-                heappush(heads, head(ue, place + 1, since))
+                heappush(heads, head(ue, (place or state.skipped_of(ue)) + 1, since))
         self.is_scarce |= bool(heads)
 
     def _takers(self, task: Task) -> list[LiveServer]:

@@ -2,6 +2,7 @@
 
 import cProfile
 import random
+from itertools import product
 
 import pytest
 
@@ -22,7 +23,7 @@ def calls_of(execute):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("waiting", "prefer"), [(100, ""), (300, "own")])
+@pytest.mark.parametrize(("waiting", "prefer"), list(product((50, 200), ("", "own"))))
 def test_ten_times_the_waiting_tasks_cost_a_block_at_most_twice_as_much(waiting, prefer):
     short, long = (BusyMarket(count, servers=12, prefer=prefer) for count in (waiting, 10 * waiting))
     assert len(list(long.market.tasks(TaskState.OPEN))) == 10 * waiting
@@ -57,6 +58,16 @@ def test_accounts_with_unwanted_offers_do_not_take_the_others_turns(w):
     flood = [w.submit(w.ue, memory_pages=QUARTER) for _ in range(20)]
     modest = w.submit(w.funded_ue(), memory_pages=QUARTER)
     for task in flood[:2]:
+        w.file(task, fuel_used=M)
+    assert w.running(modest) == [True]
+
+
+def test_an_accounts_unwanted_offers_do_not_hide_its_other_tasks(w):
+    flood, user = [w.submit(w.ue, memory_pages=QUARTER) for _ in range(30)], w.funded_ue()
+    for _ in range(3):
+        w.submit(user, **UNWANTED)
+    modest = w.submit(user, memory_pages=QUARTER)
+    for task in flood[:3]:
         w.file(task, fuel_used=M)
     assert w.running(modest) == [True]
 

@@ -83,6 +83,28 @@ def test_a_seller_cannot_win_tasks_with_an_advert_that_excuses_a_long_silence(w)
     assert w.place(fuel_limit=10**9) == 5
 
 
+def test_such_a_seller_cannot_keep_what_overflows_until_its_deadline(w):
+    w.sell(4, 5, fine_ask=10, cores=10)
+    busy = [(w.place(**LONG, flags=0), w.id) for _ in range(4)]
+    assert w.place(**LONG) == 4
+    for _, task in busy:
+        w.file(task)
+    w.run_until(lambda: w.task(w.id).executor in range(4))
+    assert w.last()[4] == "LAST_LATE"
+
+
+def test_a_tasks_last_attempt_goes_to_a_seller_only_if_no_member_can_hold_it(w):
+    w.sell(1, fine_ask=1)
+    assert w.place() == 1
+    for validator in 0, 2:
+        w.accepted(w.seller(validator).key, Kind.ABSENT, Absent(1))
+    assert w.until_state(w.id, TaskState.ASSIGNED).executor in {0, 2, 3}
+    w.ends()
+    w.sell(capacity=10**9)
+    assert w.place(**LONG) == 4
+    w.run_until(lambda: w.task(w.id).executor == 5)
+
+
 def test_last_is_not_excluded(w):
     w.hang()
     assert [w.place(**LONG) >= 4 for _ in range(5)] == [False] * 4 + [True]
