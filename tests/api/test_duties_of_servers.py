@@ -111,6 +111,9 @@ async def test_a_run_that_fails_tells_its_owner_why_and_nobody_else(platform: Pl
         if server not in {executor, *(await client.get(f"/v1/tasks/{task}/result")).json()["holders"]}:
             assert answer.status_code == 404
             answer = await client.get(f"/v1/tasks/{task}/log?relay=true")
+        if server != executor:
+            assert answer.json()["tag"] == (await platform.clients[executor].get(f"/v1/tasks/{task}/log")).json()["tag"]
+            continue
         envelope = Envelope.from_jwe(msgspec.json.decode(answer.content, type=rest.JweEnvelope))
         log = open_sealed(envelope, ue.sealing, context_of(platform.genesis, draft.offer), None).plaintext
         assert RunLog.unpack(log) == RunLog("trap", 3, b"cannot use the plain input")

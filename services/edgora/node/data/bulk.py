@@ -19,7 +19,7 @@ from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.peers import Peers
 from edgora.node.data.quota import Owner
-from edgora.node.data.records import InputRecord, ResultRecord, misfit
+from edgora.node.data.records import InputRecord, ResultRecord, bare_log, misfit
 from edgora.node.data.storage import Storage
 from edgora.node.data.task_files import TaskFiles
 from edgora.node.limits.threads import MAX_INLINE_OCTETS, to_thread_if_large
@@ -327,8 +327,8 @@ class Bulk:
     async def _hold(self, server: int, result: ResultRecord) -> HeldPart:
         """Have a server hold a result. Raises Unavailable for a confirmation that would cost us the task."""
         member = self._member
-        log = await self.get(StorageArea.LOGS, result.offer_id)
-        reply = await self._peers.hold(server, result, log or b"")
+        log = await self.read_log(result.offer_id)
+        reply = await self._peers.hold(server, result, b"" if log is None else bare_log(log))
         signature, holder, task = (
             reply.signature or b"",
             member.market.server(server),

@@ -21,7 +21,7 @@ from edgora.node.data.call_backs import CallBacks
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.directory import Directory
 from edgora.node.data.peers import MAX_SEALED_RESULT, decode_request
-from edgora.node.data.records import InputRecord, ResultRecord
+from edgora.node.data.records import InputRecord, ResultRecord, held_log
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
@@ -213,7 +213,7 @@ class PeerAnswers:
         if isinstance(request, peer.HoldWithLog):
             if len(request.log) > peer.MAX_LOG:
                 raise TooLarge(f"a log of {len(request.log)} bytes; at most {peer.MAX_LOG} are held")
-            await self._bulk.store_log(offer_id, decode(request.log, Envelope))
+            await self._bulk.store_log(offer_id, held_log(request.log, envelope))
         if is_reference(envelope) and not await self._bulk.files.hold_result(offer_id, envelope, caller):
             return peer.Kept(member.index, seen_ms=0, signature=None)
         record = encode(ResultRecord(offer_id, request.code, request.result_digest, envelope))

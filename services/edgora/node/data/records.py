@@ -10,11 +10,11 @@ from edgora.crypto.seal import Context, Envelope
 from edgora.crypto.sign import SigningKey
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.consortium.key_document import ServerMetadata
-from edgora.wire.encoding.codec import B32, U8
+from edgora.wire.encoding.codec import B32, U8, decode, encode
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import AnyOffer, Offer
 
-__all__ = ["InputRecord", "NodeKeys", "ResultRecord", "context_of", "misfit"]
+__all__ = ["InputRecord", "NodeKeys", "ResultRecord", "bare_log", "context_of", "held_log", "misfit"]
 
 
 class InputRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -81,6 +81,18 @@ class NodeKeys:
 def context_of(genesis: Genesis, offer: Offer) -> Context:
     """Return the context that a task's envelopes are bound to as associated data."""
     return Context(genesis.chain_id, genesis.id, offer.ue, offer.nonce, offer.module_digest)
+
+
+def bare_log(log: Envelope) -> bytes:
+    """Return what a holder needs of a sealed log. Users open its copy only with the derived key, never a wrapped one."""
+    return encode((log.iv, log.ciphertext, log.tag))
+
+
+def held_log(bare: bytes, result: Envelope) -> Envelope:
+    """Return the envelope of a `bare_log`, with zeros for its wrapped key. Raises WireError."""
+    owner = result.recipients[0]
+    without_key = msgspec.structs.replace(owner, wrapped=bytes(len(owner.wrapped)))
+    return Envelope(result.aad, *decode(bare, tuple[bytes, bytes, bytes]), (without_key,))
 
 
 def misfit(genesis: Genesis, record: InputRecord) -> str:

@@ -87,6 +87,7 @@ class HoldWithLog(HoldResult, frozen=True, tag=20):
     """The last HoldResult of a result, with the run's sealed log. Servers up to 0.5 refuse it as undecodable."""
 
     log: bytes
+    """From `records.bare_log`: its IV, ciphertext and tag."""
 
 
 class GetResult(msgspec.Struct, frozen=True, array_like=True, tag=4, forbid_unknown_fields=True):

@@ -91,6 +91,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         """The log of the task's run, sealed to the task's owner: end reason, exit status and stderr.
 
         The executor and the holders of the result have it. With `relay`, any other node fetches it from them.
+        A holder's copy has no wrapped key, and opens only with the key that follows from the input's.
         """
         offer_id = resources.unhex(id, "id")
         if (log := await bulk.read_log(offer_id)) is not None:
