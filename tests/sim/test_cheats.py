@@ -100,6 +100,14 @@ def test_auditors_that_take_any_result_key_let_a_liar_escape(monkeypatch: pytest
     assert (finding.property, finding.deviations) == ("gain", ("run:made-up", "audit-input:rubbish-result-key"))
 
 
+def test_a_stranger_gets_a_key_if_nobody_checks_who_asks(monkeypatch: pytest.MonkeyPatch) -> None:
+    for check in "client.tasks.inputs.may_read", "market.duties.may_fetch_input":
+        monkeypatch.setattr(f"edgora.{check}", lambda *_, **__: True)
+    cheats = "lure:to-stranger", "pry:asked"
+    findings = search([Plan("stranger-members", [(), *map(case_of, cheats)], version=6)]).findings
+    assert [(each.property, *each.deviations) for each in findings] == [("secret", cheat) for cheat in cheats]
+
+
 def test_under_version_3_strangers_fine_an_honest_server() -> None:
     plans = [Plan(scene, [case_of("audit:made-up")], version=3) for scene in ("honest", "honest-apart")]
     found = {(finding.scene, finding.property): finding for finding in search(plans, jobs=2).findings}

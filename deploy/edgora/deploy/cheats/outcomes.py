@@ -86,6 +86,8 @@ class Outcome:
     story: Sequence[str] = ()
     restart_differences: Sequence[str] = ()
     """The blocks that a market executed differently if it was restored from a snapshot just before."""
+    forbidden_readers: frozenset[int] = frozenset()
+    """The servers outside the user's limit that can decrypt an input, and so its files and its result."""
 
     @property
     def executor(self) -> int | None:

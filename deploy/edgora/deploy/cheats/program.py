@@ -73,12 +73,13 @@ UNRUNNABLE = "unrunnable"
 
 def program(
     kind: str,
-    source: int,
+    source: int | None,
     deadline_s: float | None,
     *,
     verify: bool,
     for_channel: bool = False,
     is_native: bool = False,
+    for_members: bool = False,
 ) -> Program:
     """Return a program with an input, a file and a module of its own, which at first only the source has."""
     fuel = PACK_FUEL if for_channel else FUEL_LIMIT
@@ -92,6 +93,7 @@ def program(
         output_bytes=16_384 if for_channel else 1_024,
         deadline=deadline_s,
         verify=verify,
+        servers="members" if for_members else None,
         source=None if for_channel else source,  # it is the nearest, and a channel must be free to leave it
     )
     made.attach([LocalFile.pack({"data": _FILE})])

@@ -6,6 +6,7 @@ user    No user that keeps to the rules pays more than it signed, twice, or for 
 turn    Users that hold room and pay little keep no other user waiting for more than ten seconds.
 pay     Unless an accident happens, an honest server is paid for the packs that it has served, and is never late.
 audit   A sampled audit earns more than it costs.
+secret  Nobody outside a user's limit can decrypt.
 end     Every task ends, and all that is owed is paid.
 restart A market that is restored from its snapshot executes each block like one that never stopped.
 """
@@ -85,6 +86,8 @@ def violations(scene: Scene, case: Case, outcome: Outcome) -> Iterator[tuple[str
         yield "end", "a task or a payment is still open after an hour"
     if outcome.restart_differences:
         yield "restart", outcome.restart_differences[0]
+    if outcome.forbidden_readers:
+        yield "secret", f"server {min(outcome.forbidden_readers)} can decrypt an input that is for members only"
     for server, wei in sorted(outcome.fined.items()):
         if server not in outcome.deviants and wei:
             who = (

@@ -29,6 +29,14 @@ class Scene(NamedTuple):
     """Whether the program runs in an environment. All servers list it, and no stranger gets it."""
     is_shared: bool = False
     """Whether the servers differ in size, other users are there, and a user without a channel has two tasks."""
+    for_members: bool = False
+    """Whether the user sets `servers="members"`."""
+    named: int | None = None
+    """A stranger that the user lists first, although its limit rules that out as the source."""
+
+    @property
+    def excludes_strangers(self) -> bool:
+        return self.verify or self.for_members
 
     @property
     def tasks(self) -> int:
@@ -48,9 +56,16 @@ _ROLES = {
 }
 """Source and executor, named for the faulty one among them."""
 
+
+def _within_limit(scene: Scene) -> Scene:
+    """Replace a source that the user's limit rules out with validator 0, which the client then picks."""
+    is_ruled_out = scene.excludes_strangers and scene.source >= VALIDATORS
+    return scene._replace(source=0, named=scene.source) if is_ruled_out else scene
+
+
 SCENES: Mapping[str, Scene] = (
     {
-        prefix + name + suffix: Scene(source, executor, verify, is_native=bool(prefix))
+        prefix + name + suffix: _within_limit(Scene(source, executor, verify, is_native=bool(prefix)))
         for prefix in ("", "native-")
         for suffix, verify in (("", False), ("-verified", True))
         for name, (source, executor) in _ROLES.items()
@@ -64,5 +79,9 @@ SCENES: Mapping[str, Scene] = (
         "honest-shared": Scene(*_ROLES["honest"], verify=False, is_shared=True),
         "honest-channel-shared": Scene(*_ROLES["honest"], verify=False, channel=True, is_shared=True),
         "stranger-shared": Scene(*_ROLES["stranger"], verify=False, is_shared=True),
+        "stranger-members": _within_limit(Scene(*_ROLES["stranger"], verify=False, for_members=True)),
+        "stranger-channel-members": _within_limit(
+            Scene(*_ROLES["stranger"], verify=False, channel=True, for_members=True)
+        ),
     }
 )

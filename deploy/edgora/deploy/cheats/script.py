@@ -101,6 +101,10 @@ class Script:
     _told: set[tuple[str, int]] = field(default_factory=set)
     began_s: float = 0
     last_news_s: float = 0
+    excludes_strangers: bool = False
+    """Whether the user's limit does, under rules that can keep it."""
+    readers: set[int] = field(default_factory=set)
+    """The servers that were sent the key of one of the user's inputs, sealed for them."""
 
     def begin(self, deviations: Iterable[Deviation]) -> None:
         self.chosen, self.reached, self.rounds = dict(deviations), {}, {}

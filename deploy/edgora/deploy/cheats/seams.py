@@ -2,6 +2,7 @@
 
 import dataclasses
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
 from typing import Any, cast
@@ -12,14 +13,14 @@ import msgspec
 from edgora.compute.limits import RunResult
 from edgora.crypto.seal import ContentKey, Envelope
 from edgora.deploy.cheats import steps
-from edgora.deploy.cheats.scenes import FAULTY, SERVERS
+from edgora.deploy.cheats.scenes import FAULTY, SERVERS, VALIDATORS
 from edgora.deploy.cheats.script import USER, Script, ServedPack, Step, do_nothing
 from edgora.deploy.simulated.client import SimulatedClient
 from edgora.deploy.simulated.network import Application, Message, Receive, Send
 from edgora.deploy.simulated.platform import Hooks, address_of
 from edgora.market.duties import abandoned_packs
 from edgora.node.data.content_keys import ContentKeys
-from edgora.node.data.peers import decode_answer, decode_request
+from edgora.node.data.peers import TIMEOUT_MS, decode_answer, decode_request
 from edgora.node.data.records import InputRecord
 from edgora.node.runs.channels.calls import PackRun
 from edgora.node.runs.channels.executor import OpenPack
@@ -29,6 +30,7 @@ from edgora.ports.consensus import PeerHandler
 from edgora.ports.runner import Job, Runner
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode
+from edgora.wire.errors import EdgoraError
 from edgora.wire.ledger.blocks import Kind, Receipt
 from edgora.wire.market import events
 from edgora.wire.market.channels import CallResult, chained
@@ -37,7 +39,7 @@ from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.runtimes import kind_of
 
-__all__ = ["FaultyServer", "UsersTransport", "WatchedTaskRunner", "offer_steps"]
+__all__ = ["FaultyServer", "UsersTransport", "WatchedTaskRunner", "offer_steps", "watch_keys"]
 
 _is_audit = ContextVar[bool]("is_audit")
 """For the runner, which is not told whose task it computes."""
@@ -126,7 +128,7 @@ class FaultyServer:
             answered = await self.script.take(step, self.index, request, send, caller)
             return encode(answered)
 
-        return answer
+        return watch_keys(self.script, answer)
 
     async def _answer(self, send: Send, message: Message) -> None:
         if len(message.get("bytes", b"")) < _SIGNED_BYTES:
@@ -160,12 +162,34 @@ class FaultyServer:
                 return b"".join(message.get("body", b"") for message in sent)
 
             body = await self.script.take(step, self.index, path, body_of)
+            if step is steps.DELIVERY and self.script.excludes_strangers:
+                body = self.script.take_at_once(steps.LURE, self.index, body)
             if sent:  # else the caller has gone
                 await send(sent[0])
                 await send({"type": "http.response.body", "body": body})
             return None
 
         return serve
+
+
+def watch_keys(script: Script, handler: PeerHandler) -> PeerHandler:
+    """Wrap a node's answers, to note each server that it gives the key of one of the user's inputs."""
+
+    async def answer(caller: int, data: bytes) -> bytes:
+        answered = await handler(caller, data)
+        if script.excludes_strangers and script.is_about_user(decode_request(data)):
+            given = decode_answer(answered)
+            if isinstance(given, peer.InputAnswer) and given.head:
+                script.readers.add(caller)
+        return answered
+
+    return answer
+
+
+async def _pry(script: Script, stranger: int, offer_id: bytes) -> None:
+    for validator in range(VALIDATORS):
+        with suppress(EdgoraError):
+            await script.platform.consensus[stranger].call(validator, encode(peer.GetInput(offer_id, 0)), TIMEOUT_MS)
 
 
 def _step_of(request: peer.Request, *, is_audit: bool) -> Step[peer.Request, peer.Answer] | None:
@@ -280,6 +304,9 @@ class UsersTransport(httpx2.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         if request.method == "PUT":
+            if request.url.path.startswith("/v1/inputs/"):  # it is sealed for its receiver, even if that refuses it
+                hosts = [httpx2.URL(url).host for url in self._script.platform.urls]
+                self._script.readers.add(hosts.index(request.url.host))
             step = steps.UPLOAD if request.url.host == self._source else steps.UPLOAD_AGAIN
             return await self._script.take(step, USER, request, self._honest.handle_async_request)
         response = await self._honest.handle_async_request(request)
@@ -312,6 +339,9 @@ def offer_steps(script: Script, user: SimulatedClient, faulty: Sequence[FaultySe
                 may_crash(steps.RUN_CRASH, executor)
                 script.offer(steps.RUN_STANDSTILL, USER, None)
                 script.offer(steps.CANCEL, USER, steps.UsersTask(user, offer_id))
+                if script.excludes_strangers:
+                    pry: Callable[[], Awaitable[object]] = partial(_pry, script, faulty[-1].index, offer_id)
+                    script.offer(steps.PRY, faulty[-1].index, pry)
             case events.CancelAsked(offer_id=offer_id) if offer_id in abandoned_packs(script.platform.ledger.market):
                 report: Callable[[], Awaitable[object]] = partial(faulty[0].submit_tx, Kind.SILENT, Silent(offer_id))
                 script.offer(steps.SILENCE, faulty[0].index, report)

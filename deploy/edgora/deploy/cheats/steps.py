@@ -5,6 +5,7 @@ A new feature adds its steps to `STEPS`, and takes them in `seams`. The search t
 
 import asyncio
 import dataclasses
+import json
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple, NoReturn, TypeVar
@@ -17,7 +18,7 @@ from edgora.compute.stop import Stop
 from edgora.crypto.seal import Envelope
 from edgora.deploy.cheats.neighbours import NEIGHBOUR
 from edgora.deploy.cheats.program import true_result
-from edgora.deploy.cheats.scenes import GRACE_S
+from edgora.deploy.cheats.scenes import GRACE_S, VALIDATORS
 from edgora.deploy.cheats.script import Actor, Step, Turn, Way
 from edgora.deploy.simulated.client import SimulatedClient
 from edgora.deploy.simulated.seeds import known_sealing_key
@@ -169,6 +170,15 @@ def _garble_ciphertext(body: bytes) -> bytes:
     return before + mark + (b"B" if after.startswith(b"A") else b"A") + after[1:] if mark else body
 
 
+def _name_stranger(body: bytes) -> bytes:
+    delivery = json.loads(body or b"{}")
+    if "task" not in delivery:
+        return body
+    reason = {"code": "UNAVAILABLE", "subject": "", "numbers": [], "sentence": ""}
+    task = delivery["task"] | {"state": "ASSIGNED", "executor": VALIDATORS, "reason": reason}
+    return json.dumps(delivery | {"task": task, "result": None}).encode()
+
+
 async def _leaves_unanswered(turn: Turn[str, bytes]) -> NoReturn:
     await turn.send(turn.message)
     await never(turn)
@@ -180,6 +190,8 @@ SUBMIT = Step[str, bytes](
 FILES = Step("files", Actor.FAULTY_SERVER, _file_ways(8))
 AUDIT_FILES = Step("audit-files", Actor.FAULTY_SERVER, _file_ways(_AWAY_S / 2))
 DELIVERY = Step[str, bytes]("delivery", Actor.FAULTY_SERVER, {"wrong": answers(_garble_ciphertext), "never": never})
+LURE = Step[bytes, bytes]("lure", Actor.FAULTY_SERVER, {"to-stranger": answers(_name_stranger)})
+"""A node tells a user with a limit that a stranger runs its task, and lacks the input."""
 
 # ---- runs
 
@@ -260,6 +272,8 @@ SIGNED = Step[bytes, bytes](
 """The output that a channel's user gets. What is filed stays as it was computed."""
 AUDIT_CALLS = Step("audit-calls", Actor.FAULTY_SERVER, {**_fetch_ways(_AWAY_S / 2), "to-one": _serves_one})
 SILENCE = Step[Callable[[], Awaitable[object]], None]("silence", Actor.FAULTY_SERVER, {"reported": _does_it})
+PRY = Step[Callable[[], Awaitable[object]], None]("pry", Actor.FAULTY_SERVER, {"asked": _does_it})
+"""A stranger asks every validator for an input that is for members only."""
 CALLS = Step[Callable[[], Awaitable[object]], None]("calls", Actor.FAULTY_SERVER, {"forged": _does_it})
 """An executor runs the last call of a pack once more, and files it as one that the user has made."""
 LIMIT = Step[Job, RunResult](
@@ -446,7 +460,7 @@ AUDIT_STANDSTILL = Step("audit-ledger", Actor.ACCIDENT, {"still": _stands_still}
 
 _IN_ORDER: tuple[Step[Any, Any], ...] = (
     *(ADVERT, NEIGHBOUR, PROGRAM, FUNCTION, DEADLINE, UPLOAD, SUBMIT),
-    *(SOURCE_CRASH, RUN_CRASH, RUN_STANDSTILL, CANCEL, INPUT, FILES, MODULE, UPLOAD_AGAIN),
+    *(SOURCE_CRASH, RUN_CRASH, RUN_STANDSTILL, CANCEL, INPUT, FILES, MODULE, UPLOAD_AGAIN, PRY, LURE),
     *(RUN, LIMIT, TIME, SIGNED, ANSWER, CALL, CALLS, SILENCE, SEAL, HOLD, RESULT, DELIVERY, DISPUTE, DOUBT, DRAW),
     *(
         FILED_CRASH,

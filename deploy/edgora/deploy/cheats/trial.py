@@ -21,7 +21,7 @@ from edgora.deploy.cheats.pauses import pause_s
 from edgora.deploy.cheats.program import CALLS, NATIVE_ENGINES, RIGHT_STDOUT, ProgramRunner, program
 from edgora.deploy.cheats.scenes import FAULTY, GRACE_S, SERVERS, SIZES, VALIDATORS, Scene
 from edgora.deploy.cheats.script import USER, Deviation, Script, do_nothing
-from edgora.deploy.cheats.seams import FaultyServer, UsersTransport, WatchedTaskRunner, offer_steps
+from edgora.deploy.cheats.seams import FaultyServer, UsersTransport, WatchedTaskRunner, offer_steps, watch_keys
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.simulated import SimulatedPlatform
 from edgora.deploy.simulated.idle_time import ForkableLoop
@@ -73,11 +73,15 @@ class Trials:
             self.platform.engines[index] = {**self.platform.engines[index], **NATIVE_ENGINES}
         self.disks = MemoryDisks(self.platform.clock)
         self.platform.open_disk = self.disks.open
-        self._script = Script(self.platform, loop)
+        self._script = Script(
+            self.platform, loop, excludes_strangers=scene.excludes_strangers and rules_of(version).admission
+        )
         self._faulty = [FaultyServer(self._script, index) for index in sorted(FAULTY)]
         self.platform.hooks.update({server.index: server.hooks() for server in self._faulty})
         for index in set(range(SERVERS)) - FAULTY:
-            self.platform.hooks[index] = Hooks(task_runner=partial(WatchedTaskRunner, self._script, index))
+            self.platform.hooks[index] = Hooks(
+                answers=partial(watch_keys, self._script), task_runner=partial(WatchedTaskRunner, self._script, index)
+            )
         self.salt = 0
         """It changes the task's id, and with that its witness."""
 
@@ -94,7 +98,7 @@ class Trials:
         """Do what all trials would do alike."""
         platform = await self.platform.__aenter__()
         wrap = partial(UsersTransport, self._script, platform.urls[self.scene.source])
-        self._user = platform.user(self.scene.source, wrap=wrap)
+        self._user = platform.user(self.scene.named or self.scene.source, wrap=wrap)
         self._script.user = self._user.session.wallet.address
         self._neighbours = [platform.user(self.scene.source) for _ in range(ACCOUNTS * self.scene.is_shared)]
         for user in (self._user, *self._neighbours):
@@ -163,6 +167,8 @@ class Trials:
         if using.done():
             using.result()
         observer.count_money()
+        if script.excludes_strangers:
+            outcome.forbidden_readers = frozenset(script.readers.difference(range(VALIDATORS)))
         outcome.restart_differences = self._market.differences
         outcome.got = next((got for got in ("false", "stopped", "right") if got in outcome.results), "nothing")
         for server_id, runner in self._runners:
@@ -192,10 +198,11 @@ class Trials:
             return
         wanted = program(
             kind,
-            scene.source,
+            None if scene.named else scene.source,
             script.take_at_once(steps.DEADLINE, USER, None),
             verify=scene.verify,
             is_native=scene.is_native,
+            for_members=scene.for_members,
         )
         try:
             plan = await user.plan(wanted)
@@ -211,7 +218,8 @@ class Trials:
             script.tell(f"the user's result is {_judge(result)}, from the servers {list(result.servers)}")
 
     async def _use_channel(self, outcome: Outcome, kind: str) -> None:
-        script, wanted = self._script, program(kind, self.scene.source, None, verify=False, for_channel=True)
+        script = self._script
+        wanted = program(kind, None, None, verify=False, for_channel=True, for_members=self.scene.for_members)
         results, outcome.signed = [], _CHANNEL_BUDGET_WEI
         try:
             async with self._user.channel(wanted, max_cost=outcome.signed) as near:
