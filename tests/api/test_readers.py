@@ -10,6 +10,7 @@ import pytest
 
 from edgora import Refused
 from edgora.client import Journal, Program
+from edgora.client.functions.calls import single_call
 from edgora.compute.limits import RunResult
 from edgora.crypto.seal import seal
 from edgora.deploy.simulated import SimulatedPlatform
@@ -45,8 +46,8 @@ class Runner(EchoRunner):
 class Link(httpx2.AsyncBaseTransport):
     """A user's link. It notes each request, and lets `change` edit each answer's JSON."""
 
-    def __init__(self, change=None):
-        self.change, self.urls = change, []
+    def __init__(self, change=None, more=()):
+        self.change, self.more, self.urls = change, more, []
 
     def __call__(self, inner):
         self.inner = inner
@@ -59,7 +60,7 @@ class Link(httpx2.AsyncBaseTransport):
     async def handle_async_request(self, request):
         self.urls.append(request.url)
         response = await self.inner.handle_async_request(request)
-        if self.change is None or not request.url.path.endswith(("/servers", "/delivery", "/log")):
+        if self.change is None or not request.url.path.endswith(("/servers", "/delivery", "/log", *self.more)):
             return response
         body = json.loads(await response.aread())
         self.change(request.url.path, body)
@@ -242,3 +243,22 @@ async def test_a_server_that_is_listed_as_last_is_not_picked_as_source():
     async with consortium() as platform:
         plans = [await user_of(platform, wrap=Link(change)).plan(Program(WASM, LARGE)) for change in (None, mark)]
         assert [plan.quote.source for plan in plans] == [3, 1]
+
+
+async def test_the_limit_outlasts_a_plan_a_functions_keywords_and_a_node_that_names_old_rules():
+    def name_old_rules(path, body):
+        if path.endswith("/info"):
+            body["rules"]["version"] = 3
+
+    assert single_call(lambda **_: 0, (), {"servers": "members"}).program.servers == "members"
+    async with consortium() as platform:
+        user = user_of(platform)
+        await user.run(Program(WASM), await user.limited(servers="members").plan(Program(WASM)))
+        await user_of(platform, unpickle=True, wrap=Link(name_old_rules, ["/info"])).run(Program(WASM))
+        assert [bool(offer.flags & OfferFlag.MEMBERS) for offer in offers(platform)] == [True, True]
+
+
+async def test_under_version_6_unpickle_warns_if_the_users_own_source_is_too_dear():
+    async with consortium(sellers=0, version=6) as platform:
+        with pytest.warns(UserWarning, match="trusts every server"):
+            assert (await user_of(platform, unpickle=True).run(Program(WASM, source=0, max_price=0.016))).ok

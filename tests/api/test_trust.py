@@ -19,6 +19,7 @@ from edgora.deploy.simulated import Hooks, SimulatedPlatform
 from edgora.deploy.simulated.echo_runner import WASM
 from edgora.deploy.simulated.platform import ADVERT
 from edgora.deploy.simulated.seeds import known_sealing_key
+from edgora.node.data.bulk import Bulk
 from edgora.node.data.peers import decode_answer, decode_request
 from edgora.node.runs.drain import FINISH_S
 from edgora.wire.chain.settlement import decode_payload
@@ -344,11 +345,32 @@ async def test_validators_verify_a_result_under_the_earlier_rules_too():
 # ---- a node that is stopped ------------------------------------------------------------------------------------------
 
 
-async def test_a_node_that_owes_nothing_stops_at_once():
+async def test_a_node_that_owes_nothing_stops_as_soon_as_it_has_withdrawn():
     async with SimulatedPlatform() as platform:
         began_ms = platform.clock.now_ms()
         assert not any(await platform.nodes[0].drain())
-        assert platform.clock.now_ms() == began_ms
+        server = platform.ledger.market.server(0)
+        assert server.has_withdrawn
+        assert began_ms <= server.advert_ms <= platform.clock.now_ms() <= server.advert_ms + 100
+
+
+async def test_a_source_that_leaves_no_time_to_store_the_result_makes_no_server_late(monkeypatch):
+    def delay(name, seconds):
+        async def first_time_late(*args, **kwargs):
+            monkeypatch.setattr(Bulk, name, original)
+            await asyncio.sleep(seconds)
+            return await original(*args, **kwargs)
+
+        original = getattr(Bulk, name)
+        monkeypatch.setattr(Bulk, name, first_time_late)
+
+    async with SimulatedPlatform(adverts=[ADVERT.model_copy(update={"ask": 1000})]) as platform:
+        delay("sealed_input", 10)
+        delay("replicate_result", 600)
+        await platform.user().submit(replace(ON_0, price=None, at_source=False))
+        await platform.until(lambda: platform.events(events.TaskReopened), 600)
+        assert platform.events(events.TaskReopened)[0].reason.code == "UNAVAILABLE"
+        assert not platform.ledger.market.execution.state.standings
 
 
 async def test_a_node_finishes_its_run_and_waits_until_the_result_stands(caplog):

@@ -240,8 +240,7 @@ def test_the_limit_to_members_holds_without_verify(user: User, way) -> None:
 def test_calls_for_members_share_no_task_with_others_and_a_function_keeps_its_keyword(shared: Virtual) -> None:
     async def use():
         async with shared.async_client() as edge:
-            with pytest.warns(UserWarning, match="goes to the function"):
-                assert await edge.call(lambda servers: servers, servers="members") == "members"
+            assert await edge.call(lambda servers: servers, servers="members") == "members"
             runs = [edge.run(Program(b"pass", runtime="python"), share=True, servers=limit) for limit in limits]
             return [result.ticket.offer.flags for result in await asyncio.gather(*runs)]
 

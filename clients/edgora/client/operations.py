@@ -190,6 +190,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
                     if options.get(name) is not None:
                         raise Refused(f"the agreed plan has decided {name}", field=name, fix="make the plan with it")
                 self.limits.tightened(options).require_plan(agreed)
+                if agreed.readers is not None:
+                    program = Limits(servers=agreed.readers).program(program)
             program = self.limits.program(program, options)
             if program.may_change:
                 program = await self.perform(in_thread(program.current))

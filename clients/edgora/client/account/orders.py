@@ -48,6 +48,7 @@ from edgora.wire.tasks.environments import signed_ms
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, kind_of
 from edgora.wire.units import FINE_PER_WHOLE, Digest, Wei, ceil_div, cost_wei, fine_price, shown_price, whole_price
 from edgora.wire.urls import shown_url
+from edgora.wire.versions import rules_of
 
 __all__ = [
     "LEDGER_MS",
@@ -59,6 +60,7 @@ __all__ = [
     "draft_offer",
     "exact_limit",
     "exact_price",
+    "has_members_flag",
     "module_digest",
     "module_name",
     "most_fuel",
@@ -337,22 +339,46 @@ def needs_validator_source(order: Order, platform: Listing, validators: Sequence
 def within_readers(session: Session, order: Order, platform: Listing) -> Order:
     """Return the order in a form that keeps strangers from running it under the consortium's rules. Raises Refused.
 
-    The version of the rules is a node's word. If it is too high, the ledger refuses the offer's flag.
+    The version of the rules is a node's word.
     """
     checked_servers(order.servers)
-    if not order.is_for_members or platform.rules.members_only:
+    if not order.is_for_members or has_members_flag(session, platform):
         return order
-    if platform.rules.admission:  # these rules give verified and native tasks to members, and all audits
-        return order if order.verify or not kind_of(order.runtime).is_repeatable else replace(order, at_source=True)
-    cause = "under this consortium's rules any server may audit a task, and so read it"
     fix = "ask its operators to run `edgora consortium upgrade`"
+    if platform.rules.admission:  # these rules give verified and native tasks to members, and all audits
+        if order.verify or not kind_of(order.runtime).is_repeatable:
+            return order
+        if order.servers != IMPLIED or _can_stay_at_source(session, order, platform):
+            return replace(order, at_source=True)
+        _warn_of_unpickling(session, "this consortium's rules may give any server what your own does not take", fix)
+        return order
+    cause = "under this consortium's rules any server may audit a task, and so read it"
     if order.servers not in {None, IMPLIED}:
         raise Refused(f"servers is {order.servers!r}, but {cause}", field="servers", fix=fix)
-    if not order.verify and cause not in session.told:
+    if order.verify:
+        stays = needs_validator_source(order, platform, session.known()[0].validators)
+    else:
+        _warn_of_unpickling(session, cause, fix)
+        stays = _can_stay_at_source(session, order, platform)
+    return replace(order, at_source=True) if stays and platform.has_terms else order
+
+
+def has_members_flag(session: Session, platform: Listing) -> bool:
+    """Whether offers can have the flag MEMBERS. No node can deny the rules with which the consortium was founded."""
+    return platform.rules.members_only or rules_of(session.known()[0].genesis.version).members_only
+
+
+def _can_stay_at_source(session: Session, order: Order, platform: Listing) -> bool:
+    """Whether a member that the user allows as the source would run the order itself."""
+    sources = sources_among(session, advertisers(platform.servers), for_members=True)
+    sources = [seller for seller in sources if order.source in {None, seller.id}]
+    return not sources or bool(_able_to_run(session, sources, order))
+
+
+def _warn_of_unpickling(session: Session, cause: str, fix: str) -> None:
+    if cause not in session.told:
         session.told.add(cause)
         warnings.warn(f"unpickle=True trusts every server here, not only members: {cause}; {fix}", stacklevel=1)
-    has_strangers = needs_validator_source(replace(order, verify=True), platform, session.known()[0].validators)
-    return replace(order, at_source=True) if has_strangers and platform.has_terms else order
 
 
 def _live_members(session: Session, live: Sequence[Seller], order: Order) -> list[Seller]:

@@ -10,7 +10,6 @@ import secrets
 import sys
 import threading
 import time
-import warnings
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -696,13 +695,12 @@ def single_call(
         if name in keywords and not _accepts(function, name):
             options[name] = keywords[name]
     kwargs = {name: value for name, value in keywords.items() if name not in options}
-    if isinstance(servers := kwargs.get("servers"), str) and servers == MEMBERS:
-        fix = 'to keep the call from other servers, write edge.limited(servers="members").call(...)'
-        warnings.warn(f'servers="members" goes to the function, which accepts that keyword; {fix}', stacklevel=1)
     asked = options.pop("runtime", None)
     runtime = runtime_for(runtime if asked is None else checked_choice(asked), options.get("cores"))
     if inspect.isfunction(function) or inspect.ismethod(function) or isinstance(function, functools.partial):
         _check_arguments(function, args, kwargs, options)
+    if isinstance(servers := kwargs.get("servers"), str) and servers == MEMBERS:
+        options["servers"] = servers  # the function gets it too, but it may only take any keyword
     packages, files, outputs = (options.pop(name, ()) for name in ("packages", "files", "outputs"))
     captured = Function(function, packages, files, calls="one", runtime=runtime, outputs=outputs, unpickle=unpickle)
     captured, item = captured.route(args, kwargs)

@@ -211,6 +211,8 @@ class Plan:
     """Whether it was made with `max_price="lowest"`."""
     known: Known | None = field(default=None, repr=False)
     """What the journal has of earlier runs."""
+    readers: str | None = field(default=None, repr=False)
+    """The limit `servers` with which it was made."""
 
     @property
     def late_cost(self) -> Wei:
@@ -338,6 +340,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         maximum=Wei(maximum if program.max_cost is None else min(maximum, program.max_cost)),
         price=quote.price,
         has_lowest_price=program.price is None and program.max_price == LOWEST,
+        readers=program.servers,
         expected_cost=expected_cost,
         expected_ms=expected_ms,
         seconds=(
@@ -482,6 +485,7 @@ def _classic_plan(session: Session, program: Program, platform: Listing) -> Flow
         maximum=quote.maximum,
         price=quote.price,
         has_lowest_price=program.price is None and program.max_price == LOWEST,
+        readers=program.servers,
         expected_cost=None,
         expected_ms=quote.expected_ms,
         seconds=None,

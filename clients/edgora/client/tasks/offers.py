@@ -19,6 +19,7 @@ from edgora.client.account.orders import (
     compute_quote,
     draft_offer,
     exact_price,
+    has_members_flag,
     module_digest,
     no_member_error,
     quote,
@@ -214,7 +215,7 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
         key_commit=content_key.commit,
         source=bid.source,
     )
-    if order.is_for_members and platform.rules.members_only:
+    if order.is_for_members and has_members_flag(session, platform):
         offer = structs.replace(offer, flags=offer.flags | OfferFlag.MEMBERS)
     # The quote decides, not today's cost of gas: the user has agreed to its maximum.
     if bid.settling > max_settlement_fee(trust.genesis.market, len(trust.genesis.validators)):

@@ -82,6 +82,8 @@ def scene_plans(scenes: Sequence[str], seed: int, version: int, *, full: bool, p
     if "all" in scenes and not rules_of(version).channels:
         chosen = {scene: None for scene in chosen if not SCENES[_known_scene(scene, "scene")].channel}
         chosen = {scene: None for scene in chosen if not SCENES[scene].is_shared}
+    if "all" in scenes and not rules_of(version).admission:
+        chosen = {scene: None for scene in chosen if not scene.endswith("-members")}
     plans, all_pairs = [Plan(SERIES, (), 0, seed, version)] if has_series else [], [] if full else list(_cases(2))
     for scene in chosen:
         drawn = random.Random(f"{seed} {scene}").sample(all_pairs, min(pairs, len(all_pairs)))
@@ -124,6 +126,7 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
         ),
     ]
     dawdling: list[Case] = [(each,) for each in DEVIATIONS if each.step == "time"]
+    prying: list[Case] = [(each,) for each in DEVIATIONS if each.step in {"pry", "lure"}]
     slowed: list[Case] = [(away, other) for other in DEVIATIONS if other.way == "slow"]
     return [
         Plan("validator", [(), (lie,), *lies, (cancel, Deviation("run", "past-cancel"))], 0, seed, version),
@@ -136,7 +139,8 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
             seed,
             version,
         ),
-        Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied")), *withheld], 0, seed, version),
+        Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied"))], 0, seed, version),
+        *([Plan("stranger-members", prying, 0, seed, version)] if rules_of(version).admission else []),
         *([Plan("native-validator-verified", dawdling, 0, seed, version)] if rules_of(version).measured_time else []),
         *(with_packs if rules_of(version).channels else []),
     ]

@@ -40,6 +40,8 @@ def unused_keys(scenario: Scenario, run: Run) -> list[str]:
 
 
 def _capped_waits(scenario: Scenario, keys: list[str]) -> Iterator[str]:
+    if scenario.platform == "ideal":  # it has no ledger
+        return
     consensus = scenario.consensus_params()
     for name in ("block_gap_ms", "first_tx_delay_ms", "seal_delay_ms"):
         wait_ms = getattr(consensus, name)

@@ -74,6 +74,7 @@ def vote(execution: Execution, validator: int, given: Permit, *, dry: bool) -> N
         if execution.is_trusted(subject):  # as an auditor it would go on reading inputs
             execution.emit(events.AdmissionChanged(subject, admitted=False))
         state.admissions.delete(subject)
+        _expire_tasks_from(execution, subject)  # it need not be live
     enforce(execution)
 
 

@@ -27,7 +27,16 @@ from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.encoding.codec import to_u128
 from edgora.wire.market import events
 from edgora.wire.market.instances import SOLE_NODE, LongInstance, LongOpenTask
-from edgora.wire.market.transactions import Allocation, Code, LiveServer, OpenTask, Reason, RoundInstance, TaskState
+from edgora.wire.market.transactions import (
+    Allocation,
+    Code,
+    LiveServer,
+    OfferFlag,
+    OpenTask,
+    Reason,
+    RoundInstance,
+    TaskState,
+)
 from edgora.wire.reasons import worth_numbers
 from edgora.wire.units import Digest
 
@@ -354,6 +363,8 @@ def _drop_stale_pairs(execution: Execution, table: rules.Table, pairs: rules.Pai
         if not may_sell(execution, server):
             continue
         offer = task.offer
+        if offer.flags & OfferFlag.MEMBERS and not execution.counts(server):  # its admission has ended meanwhile
+            continue
         engine = execution.engines().get(offer.runtime)
         if not execution.is_long(offer) or execution.can_run(execution.state.servers[server], offer, engine):
             valid_pairs.append((j, server))

@@ -250,8 +250,14 @@ class Runs:
         size = len(outcome.sealed_output.ciphertext) + (0 if output_file is None else output_file.manifest.size)
         await self._pacing.transfer(self._member.index, size)
         result_record = ResultRecord(duty.offer_id, int(outcome.code), outcome.digest, outcome.sealed_output)
+        # A slow source must not make this server miss its filing, which would put it last.
+        left_s = self._seconds_until(duty.file_by_ms - FILE_LEAD_MS // 2) if came_late else None
         try:
-            held = await self._bulk.replicate_result(result_record, report_copies, outcome.output_file)
+            async with asyncio.timeout(left_s):
+                held = await self._bulk.replicate_result(result_record, report_copies, outcome.output_file)
+        except TimeoutError:
+            await self._file(duty, await self._runner.give_up(record, too_late))
+            return too_late
         except (NoSpace, TooMany) as error:
             await self._file(duty, await self._runner.give_up(record, error.detail))
             return error.detail

@@ -111,6 +111,7 @@ def test_no_other_module_syncs_a_file_or_opens_a_database_by_itself() -> None:
         "fsync.py",
         "sqlite_files.py",
         "database.py",
+        "databases.py",  # it copies the user's own
     }
 
 

@@ -307,7 +307,7 @@ def adverts_of(file: Any, settings: AdvertSettings, measured: int) -> Adverts:
     member: Any = SimpleNamespace(
         index=0,
         own_record=own,
-        market=SimpleNamespace(server=lambda _: own),
+        market=SimpleNamespace(server=lambda _: own, execution=SimpleNamespace(is_trusted=lambda _: True)),
         follower=SimpleNamespace(wakeup_on=lambda *_, **__: asyncio.Event()),
         ledger_ms=lambda: 1,
         submit_tx=file,
