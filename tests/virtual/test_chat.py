@@ -94,9 +94,12 @@ def folder(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def platform(folder):
-    """It audits every task."""
+    """It audits every task. A server that one test has made lie is not last for an hour, so the next can use it."""
     params = load(None, ["market.audit_bps=10000"]).market_params()
-    with Virtual(params=params, settings={"own_models_dir": folder.path}) as running:
+    with (
+        mock.patch.dict("edgora.market.tasks.standing._FIRST_PERIOD_MS", LOST_AUDIT=1),
+        Virtual(params=params, settings={"own_models_dir": folder.path}) as running,
+    ):
         running.until(lambda: running.get("/v1/servers").text.count('"native/') == 8)
         running.sleep(1)
         yield running

@@ -170,7 +170,7 @@ def test_an_executor_repairs_its_damaged_copy_from_another_server(user: User) ->
     whole = own.read_bytes()
     own.write_bytes(whole[:-100] + bytes(100))
     assert len(copies(user.platform, first)) > 1
-    again = user.run()
+    again = user.run(servers="members")  # as `verify` implies; any other run has another key for the file
     assert (again.attempts, again.uploaded) == (1, 0)
     assert again.servers[0] != first.servers[0] or own.read_bytes()[-100:] == whole[-100:]
 
