@@ -12,7 +12,10 @@ from python_runtime import INSTALL_S
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 SHARING = "test_shared_calls.py", "test_a_shared_call_equals_the_same_call_alone"
 MUTANTS = {
-    "a verified call shares an unverified task": (Edit("edgora.client.sharing.calls", "order.verify, ", ""), *SHARING),
+    "a verified call shares an unverified task": (
+        Edit("edgora.client.sharing.calls", 'label="",', 'label="", verify=False, servers=None,'),
+        *SHARING,
+    ),
     "calls with different files share a task": (
         Edit("edgora.client.sharing.calls", ", *(file.fingerprint for file in draft.files)", ""),
         *SHARING,
