@@ -1,5 +1,7 @@
 """Takes work from a server that no longer has its engine, without blaming it (market.md 2)."""
 
+from msgspec.structs import replace
+
 from edgora.market.audits.verdicts import close_auditors, evaluate_filings
 from edgora.market.model.execution import FORGIVE_MS, Execution
 from edgora.market.model.records import DroppedEngines, Server
@@ -27,7 +29,9 @@ def release_work(execution: Execution, server: Server) -> None:
                 lifecycle.end_cancelled(execution, task)
             elif execution.rules.standings and not (execution.counts(server.id) or task.reopened):
                 standing.avoid_for_user(execution, task)
-                lifecycle.reopen(execution, task, "ENGINE_CHANGED")  # or strangers could pass it from one to the next
+                # Or strangers could pass it from one to the next. The server stays live, since it may be the source.
+                moved = replace(task, reopened=True, excluded=tuple(sorted((*task.excluded, server.id))))
+                lifecycle.take_back(execution, moved, "ENGINE_CHANGED")
             else:
                 lifecycle.take_back(execution, task, "ENGINE_CHANGED")
         elif task.audit is not None and (drawn := [a for a in task.audit.auditors if a.server == server.id]):
