@@ -130,7 +130,7 @@ def upgrade_while_a_task_runs(stored: Stored, urls: list[str], home: Path) -> No
 def upgrade_while_a_channel_is_open(stored: Stored, urls: list[str], home: Path) -> None:
     empty = Program(binary('(module (memory (export "memory") 1) (func (export "_start")))'))
     with Client(urls, Wallet.generate(), journal=Journal(home / "other.journal")) as edge, edge.channel(empty) as near:
-        while not all(server.live for server in edge.servers()):
+        while not all(server.live for server in edge.servers() if server.id < 4):  # a stored seller is not started
             time.sleep(0.2)
         assert near(b"before").ok
         upgrade_while_a_task_runs(stored, urls, home)
