@@ -47,8 +47,8 @@ contract PrimeCount {
     uint256 private constant RUNTIME = 20;
 
     uint256 private constant VERIFY = 4;
-    /// @dev Auditable, dear gas and at source. Other flags, such as that of a shared task, change what the output means.
-    uint256 private constant HARMLESS_FLAGS = 1 | 8 | 16;
+    /// @dev Auditable, dear gas, at source, members. Other flags, such as that of a shared task, change what the output means.
+    uint256 private constant HARMLESS_FLAGS = 1 | 8 | 16 | 128;
     uint16 private constant CODE_OK = 0;
 
     IMarket public immutable market;
