@@ -111,7 +111,8 @@ async def test_no_operation_for_members_reaches_a_seller_even_if_the_user_names_
         ticket = await user.submit(replace(spin(), servers="members"), await user.quote(spin()))
         assert (await user.finish(ticket.task)).state == "SETTLED"
         assert SELLER not in readers(platform)
-        assert {bool(offer.flags & OfferFlag.MEMBERS) for offer in offers(platform)} == {version == 7}
+        unverified = [offer for offer in offers(platform) if not offer.flags & OfferFlag.VERIFY]
+        assert {bool(offer.flags & OfferFlag.MEMBERS) for offer in unverified} == {version == 7}
         for wrong, field in ({"source": SELLER}, "source"), ({"servers": "member"}, "servers"):
             with pytest.raises(Refused) as refusal:
                 await limited.run(Program(WASM, **wrong))

@@ -215,7 +215,9 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
         key_commit=content_key.commit,
         source=bid.source,
     )
-    if order.is_for_members and has_members_flag(session, platform):
+    # VERIFY alone keeps a task from strangers, and deployed contracts refuse a flag that they do not know.
+    needs_flag = order.servers == "members" if order.verify else order.is_for_members
+    if needs_flag and has_members_flag(session, platform):
         offer = structs.replace(offer, flags=offer.flags | OfferFlag.MEMBERS)
     # The quote decides, not today's cost of gas: the user has agreed to its maximum.
     if bid.settling > max_settlement_fee(trust.genesis.market, len(trust.genesis.validators)):
