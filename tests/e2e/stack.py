@@ -133,7 +133,16 @@ class Stack:
 
     def down(self) -> None:
         self.compose("kill", check=False)  # how containers end in order is tested before
-        self.compose("down", "--volumes", "--remove-orphans")
+        self.remove("--volumes", "--remove-orphans")
+
+    def remove(self, *options: str) -> None:
+        """`docker compose down`, after which no container is left.
+
+        Docker 20.10 now and then miscounts a network's endpoints, and keeps the empty network (moby/moby#43286).
+        """
+        done = self.composed("down", *options)
+        assert done.returncode == 0 or done.stderr.rstrip().endswith(b"has active endpoints"), done.stderr.decode()
+        assert self.containers() == {}
 
     def save_logs(self) -> Path:
         """Everything that the containers said, kept where git does not look."""

@@ -438,8 +438,7 @@ async def test_restarts_and_a_move_lose_nothing(stack: Stack) -> None:
     await asyncio.to_thread(stack.compose, "restart")
     await stack.all_well()
 
-    await asyncio.to_thread(stack.compose, "down")
-    assert stack.containers() == {}
+    await asyncio.to_thread(stack.remove)
     archive = stack.compose(*export)
     docker_client().volumes.get(f"{stack.project}_node1").remove()
     broken = bytearray(archive)
