@@ -182,7 +182,8 @@ function computeQuote(session, wanted, preferences, info, listed, source) {
   return {
     source: source.id, sourceUrl: /** @type {string} */ (session.serverUrl(source.server)), price, maxPrice: maxFine / FINE_PER_WHOLE,
     maximum, settling, expectedMs, desiredMs, timeToDeadlineMs, fuelLimit, servers: takers.length, refusals, terms, atSource,
-    membersOnly: isForMembers(preferences) && rulesOf(info).membersOnly,
+    // VERIFY alone keeps a task from strangers, and deployed contracts refuse a flag that they do not know.
+    membersOnly: (preferences.verify ? Boolean(preferences.servers) : isForMembers(preferences)) && rulesOf(info).membersOnly,
   };
 }
 

@@ -259,6 +259,7 @@ test("a stranger gets no task for members, no repeat of its own failure, and unl
   };
   const session = sessionWithStranger(7);
   assert.deepEqual(await placed(session, { servers: "members" }), [0, MEMBERS]);
+  assert.deepEqual(await placed(session, { verify: true }), [0, 0]);
   assert.deepEqual(await placed(sessionWithStranger(6), { servers: "members", maxPrice: 0.018 }), [2, AT_SOURCE]);
   await assert.rejects(placed(sessionWithStranger(3), { servers: "members" }), { field: "servers" });
   assert.deepEqual(await placed(session, await afterFailureOf(session, order, {}, 4)), [0, MEMBERS]);
