@@ -19,7 +19,7 @@ class MessageSeal:
     IVs are random, because a restarted server and a repeated pack use the key again.
     """
 
-    def __init__(self, key: bytes, offer_id: bytes, purpose: Literal["calls", "answers", "record"]) -> None:
+    def __init__(self, key: bytes, offer_id: bytes, purpose: Literal["calls", "answers", "record", "snippets"]) -> None:
         self._cipher, self._context, self._count = AESGCM(key), offer_id + purpose.encode(), 0
 
     def _next_context(self) -> bytes:

@@ -145,6 +145,8 @@ class Session(Nodes):
     """Whether the tasks of interrupted operations go on (`Shell.detach`)."""
     member_tasks: set[bytes] = field(default_factory=set)
     """The tasks in `sealed_inputs` that have the limit `servers`. Under older rules, their offers do not show it."""
+    held_snippets: dict[int, set[bytes]] = field(default_factory=dict)
+    """The ids of the snippets that each server has confirmed. A stale entry only costs a second upload."""
 
     def clear_cache(self) -> None:
         """Clear the cached data that may have gone stale."""

@@ -13,6 +13,7 @@ from edgora.client.account.orders import Order
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import Trust, Untrusted, hex0x
 from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.snippets import find_snippets
 from edgora.client.tasks.ticket import Ticket
 from edgora.crypto.channels import MessageSeal
 from edgora.crypto.sign import SigningKey, recover
@@ -32,6 +33,8 @@ from edgora.wire.market.channels import (
     Greeting,
     PackClosed,
     Piece,
+    SnippetCall,
+    SnippetGreeting,
     Transcript,
     chained,
 )
@@ -39,6 +42,7 @@ from edgora.wire.market.times import OPEN_MS
 from edgora.wire.market.transactions import STOPPED_CODES, ResultCode
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import START_FUEL, ChannelInput, MeasuredChannelInput
+from edgora.wire.tasks.snippets import leave_out
 
 __all__ = ["Pack", "PackTerms"]
 
@@ -58,6 +62,8 @@ class PackTerms(NamedTuple):
     signer: SigningKey
     fits_sandbox: bool = False
     """For a native pack: whether its calls only carry values of numpy, so that their user may count on audits."""
+    snippet_ids: Sequence[bytes] = ()
+    """Those of the snippets in its first call."""
 
 
 class Pack:
@@ -80,8 +86,14 @@ class Pack:
     def token(self) -> bytes:
         return self.terms.signer.sign(Connect(self.ticket.task, self.server).digest(self._trust.domain))
 
+    def query(self) -> str:
+        """Return the query of the connection's URL."""
+        snippets = b"".join(self.terms.snippet_ids).hex()
+        return f"token={hex0x(self.token())}" + (snippets and f"&snippets={snippets}")
+
     def connected(self, socket: Socket, greeting: Greeting) -> None:
         self._socket, self.open_ms = socket, greeting.open_ms
+        self._held_snippets = greeting.held if isinstance(greeting, SnippetGreeting) else None
         self.transcript = Transcript(self.ticket.offer, greeting.engine, self.terms.given)
 
     @property
@@ -117,6 +129,10 @@ class Pack:
         def message(call: bytes) -> bytes:
             called = Called(task, transcript.call_digests[sent], len(transcript.answers))
             signature = self.terms.signer.sign(called.digest(self._trust.domain))
+            if call and sent == 1 and self._held_snippets is not None:
+                snippets = find_snippets(call, self._held_snippets)
+                short = SnippetCall(leave_out(call, snippets), called.received, signature, snippets)
+                return seal.seal(encode(short), os.urandom)
             return seal.seal(encode(CallMessage(call, called.received, signature)), os.urandom)
 
         with suppress(Unavailable):

@@ -24,10 +24,9 @@ from edgora.client.tasks.ticket import Ticket
 from edgora.client.tasks.transactions import post_cancel
 from edgora.outbound.websocket import Socket
 from edgora.timeouts import within
-from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
-from edgora.wire.market.channels import Greeting
+from edgora.wire.market.channels import decode_greeting
 from edgora.wire.tasks.runtimes import kind_of
 
 __all__ = ["ClientAccess", "Packs"]
@@ -139,13 +138,11 @@ class Packs:
             if may_read(session, seller.server, for_members=pack.terms.order.is_for_members)
         }
         while loop.time() < until_s and (url := urls.get(pack.server)) and not pack.is_ended:
-            socket = await self.client.connect(
-                f"{url}/v1/tasks/{hex0x(pack.ticket.task)}/calls?token={hex0x(pack.token())}"
-            )
+            socket = await self.client.connect(f"{url}/v1/tasks/{hex0x(pack.ticket.task)}/calls?{pack.query()}")
             async with AsyncExitStack() as unused:
                 unused.push_async_callback(socket.close)
                 try:
-                    greeting = decode(await within(socket.receive(), _FILING_S), Greeting)
+                    greeting = decode_greeting(await within(socket.receive(), _FILING_S))
                 except TimeoutError:
                     break
                 if greeting.state == "ready" and self._is_common(greeting.engine, pack.ticket.offer.runtime, sellers):

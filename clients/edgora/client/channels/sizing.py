@@ -22,6 +22,7 @@ from edgora.client.network.steps import Entropy, flow_of
 from edgora.client.programs.ladder import NATIVE_MS, AttemptLimits, Ladder, Limit, Needs
 from edgora.client.programs.plans import affordable_fuel
 from edgora.client.programs.results import needs_of_run
+from edgora.client.tasks.snippets import find_snippets
 from edgora.crypto.sign import SigningKey
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import DepositShort, OverBudget, Refused
@@ -163,9 +164,18 @@ class Sizing:
         signer, keys = SigningKey(secret[:32]), tuple(file.key for file in form.uploaded)
         kind = ChannelInput if self._native is None or self._native.pays_limit else MeasuredChannelInput
         given = kind(signer.address, secret[32:], isinstance(form, ResidentFunction), keys)
-        order = replace(self._as_pack(form.draft.order(form.uploaded), rung), plaintext=encode(given))
+        drafted = form.draft.order(form.uploaded)
+        snippet_ids = [each.id for each in find_snippets(drafted.plaintext)]
+        order = replace(self._as_pack(drafted, rung), plaintext=encode(given))
         wanted = form.batch.program.wanted if isinstance(form, ResidentFunction) else None
-        terms = PackTerms(order, form.draft.files, given, signer, fits_sandbox=bool(wanted and wanted.is_optional))
+        terms = PackTerms(
+            order,
+            form.draft.files,
+            given,
+            signer,
+            fits_sandbox=bool(wanted and wanted.is_optional),
+            snippet_ids=snippet_ids,
+        )
         return await packs.submit(terms, quote), form
 
     def _as_pack(self, order: Order, rung: AttemptLimits) -> Order:

@@ -28,7 +28,7 @@ from edgora.client.files.values import LARGE_BYTES, uploads_of
 from edgora.client.functions.array_uses import array_among, is_writable_map, lacks_numpy
 from edgora.client.functions.capture import PROTOCOL, Capture, capture
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
-from edgora.client.functions.guest_code import part, source_of
+from edgora.client.functions.guest_code import boot_script, part
 from edgora.client.functions.imports import NeedsNative
 from edgora.client.functions.late_imports import wanted_after
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
@@ -553,7 +553,7 @@ class Function:
         )
         packages = stages[-1].capture.packages.modules
         program = Program(
-            source_of("boot"),
+            boot_script(),
             _pickled(part("calls", is_native=is_native), given),
             env=self._variables(stages[-1]),
             files=self._places.files if self._places and not has_run else (),

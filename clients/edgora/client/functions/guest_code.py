@@ -2,6 +2,8 @@
 
 To compile them takes longer than all the rest of a small call. So those that most calls need also travel as bytecode of
 the sandbox's Python, which `make artifacts` writes. Any other Python compiles their source.
+
+Each is registered as a snippet, so a server that has it is not sent it again.
 """
 
 import re
@@ -12,7 +14,9 @@ from importlib import resources
 
 import msgspec
 
-__all__ = ["BYTECODE", "COMPILED", "Part", "part", "source_of"]
+from edgora.client.tasks.snippets import register_snippet
+
+__all__ = ["BYTECODE", "COMPILED", "Part", "boot_script", "part", "source_of"]
 
 Part = tuple[bytes, bytes, bytes]
 """The compressed source, the magic number of the bytecode, and the compressed bytecode. The last two may be empty."""
@@ -29,8 +33,14 @@ def source_of(name: str) -> bytes:
 
 
 @cache
+def boot_script() -> bytes:
+    return register_snippet(source_of("boot"))
+
+
+@cache
 def part(name: str, *, is_native: bool) -> Part:
     compiled = {} if is_native else msgspec.msgpack.decode(BYTECODE.read_bytes(), type=dict[bytes, tuple[bytes, bytes]])
     # Prose is a third of the bytes. `ast.unparse` would drop it too, but its text differs between versions of Python.
     bare = _COMMENT.sub(b"", _DOCSTRING.sub(rb'\1""', source_of(name)))
-    return zlib.compress(bare, 9), *compiled.get(sha256(source_of(name)).digest(), (b"", b""))
+    magic, bytecode = compiled.get(sha256(source_of(name)).digest(), (b"", b""))
+    return register_snippet(zlib.compress(bare, 9)), magic, register_snippet(bytecode)

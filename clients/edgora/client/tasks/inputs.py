@@ -4,7 +4,7 @@ The source is the server that the UE uploads to. The executor is the server that
 generator that yields its I/O steps for the caller to perform.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 from urllib.parse import quote_plus
@@ -35,7 +35,14 @@ _MAX_CACHED_OCTETS = 64 * 1024 * 1024
 
 
 def upload_input(
-    session: Session, offer: Offer, envelope: Envelope, node: str, *, timeout_ms: int, once: bool
+    session: Session,
+    offer: Offer,
+    envelope: Envelope,
+    node: str,
+    *,
+    timeout_ms: int,
+    once: bool,
+    headers: Mapping[str, str] | None = None,
 ) -> Flow[rest.StoredInput]:
     """Upload a sealed input to the server at the URL `node`. With `once`, a network error is not retried."""
     body = rest.InputUpload(
@@ -45,7 +52,9 @@ def upload_input(
     offer_id = offer.digest(trust.market)
     query = f"offer={hex0x(offer_id)}&{session.wallet.upload_query(trust.domain, offer_id)}"
     path = f"/v1/inputs/{hex0x(offer.input_digest)}?{query}"
-    reply = yield from ask(session, "PUT", path, rest.request_json(body), node=node, timeout_ms=timeout_ms, once=once)
+    reply = yield from ask(
+        session, "PUT", path, rest.request_json(body), headers=headers, node=node, timeout_ms=timeout_ms, once=once
+    )
     return decode_reply(reply, rest.StoredInput)
 
 

@@ -5,8 +5,9 @@ receives the input and forwards it to the server that computes. A `bid` is the q
 source and deadline. An order with `lock` pays from money locked for that task alone, not from the UE's deposit.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from io import BytesIO
 from typing import NamedTuple
 
@@ -42,6 +43,7 @@ from edgora.client.keys.trust import unhex
 from edgora.client.network.nodes import demote_node, is_reachable
 from edgora.client.network.steps import Entropy, Flow, Tell, UnixTime
 from edgora.client.tasks.inputs import cache_input, upload_input, upload_module_to, upload_options
+from edgora.client.tasks.snippets import upload_without_snippets
 from edgora.crypto.seal import ContentKey, Context, Envelope, SharedKey, seal
 from edgora.wire import rest
 from edgora.wire.encoding.exact_json import MAX_EXACT
@@ -114,7 +116,9 @@ def prepare_offer(
     try:
         if files:
             yield from upload_files(session, files, bid.source_url, for_members=order.servers is not None)
-        stored = yield from _store_input(session, offer, envelope, bid, is_retry=is_retry)
+        store = partial(_store_input, session, offer, bid, is_retry=is_retry)
+        held = session.held_snippets.setdefault(bid.source, set())
+        stored = yield from upload_without_snippets(order.plaintext, envelope, key, held, store)
     except EdgoraError as error:
         yield from demote_node(session, bid.source_url)
         raise SourceFailed(error.detail) from error
@@ -226,11 +230,16 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
 
 
 def _store_input(
-    session: Session, offer: Offer, envelope: Envelope, bid: Quote, *, is_retry: bool
+    session: Session, offer: Offer, bid: Quote, envelope: Envelope, headers: Mapping[str, str], *, is_retry: bool
 ) -> Flow[rest.StoredInput]:
     """Upload the sealed input to the source, and verify the source's signature that it keeps the input."""
     stored = yield from upload_input(
-        session, offer, envelope, bid.source_url, **upload_options(session, offer.input_octets, is_retry=is_retry)
+        session,
+        offer,
+        envelope,
+        bid.source_url,
+        headers=headers,
+        **upload_options(session, offer.input_octets, is_retry=is_retry),
     )
     trust, _ = session.known()
     trust.check_stored(offer, unhex(stored.stored))

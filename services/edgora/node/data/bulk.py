@@ -20,6 +20,7 @@ from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.peers import Peers
 from edgora.node.data.quota import Owner
 from edgora.node.data.records import InputRecord, ResultRecord, bare_log, misfit
+from edgora.node.data.snippets import SnippetCache
 from edgora.node.data.storage import Storage
 from edgora.node.data.task_files import TaskFiles
 from edgora.node.limits.threads import MAX_INLINE_OCTETS, to_thread_if_large
@@ -76,9 +77,14 @@ class Bulk:
         self._member, self._storage, self._peers, self._files = member, storage, peers, files
         self.builds: dict[bytes, Path] = {}
         """The builds of installed runtimes that other members may fetch like modules, by digest."""
+        self.snippets = SnippetCache()
         self._large_reads = asyncio.Semaphore(MAX_LARGE_READS)
         self._fetching: dict[tuple[bytes, bytes], asyncio.Future[tuple[Envelope, int]]] = {}
         """Pending fetches of results, by (offer id, cipher digest). Concurrent requests share one fetch."""
+
+    @property
+    def own_server(self) -> int:
+        return self._member.index
 
     @property
     def files(self) -> TaskFiles:

@@ -27,6 +27,8 @@ POLL_S = 5.0
 """The interval at which a waiting request checks its task even without a ledger event."""
 _RELAY_S = 4.0
 """How long other servers are asked for a log. A client waits a little longer."""
+_LOG_WITH_RESULT_S = 0.3
+"""How long a result waits for its log. Without it, the client asks for the log in a request of its own."""
 _UNFILED = frozenset((TaskState.OPEN, TaskState.ASSIGNED))
 """The states before the executor has filed a result on the ledger."""
 
@@ -67,7 +69,6 @@ class Deliveries:
             )
         servers = [*filed.holders, filed.executor]
         envelope, server = await self._bulk.sealed_result(record.offer_id, filed.code, filed.cipher_digest, servers)
-        log = await self._bulk.read_log(record.offer_id)
         return resources.build(
             rest.SealedResult,
             filed,
@@ -75,8 +76,20 @@ class Deliveries:
             code=filed_code(record.offer, ResultCode(filed.code)),
             envelope=envelope.to_jwe(),
             server=server,
-            log=None if log is None else log.to_jwe(),
+            log=await self._log_with_result(record, server),
         )
+
+    async def _log_with_result(self, record: TaskRecord, supplier: int) -> rest.JweEnvelope | None:
+        """Return our copy of a run's log, or else that of the server that has just supplied the result."""
+        if (log := await self._bulk.read_log(record.offer_id)) is not None:
+            return log.to_jwe()
+        # Clients do not read the logs of packs and of bundled kernels, which a node cannot tell from other modules.
+        is_wanted = not (record.offer.is_channel or record.offer.runtime_kind.has_module)
+        if is_wanted and supplier != self._bulk.own_server:
+            with contextlib.suppress(TimeoutError, Unavailable):
+                async with asyncio.timeout(_LOG_WITH_RESULT_S):
+                    return await self._bulk.files.downloads.log(supplier, record.offer_id, _RELAY_S / 3)
+        return None
 
     async def relayed_log(self, record: TaskRecord) -> rest.JweEnvelope | None:
         """Fetch a result's sealed log for a user who may not reach its servers. None if its executor says there is none.

@@ -1,14 +1,15 @@
 """Validates and stores uploads of sealed inputs.
 
 A node accepts a task's input if the node is the source, the server that the offer names for the upload. It also accepts
-the input of a task that it must run, in case the source does not forward it. An upload is never decrypted: the node
-receives and stores only ciphertext (roles.md).
+the input of a task that it must run, in case the source does not forward it. The node stores only ciphertext
+(roles.md). It decrypts nothing of an upload but the public snippets that the client lists.
 """
 
 from collections.abc import Callable
 
 from edgora.crypto.keys import SealingPublicKey, parse_public_key
-from edgora.crypto.seal import Envelope, SealError
+from edgora.crypto.seal import ContentKey, Envelope, SealError
+from edgora.crypto.snippets import open_snippets
 from edgora.market.duties import may_fetch_input
 from edgora.node.data.bulk import Bulk, has_stated_size
 from edgora.node.data.content_keys import ContentKeys
@@ -46,6 +47,11 @@ def parse_result_key(spki: str, offer: Offer) -> SealingPublicKey:
 
 def validate_input(member: Member, digest: str, upload: rest.InputUpload) -> InputRecord:
     """Validate an upload to /v1/inputs/{digest} and return the record to store. Raises Refused."""
+    offer, envelope = _parse_upload(member, digest, upload)
+    return _checked_record(member, offer, envelope, upload.result_key)
+
+
+def _parse_upload(member: Member, digest: str, upload: rest.InputUpload) -> tuple[Offer, Envelope]:
     offer = resources.offer_of(upload.offer)
     _check_offer(member, digest, offer)
     try:
@@ -53,8 +59,12 @@ def validate_input(member: Member, digest: str, upload: rest.InputUpload) -> Inp
     except EdgoraError as error:
         error.field = f"envelope.{error.field}" if error.field else "envelope"
         raise
+    return offer, envelope
+
+
+def _checked_record(member: Member, offer: Offer, envelope: Envelope, result_key: str) -> InputRecord:
     _check_envelope(member, offer, envelope)
-    return InputRecord(offer, envelope, parse_result_key(upload.result_key, offer).spki)
+    return InputRecord(offer, envelope, parse_result_key(result_key, offer).spki)
 
 
 def _check_offer(member: Member, digest: str, offer: Offer) -> None:
@@ -124,22 +134,22 @@ class Uploads:
         self._member, self._bulk, self._keys, self._shedder = member, bulk, keys, shedder
 
     async def put(
-        self, digest: str, upload: rest.InputUpload, owner_of: Callable[[bytes], Owner]
+        self, digest: str, upload: rest.InputUpload, owner_of: Callable[[bytes], Owner], snippets: str = ""
     ) -> tuple[rest.StoredInput, bool]:
         """Store an input. Return this server's signed confirmation, and whether the input is new. Raises Refused.
 
-        `owner_of` maps the offer id to the uploader whose quota is charged.
+        `owner_of` maps the offer id to the uploader whose quota is charged. `snippets` is the header that lists them.
         """
         self._shedder.check_capacity()
         with self._shedder.track_request():
-            return await self._put(digest, upload, owner_of)
+            return await self._put(digest, upload, owner_of, snippets)
 
     async def _put(
-        self, digest: str, upload: rest.InputUpload, owner_of: Callable[[bytes], Owner]
+        self, digest: str, upload: rest.InputUpload, owner_of: Callable[[bytes], Owner], snippets: str
     ) -> tuple[rest.StoredInput, bool]:
         member, genesis = self._member, self._member.genesis
         start_ms = member.clock.now_ms()
-        record = validate_input(member, digest, upload)
+        record = await self._completed(digest, upload, snippets) if snippets else validate_input(member, digest, upload)
         offer, module = record.offer, record.offer.module_digest
         if not offer.runtime_kind.has_module:
             if module != module_digest(b""):
@@ -170,13 +180,21 @@ class Uploads:
             stored=member.signer.sign(Stored(offer_id).digest(genesis.ledger_domain())),
             keep_until_ms=offer.deadline_ms + genesis.market.keep_ms,
             account=account_of(member, offer.ue),
+            keeps_snippets=bool(snippets),
         )
         return stored, is_new
 
-    async def _check_key(self, record: InputRecord) -> None:
+    async def _completed(self, digest: str, upload: rest.InputUpload, snippets: str) -> InputRecord:
+        """Like `validate_input`, for an upload that may have left snippets out."""
+        offer, short = _parse_upload(self._member, digest, upload)
+        key = await self._check_key(InputRecord(offer, short, b""))
+        envelope = self._bulk.snippets.complete(short, key, open_snippets(snippets, key, short.iv))
+        return _checked_record(self._member, offer, envelope, upload.result_key)
+
+    async def _check_key(self, record: InputRecord) -> ContentKey:
         """Check that the content key, which encrypts the input, is sealed to this server and matches the offer."""
         try:
-            await self._keys.unwrap(record)
+            return await self._keys.unwrap(record)
         except SealError as error:
             raise Refused(
                 error.detail,

@@ -7,11 +7,12 @@ that an answer depends on, so equal digests of calls must give equal digests of 
 from hashlib import sha256
 from typing import Final, Literal
 
-from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U48, WireStruct, encode
+from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U48, WireStruct, decode, either, encode
 from edgora.wire.encoding.eip712 import Typed
 from edgora.wire.market.transactions import PAID_CODES, Offer, ResultCode
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import START_FUEL, ChannelInput
+from edgora.wire.tasks.snippets import SnippetId, Snippets
 
 __all__ = [
     "ANSWER_CODES",
@@ -31,8 +32,12 @@ __all__ = [
     "Greeting",
     "PackClosed",
     "Piece",
+    "SnippetCall",
+    "SnippetGreeting",
     "Transcript",
     "chained",
+    "decode_call",
+    "decode_greeting",
 ]
 
 MAX_CALLS: Final = 65_536
@@ -128,6 +133,33 @@ class CallMessage(WireStruct, frozen=True):
     call: bytes
     received: U32
     signature: B65
+
+
+class SnippetGreeting(Greeting, frozen=True):
+    """The greeting for a user that has asked which snippets the server has."""
+
+    held: tuple[SnippetId, ...] = ()
+
+
+class SnippetCall(CallMessage, frozen=True):
+    """A pack's first call after a `SnippetGreeting`. The signature covers the call with its snippets put back."""
+
+    snippets: Snippets
+
+
+_ANY_GREETING, _ANY_CALL = either(Greeting, SnippetGreeting), either(CallMessage, SnippetCall)
+
+
+def decode_greeting(message: bytes) -> Greeting:
+    """Decode a greeting of either form. Raises WireError."""
+    greeting: Greeting = decode(message, _ANY_GREETING)
+    return greeting
+
+
+def decode_call(message: bytes, *, is_first: bool) -> CallMessage:
+    """Decode a user's message, of which only the first may be a `SnippetCall`. Raises WireError."""
+    call: CallMessage = decode(message, _ANY_CALL if is_first else CallMessage)
+    return call
 
 
 class Piece(WireStruct, frozen=True, tag=0):

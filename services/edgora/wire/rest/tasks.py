@@ -75,6 +75,8 @@ class StoredInput:
 
     Null if the node runs the first release.
     """
+    keeps_snippets: bool = False
+    """Whether the server has the snippets that the upload has listed, so that later uploads may leave them out."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -25,6 +25,7 @@ from edgora.wire.encoding.hashing import keccak_large
 from edgora.wire.errors import NotFound, Refused, TooLarge
 from edgora.wire.tasks.files import CHUNK_BYTES
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, WASI
+from edgora.wire.tasks.snippets import HEADER
 
 __all__ = ["WASM_CONTENT", "WASM_MEDIA_TYPE", "router"]
 
@@ -58,7 +59,8 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         digest: Hash, upload: rest.InputUpload, request: Request, response: Response
     ) -> rest.StoredInput:
         """Upload a sealed input to its source server, which returns a signed `Stored` once the input is on disk."""
-        stored, is_new = await uploads.put(digest, upload, uploader_of(request.scope).owner_of)
+        snippets = request.headers.get(HEADER, "")
+        stored, is_new = await uploads.put(digest, upload, uploader_of(request.scope).owner_of, snippets)
         response.status_code = 201 if is_new else 200
         return stored
 

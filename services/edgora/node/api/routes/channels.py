@@ -13,6 +13,7 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.channels import Greeting
 from edgora.wire.market.transactions import TaskState
+from edgora.wire.tasks.snippets import ID_BYTES, MAX_SNIPPETS
 
 __all__ = ["router"]
 
@@ -47,13 +48,15 @@ def router(member: Member, runs: Runs) -> APIRouter:
         try:
             named = socket.path_params["id"], socket.query_params["token"]
             offer_id, token = (bytes.fromhex(text.removeprefix("0x")) for text in named)
+            listed = bytes.fromhex(socket.query_params.get("snippets", ""))[: MAX_SNIPPETS * ID_BYTES]
+            snippet_ids = [listed[start : start + ID_BYTES] for start in range(0, len(listed), ID_BYTES)]
             found = await within(find(offer_id), _ASSIGNMENT_S)
         except TimeoutError:
             found = Greeting("waiting")
         except (KeyError, ValueError):
             await socket.close()
             return
-        greeting = found if isinstance(found, Greeting) else found.connect(token)
+        greeting = found if isinstance(found, Greeting) else found.connect(token, snippet_ids)
         with suppress(WebSocketDisconnect, RuntimeError):  # the latter for a socket that the user has closed
             await socket.accept()
             await socket.send_bytes(encode(greeting))

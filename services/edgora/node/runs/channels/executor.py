@@ -7,7 +7,7 @@ by the offer's output limit, once for the calls and once for the answers.
 import asyncio
 import secrets
 from collections import deque
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import closing, suppress
 
 from msgspec import structs
@@ -32,7 +32,6 @@ from edgora.wire.market.channels import (
     Answered,
     AnswerMessage,
     Called,
-    CallMessage,
     CallResult,
     CallsRecord,
     ChannelOutput,
@@ -40,12 +39,16 @@ from edgora.wire.market.channels import (
     Greeting,
     PackClosed,
     Piece,
+    SnippetCall,
+    SnippetGreeting,
     Transcript,
     chained,
+    decode_call,
 )
 from edgora.wire.market.transactions import STOPPED_CODES, ResultCode
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import ChannelInput, MeasuredChannelInput
+from edgora.wire.tasks.snippets import put_back
 
 __all__ = ["OpenPack"]
 
@@ -67,6 +70,8 @@ class OpenPack(RunControl):
         self._is_connected = self._is_closed = self._user_has_ended = False
         self._signed: list[tuple[int, bytes]] = []
         """For each call, the user's latest `received` and signature."""
+        self._snippets: dict[bytes, bytes] = {}
+        """Those that the greeting has promised. The node's cache may drop them before the first call."""
         self._outgoing = deque[bytearray | AnswerMessage | PackClosed]()
         self._piece_bytes = self._reserved_bytes = 0
         self._gives_way = self._is_handed_back = False
@@ -76,19 +81,25 @@ class OpenPack(RunControl):
 
     # ---- the connection
 
-    def connect(self, token: bytes) -> Greeting:
-        """Call it once the pack is `opened`."""
+    def connect(self, token: bytes, snippet_ids: Sequence[bytes] = ()) -> Greeting:
+        """Call it once the pack is `opened`. `snippet_ids` are those that the user would like to leave out."""
         signer = recover(Connect(self._duty.offer_id, self._member.index).digest(self._domain), token)
         if self._is_connected or not self._takes_calls() or signer != self._given.signer:
             return Greeting("ended")
         self._is_connected = True
         self._opened_ms = self._idle_since_ms = self._member.clock.now_ms()  # no call could come before
         open_ms = max(0, self._last_call_ms - self._member.ledger_ms())
+        if snippet_ids:
+            self._snippets = self._bulk.snippets.find(snippet_ids)
+            return SnippetGreeting("ready", self._member.index, self._duty.engine, open_ms, tuple(self._snippets))
         return Greeting("ready", self._member.index, self._duty.engine, open_ms)
 
     def receive(self, sealed: bytes) -> bool:
         """Take a message of the user, and return whether more may follow. Raises EdgoraError."""
-        message, transcript = decode(self._from_user.open(sealed), CallMessage), self._transcript
+        transcript = self._transcript
+        message = decode_call(self._from_user.open(sealed), is_first=not transcript.calls)
+        if isinstance(message, SnippetCall):
+            message = self._completed(message)
         if message.call:
             if not transcript.fits(len(message.call)):
                 raise TooLarge("the pack has no capacity for this call")
@@ -102,6 +113,14 @@ class OpenPack(RunControl):
         self._user_has_ended = not message.call
         self._changed.set()
         return bool(message.call)
+
+    def _completed(self, message: SnippetCall) -> SnippetCall:
+        """Put back the snippets that a call has left out, and keep those that it brings."""
+        call = put_back(message.call, message.snippets, lambda each: self._snippets.get(each.id, b""))
+        for each in message.snippets:
+            if not each.is_left_out:
+                self._bulk.snippets.keep(call[each.start : each.end])
+        return structs.replace(message, call=call)
 
     async def messages(self) -> AsyncIterator[bytes]:
         """Yield what the user is to get, until the pack is closed."""
