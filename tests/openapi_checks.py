@@ -69,6 +69,7 @@ class GeneratedClient:
         answer = self._service.send(
             request.method, str(request.url), headers=request.headers.raw, content=request.read()
         )
+        answer.headers.pop("content-encoding", None)  # `content` is already decoded
         return httpx.Response(answer.status_code, headers=answer.headers.raw, content=answer.content)
 
 

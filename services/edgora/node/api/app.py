@@ -12,6 +12,7 @@ from fastapi.openapi.utils import get_openapi
 from pydantic import TypeAdapter
 
 from edgora.api_pages import api_pages
+from edgora.node.api.middleware.compression import CompressionMiddleware
 from edgora.node.api.middleware.cors import CorsMiddleware
 from edgora.node.api.middleware.http_methods import HttpMethodsMiddleware
 from edgora.node.api.middleware.ingress import IngressMiddleware
@@ -100,6 +101,7 @@ def build_app(
         app.include_router(router)
     install(app)
     # Middleware is added from the inside out: a request passes the last one first.
+    app.add_middleware(CompressionMiddleware)
     app.add_middleware(  # FastAPI may wrap an included router as one entry of `app.routes`, so its routes are added too
         HttpMethodsMiddleware, routes=[*app.routes, *(route for router in routers for route in router.routes)]
     )
