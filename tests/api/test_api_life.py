@@ -409,6 +409,7 @@ async def test_openapi_names_every_route(platform: Platform) -> None:
         "/v1/servers",
         "/v1/servers/{id}",
         "/v1/tolerance",
+        "/v1/link",
         "/v1/joining",
         "/v1/consortium",
         "/v1/dev/coins",

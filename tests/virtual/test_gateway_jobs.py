@@ -50,10 +50,10 @@ def requests_held(platform, part_of_url):
     """The gateway's requests to the nodes wait, until what this yields is called."""
     send, is_released = AsyncClient._send, asyncio.Event()
 
-    async def send_late(client, step):
-        if part_of_url in step.url:
+    async def send_late(client, transfer):
+        if part_of_url in transfer.request.url:
             await is_released.wait()
-        return await send(client, step)
+        return await send(client, transfer)
 
     with mock.patch.object(AsyncClient, "_send", send_late):
         yield lambda: platform.loop.call_soon_threadsafe(is_released.set)

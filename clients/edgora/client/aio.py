@@ -6,6 +6,7 @@ A flow is a generator that yields steps, such as "send this request", and is sen
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from functools import partial
 from types import TracebackType
@@ -15,10 +16,12 @@ import httpx2
 import msgspec
 
 from edgora.client.account import exits, funding, holds, orders, session
+from edgora.client.account.nearness import survey_if_due
 from edgora.client.account.session import Session
 from edgora.client.channels.asynchronous import AsyncChannel
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
+from edgora.client.deadlines import Deadline, asyncio_bound
 from edgora.client.generation.work import generating_models
 from edgora.client.maps.asynchronous import AsyncMap, AsyncMaps
 from edgora.client.maps.driver import Driver
@@ -27,6 +30,7 @@ from edgora.client.maps.progress import MapProgress
 from edgora.client.methods import at_once, described_as
 from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
+from edgora.client.network.link import Transfer
 from edgora.client.network.steps import (
     AcquireMutex,
     Flow,
@@ -79,6 +83,9 @@ class _Asynchronous(Operations[Items, AsyncMap[Any], "AsyncModel", AsyncChannel]
         result: T = await self.maps.run(steps)
         return result
 
+    def bound(self, deadline: Deadline | None) -> AbstractAsyncContextManager[None]:
+        return asyncio_bound(deadline)
+
     async def outcome(self, returned: Any) -> Any:
         return await returned
 
@@ -104,7 +111,8 @@ def _operation(
     operation: Callable[Concatenate[_Asynchronous, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
     async def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await operation(self._operations, *args, **kwargs)
+        async with asyncio_bound(Deadline.after(self._timeout_s)):
+            return await operation(self._operations, *args, **kwargs)
 
     return described_as(method, operation, _TYPES)
 
@@ -115,7 +123,8 @@ def _client_method(
     """Turn a flow into a method that runs it on the client's session."""
 
     async def perform(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await self._run(steps(self.session, *args, **kwargs))
+        async with asyncio_bound(Deadline.after(self._timeout_s)):
+            return await self._run(steps(self.session, *args, **kwargs))
 
     return copy_signature(perform, steps)
 
@@ -188,7 +197,14 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
     @property
     def _operations(self) -> _Asynchronous:
         return _Asynchronous(
-            self.session, self.journal, self._limits, self._ready_models, self._shared_calls, self, self._maps
+            self.session,
+            self.journal,
+            self._limits,
+            self._ready_models,
+            self._shared_calls,
+            self,
+            self._timeout_s,
+            self._maps,
         )
 
     def _channel_access(self) -> ClientAccess:
@@ -200,13 +216,16 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
         )
 
     def _new_maps(self) -> AsyncMaps:
-        maps = AsyncMaps(self._run)
+        maps = AsyncMaps(self._run, self.session)
         self._shared_calls = SharedCalls(self.session, maps.run_beside)
         maps.before_close = self._shared_calls.close
         return maps
 
     async def aclose(self) -> None:
-        """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open."""
+        """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open.
+
+        It waits up to two seconds for cancellations, and logs a warning with the tasks that are left.
+        """
         try:
             await self._maps.close()
         finally:
@@ -286,33 +305,42 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
             await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
-        schedule = RaceSchedule(race, loop_ms())
+        """Send hedged requests, and return the answers by request index."""
+        if survey := survey_if_due(self.session, loop_ms()):
+            self._maps.start_beside(survey)
+        schedule = RaceSchedule(race, loop_ms(), self.session.link, self.session.witnesses())
         in_flight: dict[asyncio.Task[Reply | Unreachable], int] = {}  # the index of each task's request
         try:
             while not schedule.is_over():
                 for index in schedule.start_due(loop_ms()):
-                    in_flight[asyncio.create_task(self._send(race.requests[index]))] = index
+                    in_flight[asyncio.create_task(self._send(schedule.transfers[index]))] = index
+                for task, index in in_flight.items():
+                    if schedule.transfers[index].is_over and not task.cancelling():
+                        task.cancel()
                 if schedule.is_over():  # `start_due` may have found a deadline passed
                     break
                 wait_s = schedule.wait_ms(loop_ms()) / 1000
                 done, _ = await asyncio.wait(in_flight, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
                 for task in done:
-                    schedule.record_answer(in_flight.pop(task), task.result())
+                    if not schedule.transfers[index := in_flight.pop(task)].is_over:
+                        schedule.record_answer(index, task.result(), loop_ms())
         finally:
+            schedule.close()
             for task in in_flight:
                 task.cancel()
             await asyncio.gather(*in_flight, return_exceptions=True)
         return schedule.answers()
 
-    async def _send(self, step: Http) -> Reply | Unreachable:
-        body = ReplyBody()
+    async def _send(self, transfer: Transfer) -> Reply | Unreachable:
+        step = transfer.request
         try:
             async with self._http.stream(**request_arguments(step), **self._logins.arguments(step.url)) as response:
+                body = ReplyBody(response, transfer, loop_ms)
                 async for part in response.aiter_bytes():
                     body.add(part)
         except FAILURES as error:
             return unreachable(error)
-        return body.reply(response.status_code)
+        return body.reply()
 
 
 class _EventStream:

@@ -192,6 +192,8 @@ def in_runtime(program: Program, asked: str | None) -> Program:
 def refuse_unknown(options: Iterable[str], what: str, others: Iterable[str] = (), fix: str | None = None) -> None:
     """Raise Refused for an option that is neither a limit nor among `others`."""
     for name in sorted(set(options).difference(LIMITS, others)):
+        if name == "timeout":
+            fix = "give it to `limited`, as in edge.limited(timeout=5)"
         raise Refused(f"{name}= is not an option for {what}", field=name, fix=fix or f"there are {', '.join(LIMITS)}")
 
 

@@ -7,6 +7,7 @@ operation in the caller's thread, without an event loop (`methods.to_its_end`).
 import os
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, TypeVar
@@ -16,6 +17,7 @@ from edgora.client.account.orders import Order, Quote
 from edgora.client.account.session import Session
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
+from edgora.client.deadlines import Deadline
 from edgora.client.files.transfer import in_thread
 from edgora.client.functions.calls import Batch, Outcome, fix_shown, runtime_for, single_call
 from edgora.client.functions.late_imports import note_not_repeated
@@ -44,6 +46,7 @@ from edgora.client.maps.single import RunDriver
 from edgora.client.methods import documented_by
 from edgora.client.models import require_libraries
 from edgora.client.models.results import Box, Found, Label, ModelSource, Photo
+from edgora.client.network.outages import through_outages
 from edgora.client.network.steps import Flow
 from edgora.client.programs import plans
 from edgora.client.programs.plans import Plan
@@ -85,6 +88,15 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
     shared_calls: SharedCalls
     client: Any
     """An operation that consists of others calls this client's methods, which a subclass may have overridden."""
+    timeout_s: float | None
+
+    @abstractmethod
+    def bound(self, deadline: Deadline | None) -> AbstractAsyncContextManager[None]:
+        """Return a block whose waits raise TimeoutError at the deadline."""
+
+    async def perform_patiently(self, steps: Flow[T]) -> T:
+        """Like `perform`, but wait while the client is offline."""
+        return await self.perform(through_outages(self.session, steps))
 
     @abstractmethod
     async def outcome(self, returned: Any) -> Any:
@@ -303,6 +315,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
             proof=proof,
             options=options,
         )
+        driver.deadline = Deadline.after(self.timeout_s)
         return self.new_map(driver, items)
 
     def channel(
@@ -332,7 +345,9 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
             budget = budget_within(own_cost if max_cost is None else max_cost, self.limits)
         if isinstance(work, FunctionWork):
             work.budget, work.is_channel, work.is_audited = budget, True, audit
-        return self.new_channel(partial(Dispatcher, work=work, budget=budget, audits_all=audit))
+        return self.new_channel(
+            partial(Dispatcher, work=work, budget=budget, audits_all=audit, timeout_s=self.timeout_s)
+        )
 
     async def chat(
         self,
@@ -396,7 +411,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
             if generation.limits.verify:
                 fix = "ask without streaming, or leave verify out"
                 raise Refused("a stream is read before another server could verify it", field="verify", fix=fix)
-        return ChatStream(generation.chat(call), blocks=not hasattr(self.client, "aclose"))
+        bound = partial(self.bound, Deadline.after(self.timeout_s))
+        return ChatStream(generation.chat(call), blocks=not hasattr(self.client, "aclose"), bound=bound)
 
     async def transcribe(
         self,
@@ -427,7 +443,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
     def _generation(self, skill: Skill, model: str, limits: Mapping[str, Any], on_cost: OnCost | None) -> Generation:
         channels = self.client._maps.channels  # noqa: SLF001 - its own client
         return Generation(
-            self.session, self.perform, self.new_channel, channels, skill, model, self.limits, on_cost
+            self.session, self.perform_patiently, self.new_channel, channels, skill, model, self.limits, on_cost
         ).within(limits)
 
     async def model(

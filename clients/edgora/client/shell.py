@@ -5,6 +5,7 @@ A flow is a generator that holds the protocol's logic. It yields steps, such as 
 
 import asyncio
 import inspect
+import logging
 import os
 import re
 import sys
@@ -21,6 +22,7 @@ import httpx2
 from edgora.client.account.budget import Budget
 from edgora.client.account.readers import IMPLIED, checked_servers
 from edgora.client.account.session import Session
+from edgora.client.deadlines import checked_timeout
 from edgora.client.keys.claims import Claims, claims_of
 from edgora.client.keys.file_memory import FileMemory
 from edgora.client.keys.home import Pins, journal_path, open_key
@@ -28,6 +30,8 @@ from edgora.client.keys.trust import Trust, hex0x, unhex
 from edgora.client.keys.wallet import Wallet
 from edgora.client.limits import Limits
 from edgora.client.network.exchange import Logins
+from edgora.client.network.link import MIN_RATE
+from edgora.client.network.nodes import SILENCE_MESSAGE
 from edgora.client.network.steps import (
     Done,
     Entropy,
@@ -54,6 +58,8 @@ LockResult = TypeVar("LockResult")  # what `open_lock` returns: None, or an awai
 OpenMaps = TypeVar("OpenMaps")
 Method = TypeVar("Method", bound=Callable[..., Any])
 
+_log = logging.getLogger("edgora.client")
+_SOCKET_MARGIN_S = 15
 MAX_CONNECTIONS = 100
 MAX_IDLE = 20
 KEEPALIVE_S = 4.0
@@ -68,7 +74,7 @@ _MAX_EVENT_BYTES = 256 * 1024
 class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
     """A client of an Edgora platform. It submits tasks, pays for them, and verifies their results.
 
-    nodes: One base URL or several, for failover. List the nearest node first, because inputs are uploaded to it. With
+    nodes: One base URL or several, for failover. Inputs go to the first, until another of them is clearly nearer. With
     None, the client works like the command line: with the nodes in EDGORA_NODE or else the local ones, and with the key,
     the journal and the pinned consortium in `~/.edgora`.
     wallet: Your keys. With None and `nodes`, the client generates new keys and does not save them.
@@ -93,6 +99,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
 
     _new_http: Callable[..., HttpClient]
     _mutex_class: type[Mutex]
+    _timeout_s: float | None = None
 
     def __init__(
         self,
@@ -174,6 +181,8 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         price: The price to offer, unless an operation names its own.
         verify: Whether to deliver a result only after f + 1 servers computed the same. Each of them is paid.
         deadline: Stop a task after this many seconds, and do not repeat it.
+        timeout: Raise TimeoutError this many seconds after a call, even offline, and cancel its task in the background.
+        It holds for a whole map or executor, and for each call of a channel. Only `limited` takes it.
         runtime: Where Python runs: "sandbox", "native", or an environment by its name. By default it is the sandbox
         unless the code needs a C extension or threads, or is given a value of numpy. "sandbox" also holds for ONNX models.
         cores: How many cores of one server each Python task reserves and pays for. With more than one, it runs natively.
@@ -181,6 +190,9 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         servers: With "members", only validators and admitted servers can read input and result. `verify` implies it.
         """
         other = copy(self)
+        if (timeout := limits.pop("timeout", None)) is not None:
+            seconds = checked_timeout(timeout)
+            other._timeout_s = min(seconds, self._timeout_s or seconds)  # noqa: SLF001 - of the same class
         other._limits = self._limits.tightened(limits)  # noqa: SLF001 - of the same class
         return other
 
@@ -247,6 +259,8 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
                 self._on_progress(step)
             case Tell(stage="installing") if sys.stderr is not None:  # minutes of silence would look like a fault
                 sys.stderr.write(f"edgora: {''.join(filter(str.isprintable, step.sentence))}\n")
+            case Tell() if step.sentence.startswith(SILENCE_MESSAGE):
+                _log.warning("edgora: %s", step.sentence)
             case Done() if self._on_done is not None:
                 self._on_done(step)
         return None
@@ -296,7 +310,8 @@ def request_arguments(step: Http) -> dict[str, Any]:
         "url": step.url,
         "content": step.body,
         "headers": headers,
-        "timeout": step.timeout_ms / 1000,
+        # The race decides when to give up. This only ends the thread of a request that it has abandoned.
+        "timeout": step.timeout_ms / 1000 + _SOCKET_MARGIN_S + 8 * len(step.body or b"") / MIN_RATE,
     }
 
 

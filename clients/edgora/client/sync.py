@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import (
     AsyncIterable,
+    AsyncIterator,
     Awaitable,
     Callable,
     Coroutine,
@@ -19,6 +20,8 @@ from collections.abc import (
     Sequence,
 )
 from concurrent.futures import Future
+from contextlib import asynccontextmanager
+from contextvars import copy_context
 from dataclasses import dataclass
 from functools import partial
 from itertools import takewhile
@@ -30,10 +33,12 @@ import httpx2
 import msgspec
 
 from edgora.client.account import exits, funding, holds, orders, session
+from edgora.client.account.nearness import survey_if_due
 from edgora.client.account.session import Session
 from edgora.client.channels.blocking import Channel, in_own_thread
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
+from edgora.client.deadlines import Deadline, blocking_bound, is_bounded, wait_s
 from edgora.client.files.places import OutputPaths
 from edgora.client.generation.work import generating_models
 from edgora.client.limits import CHOICES, refuse_unknown
@@ -46,6 +51,7 @@ from edgora.client.maps.progress import MapProgress
 from edgora.client.methods import at_once, described_as, to_its_end
 from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
+from edgora.client.network.link import Transfer
 from edgora.client.network.steps import (
     AcquireMutex,
     Flow,
@@ -97,6 +103,11 @@ class _Blocking(Operations[Iterable[Any], Map[Any], "Model", Channel]):
         result: T = self.maps.run(steps)
         return result
 
+    @asynccontextmanager
+    async def bound(self, deadline: Deadline | None) -> AsyncIterator[None]:
+        with blocking_bound(deadline):
+            yield
+
     async def outcome(self, returned: Any) -> Any:
         return returned
 
@@ -125,7 +136,8 @@ def _operation(
     operation: Callable[Concatenate[_Blocking, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate["Client", P], T]:
     def method(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return to_its_end(operation(self._operations, *args, **kwargs))
+        with blocking_bound(Deadline.after(self._timeout_s)):
+            return to_its_end(operation(self._operations, *args, **kwargs))
 
     return described_as(method, operation, _TYPES)
 
@@ -134,7 +146,8 @@ def _client_method(steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callabl
     """Turn a flow into a method that runs it on the client's session."""
 
     def perform(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return self._run(steps(self.session, *args, **kwargs))
+        with blocking_bound(Deadline.after(self._timeout_s)):
+            return self._run(steps(self.session, *args, **kwargs))
 
     return copy_signature(perform, steps)
 
@@ -232,12 +245,20 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
             "outputs": list(outputs) if isinstance(outputs, Iterator) else outputs,
             "unpickle": self._limits.unpickle,
         }
-        return Executor(self.session, self._maps, packages, files, budget, limits, runtime, **results)
+        deadline = Deadline.after(self._timeout_s)
+        return Executor(self.session, self._maps, packages, files, budget, limits, runtime, deadline, **results)
 
     @property
     def _operations(self) -> _Blocking:
         return _Blocking(
-            self.session, self.journal, self._limits, self._ready_models, self._shared_calls, self, self._maps
+            self.session,
+            self.journal,
+            self._limits,
+            self._ready_models,
+            self._shared_calls,
+            self,
+            self._timeout_s,
+            self._maps,
         )
 
     def _channel_access(self, http: httpx2.AsyncClient) -> ClientAccess:
@@ -250,12 +271,15 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         )
 
     def _new_maps(self) -> Maps:
-        maps = Maps(self._run)
+        maps = Maps(self._run, self.session)
         self._shared_calls = SharedCalls(self.session, maps.run_beside)
         return maps
 
     def close(self) -> None:
-        """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open."""
+        """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open.
+
+        It waits up to two seconds for cancellations, and logs a warning with the tasks that are left.
+        """
         try:
             self._maps.close()
         finally:
@@ -296,19 +320,22 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
                         answer = self._race(Race((step,)))[0]
                     case Race():
                         answer = self._race(step)
+                    case NextEvent() if is_bounded():  # reading a stream cannot be interrupted, so poll instead
+                        time.sleep(wait_s(step.wait_ms / 4000))
                     case NextEvent():
                         events = events or _read_events(self._http, step, self._event_arguments(step.url, step.after))
                         answer = next(events)
                         if not isinstance(answer, rest.Event):
                             events = None
                     case Pause(ms):
-                        time.sleep(ms / 1000)
+                        time.sleep(wait_s(ms / 1000))
                     case InThread(call):
                         answer = call()
                     case Together(flows):
                         answer = self._together(flows)
                     case AcquireMutex():
-                        holds_mutex = self._signing_mutex.acquire()
+                        while not (holds_mutex := self._signing_mutex.acquire(timeout=wait_s())):
+                            pass
                     case ReleaseMutex() if holds_mutex:
                         self._signing_mutex.release()
                         holds_mutex = False
@@ -337,7 +364,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
                 result.set_exception(error)
 
         for pair in zip(flows, results, strict=True):
-            threading.Thread(target=run, args=pair, name="edgora flow", daemon=True).start()
+            threading.Thread(target=copy_context().run, args=(run, *pair), name="edgora flow", daemon=True).start()
         return [result.result() for result in results]
 
     def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
@@ -345,13 +372,14 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
 
         The thread of an abandoned request stops when more bytes arrive.
         """
-        schedule = RaceSchedule(race, now_ms())
-        race_over = threading.Event()
+        if survey := survey_if_due(self.session, now_ms()):
+            self._maps.start_beside(survey)
+        schedule = RaceSchedule(race, now_ms(), self.session.link, self.session.witnesses())
         answers = SimpleQueue[tuple[int, Reply | Unreachable | Exception]]()
 
         def send(index: int) -> None:
             try:
-                answers.put((index, self._send(race.requests[index], race_over)))
+                answers.put((index, self._send(schedule.transfers[index])))
             except Exception as error:  # not a network error, so the calling thread raises it
                 answers.put((index, error))
 
@@ -362,25 +390,26 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
                 if schedule.is_over():  # `start_due` may have found a deadline passed
                     break
                 try:
-                    index, answer = answers.get(timeout=schedule.wait_ms(now_ms()) / 1000)
+                    index, answer = answers.get(timeout=wait_s(schedule.wait_ms(now_ms()) / 1000))
                 except Empty:
                     continue
                 if isinstance(answer, Exception):
                     raise answer
-                schedule.record_answer(index, answer)
+                schedule.record_answer(index, answer, now_ms())
         finally:
-            race_over.set()
+            schedule.close()
         return schedule.answers()
 
-    def _send(self, step: Http, race_over: threading.Event) -> Reply | Unreachable:
-        body = ReplyBody()
+    def _send(self, transfer: Transfer) -> Reply | Unreachable:
+        step = transfer.request
         try:
             with self._http.stream(**request_arguments(step), **self._logins.arguments(step.url)) as response:
-                for part in takewhile(lambda _: not race_over.is_set(), response.iter_bytes()):
+                body = ReplyBody(response, transfer, now_ms)
+                for part in takewhile(lambda _: not transfer.is_over, response.iter_bytes()):
                     body.add(part)
         except FAILURES as error:
             return unreachable(error)
-        return body.reply(response.status_code)
+        return body.reply()
 
 
 def _read_events(

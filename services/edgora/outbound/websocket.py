@@ -41,6 +41,7 @@ class Socket:
         login: Callable[[str], Mapping[str, Any]],
         url: str,
         more: Mapping[str, str] | None = None,
+        timeout_s: float = _HANDSHAKE_S,
     ) -> "Socket":
         headers = {
             "Connection": "Upgrade",
@@ -51,7 +52,7 @@ class Socket:
         }
         request = http.build_request("GET", url, headers=headers, timeout=None, extensions=dict(ENDLESS))
         try:
-            response = await within(http.send(request, stream=True, **login(url)), _HANDSHAKE_S)
+            response = await within(http.send(request, stream=True, **login(url)), timeout_s)
         except (httpx2.HTTPError, TimeoutError) as error:
             raise Unavailable(f"{request.url.host} is not reached: {failure_name(error)}") from None
         if response.status_code != 101:

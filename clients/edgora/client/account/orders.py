@@ -647,7 +647,9 @@ def _choose_source(session: Session, live: Sequence[Seller], order: Order) -> Fl
         reachable = _able_to_run(session, reachable, order) or reachable
     reachable = sources_among(session, reachable, for_members=order.is_for_members)
     urls = {s.id: server_url(session, s.server) or "" for s in reachable}
-    nearest = session.nodes[0].rstrip("/")  # the user lists the nearest node first
+    nearest = session.nearest_node
+    if nearest in session.demoted or nearest not in urls.values():
+        nearest = session.nodes[0].rstrip("/")
     if order.at_source and order.spread:  # the ledger cannot spread such tasks
         nearest = list(urls.values())[int.from_bytes((yield Entropy(2))) % len(urls)]
 

@@ -29,7 +29,7 @@ from edgora.client.network.nodes import (
     get,
     weak_quorum_size,
 )
-from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Tell, Together, UnixTime
+from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Tell, TimeOnline, Together, UnixTime
 from edgora.crypto.seal import ContentKey, Envelope, SharedKey
 from edgora.wire import errors, rest
 from edgora.wire.ledger.state_proof import StateProof
@@ -145,11 +145,19 @@ class Session(Nodes):
     """Whether the tasks of interrupted operations go on (`Shell.detach`)."""
     member_tasks: set[bytes] = field(default_factory=set)
     """The tasks in `sealed_inputs` that have the limit `servers`. Under older rules, their offers do not show it."""
+    next_survey_ms: int = 0
+    """When the client may next look for a nearer node (`Now`)."""
+    cancelling: set[bytes] = field(default_factory=set)
+    """The tasks that nobody waits for, and that are not cancelled yet."""
+    stopping_maps: list[str] = field(default_factory=list)
+    """The keys of the maps that are being cancelled in the background."""
     held_snippets: dict[int, set[bytes]] = field(default_factory=dict)
     """The ids of the snippets that each server has confirmed. A stale entry only costs a second upload."""
 
     def clear_cache(self) -> None:
-        """Clear the cached data that may have gone stale."""
+        """Clear the cached data that may have gone stale. A failure while offline is no sign of that."""
+        if self.link.is_offline:
+            return
         self.listing = None
         self.last_accepted_ms = 0
         self.stored_modules.clear()
@@ -323,7 +331,7 @@ def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patien
     After `patience_ms`, raise the lack of a quorum if that is the cause, and otherwise the last error. If no node has
     ever answered, raise at once.
     """
-    deadline_ms = (yield Now()) + patience_ms
+    deadline_ms = (yield TimeOnline()) + patience_ms
     last_message = ""
     while True:
         try:
@@ -340,7 +348,7 @@ def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patien
         except errors.Unavailable as quorum_error:
             if isinstance(quorum_error, errors.NoQuorum):
                 cause = quorum_error
-        if (yield Now()) >= deadline_ms:
+        if (yield TimeOnline()) >= deadline_ms:
             raise cause
         message = _wait_message(cause)
         if message != last_message:

@@ -10,6 +10,7 @@ from typing import Any, Self
 
 from edgora.client.channels.differences import Differences
 from edgora.client.channels.dispatch import Dispatcher
+from edgora.client.deadlines import Deadline, asyncio_bound
 from edgora.client.functions.calls import Outcome, fix_shown
 from edgora.client.maps.calls import FunctionWork
 from edgora.client.maps.sizing import Unit
@@ -50,6 +51,10 @@ class ChannelBase:
         """The id of each pack's task."""
         return tuple(self._calls.packs.tasks)
 
+    def _deadline(self) -> Deadline | None:
+        """Return the deadline of a call that begins now."""
+        return Deadline.after(self._calls.timeout_s)
+
     def _item(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
         if isinstance(self.work, FunctionWork):
             return args
@@ -89,12 +94,13 @@ class AsyncChannel(ChannelBase):
     ) -> Any:
         self._calls.require_open()
         with fix_shown(), self._counted():
-            if not self._calls.is_open:
-                await self._calls.open(item)
-            async with self._under_way:
-                encode = partial(self._units, item, kwargs)
-                units = await asyncio.to_thread(encode) if self.work.reads_files else encode()
-                return self._unwrap(await self._calls.call(units, on_piece))
+            async with asyncio_bound(self._deadline()):
+                if not self._calls.is_open:
+                    await self._calls.open(item)
+                async with self._under_way:
+                    encode = partial(self._units, item, kwargs)
+                    units = await asyncio.to_thread(encode) if self.work.reads_files else encode()
+                    return self._unwrap(await self._calls.call(units, on_piece))
 
     @contextmanager
     def _counted(self) -> Iterator[None]:

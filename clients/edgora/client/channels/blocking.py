@@ -4,14 +4,16 @@ import asyncio
 import os
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from typing import Any, Self, TypeVar
 
 from edgora.client.channels.asynchronous import MAX_UNDER_WAY, ChannelBase
 from edgora.client.channels.dispatch import Dispatcher
+from edgora.client.deadlines import asyncio_bound, blocking_bound, is_bounded, unbounded, wait_s
 from edgora.client.functions.calls import Outcome, fix_shown
 from edgora.client.maps.sizing import Unit
 from edgora.client.methods import to_its_end
@@ -85,7 +87,7 @@ class Channel(ChannelBase):
         return self._send(args, kwargs, value)
 
     def move(self, server: int) -> None:
-        """Hand over to this server, as a phone does that has moved. The old one answers until the new one is ready."""
+        """Hand over to this server, and stay there. The old one answers until the new one is ready."""
         self._loop.call_soon(self._calls.move, server)
 
     def audit(self) -> None:
@@ -122,7 +124,7 @@ class Channel(ChannelBase):
         self._open_channels.discard(self)
         if not self._calls.is_closed:
             try:
-                with fix_shown():
+                with fix_shown(), unbounded():  # its loop must not stop before it has ended
                     _awaited(self._start(end))
             finally:
                 self._has_stopped = True
@@ -143,13 +145,20 @@ class Channel(ChannelBase):
     def _send(
         self, args: tuple[Any, ...], kwargs: Mapping[str, Any], call: Callable[[Sequence[Unit]], Coroutine[Any, Any, T]]
     ) -> Future[T]:
+        async def call_in_time() -> T:
+            async with asyncio_bound(deadline):
+                return await call(units)
+
+        deadline = self._deadline()
         self._differences.before_call()
         item = self._item(args, kwargs)
-        if not self._calls.is_open:
-            _awaited(self._start(partial(self._calls.open, item)))
-        units = self._units(item, kwargs)
-        self._under_way.acquire()
-        answer = self._start(partial(call, units))
+        with blocking_bound(deadline):
+            if not self._calls.is_open:
+                _awaited(self._start(partial(self._calls.open, item)))
+            units = self._units(item, kwargs)
+            while not self._under_way.acquire(timeout=wait_s()):
+                pass
+        answer = self._start(call_in_time)
         answer.add_done_callback(lambda _: self._under_way.release())
         return answer
 
@@ -158,15 +167,23 @@ class Channel(ChannelBase):
         whole = self._send(args, kwargs, partial(self._calls.call, on_piece=pieces.put))
         whole.add_done_callback(lambda _: pieces.put(None))
         try:
-            while (piece := pieces.get()) is not None:
+            while (piece := _next_of(pieces)) is not None:
                 yield self._differences.after_call(piece).unwrap()
             self._unwrap(whole.result())
         finally:
             whole.cancel()
 
 
+def _next_of(queue: SimpleQueue[T]) -> T:
+    while True:
+        with suppress(Empty):
+            return queue.get(timeout=wait_s())
+
+
 def _awaited(future: Future[T]) -> T:
     try:
+        while is_bounded() and not future.done():
+            wait([future], wait_s())
         return future.result()
     finally:
         future.cancel()  # after Ctrl-C

@@ -5,7 +5,8 @@ import logging
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, cast
+from math import inf
+from typing import Any, Literal, cast
 
 from edgora.client.account.budget import BudgetHeld
 from edgora.client.account.session import CACHE_TTL_MS, get_listing
@@ -18,7 +19,9 @@ from edgora.client.channels.sizing import Sizing, sizing_for
 from edgora.client.functions.calls import Outcome
 from edgora.client.keys.trust import Untrusted, hex0x
 from edgora.client.maps.sizing import Unit
+from edgora.client.maps.stopping import CLOSE_S
 from edgora.client.maps.work import Computation
+from edgora.client.network.outages import through_outages
 from edgora.client.tasks import losses
 from edgora.client.tasks.delivery import NoResult
 from edgora.wire.errors import DepositShort, EdgoraError, OverBudget, Refused, Unavailable
@@ -31,6 +34,8 @@ __all__ = ["Dispatcher"]
 
 _log = logging.getLogger("edgora.channel")
 _Slot = Slot[PendingCall]
+_Ending = Literal["closed", "lost", "outage"]
+"""How a pack's connection ends: its server closes it, its server fails, or the client's link fails."""
 _TICK_S = 0.001
 """A loop may run a timer this much early."""
 
@@ -46,9 +51,13 @@ class Dispatcher:
         *,
         audits_all: bool,
         on_cost: Callable[[Unit, bytes, int], None] = lambda *_: None,
+        timeout_s: float | None = None,
     ) -> None:
         """`on_cost` hears what each run of a unit has cost in which task, even if nobody waits for its answer."""
-        self._on_cost = on_cost
+        self._on_cost, self.timeout_s = on_cost, timeout_s
+        self._link, session, run = client.session.link, client.session, client.run
+        self._has_ended = False
+        client = client._replace(run=lambda flow: run(through_outages(session, flow, is_wanted=self._is_running)))
         self.work, self.packs, self._audits_all = work, Packs(client, work.name, budget), audits_all
         self._schedule = Schedule[PendingCall]()
         self.checks = Checks(self.packs, self._schedule.fail)
@@ -60,6 +69,9 @@ class Dispatcher:
         self._timer_s = 0.0
         self._failure_was_raised = False
         self._tasks: set[asyncio.Task[None]] = set()
+
+    def _is_running(self) -> bool:
+        return not self._has_ended
 
     # ---- what the user does
 
@@ -80,6 +92,9 @@ class Dispatcher:
                 units = [await self._sized(unit) for unit in units]
         self._raise_failure()
         self.require_open()
+        if (nearer := self.packs.nearer_server()) is not None:
+            self.packs.near = nearer
+            self._schedule.move(nearer)
         loop = asyncio.get_running_loop()
         calls = [PendingCall(unit, self._sizings[unit.kind], loop.create_future(), on_piece) for unit in units]
         self._schedule.add(calls)
@@ -113,7 +128,7 @@ class Dispatcher:
             raise Refused("the channel is closed", field="channel", fix="call it inside its `with` block")
 
     def move(self, server: int) -> None:
-        self.packs.near = server
+        self.packs.near, self.packs.is_pinned = server, True
         self._schedule.move(server)
         self._wake_early()
 
@@ -141,10 +156,12 @@ class Dispatcher:
                 await asyncio.wait(wanted)
             # The error of a contradiction leaves the block at once. Its audit is paid, and only its end fines the liar.
             is_refuting = self._failure_was_raised and isinstance(self._schedule.failure, Untrusted)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(PACK_S if is_interrupted and not is_refuting else None):
-                    await self._end_packs(self._tasks)
+            is_brief = (is_interrupted and not is_refuting) or not self._schedule.has_packs
+            await self._end_packs(self._tasks, is_brief=is_brief)
         finally:
+            self._has_ended = True
+            if unchecked := ", ".join(hex0x(_carrier(slot).pack.ticket.task) for slot in self._schedule.slots):
+                _log.warning("edgora: the channel was closed before it could end and check %s", unchecked)
             for task in self._tasks:
                 task.cancel()
             await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -154,11 +171,28 @@ class Dispatcher:
         if isinstance(lie := self._schedule.failure, Untrusted) and not self._failure_was_raised:
             _log.warning("edgora: %s; %s", lie.detail, lie.fix)  # it may be the cause of the error that ends the block
 
-    async def _end_packs(self, tasks: set[asyncio.Task[None]]) -> None:
+    async def _end_packs(self, tasks: set[asyncio.Task[None]], *, is_brief: bool = False) -> None:
+        """Have all packs filed, and wait for these tasks.
+
+        A `timeout` that suits one call may be shorter than a block. So here it bounds only the silence of all nodes.
+
+        is_brief: Give up without an error, after `PACK_S` or a silence of `CLOSE_S`.
+        """
         self._schedule.flush()
         self._dispatch()
+        began_s = _now_s()
+        most_s, silence_s = (PACK_S, CLOSE_S) if is_brief else (inf, max(CLOSE_S, self.timeout_s or inf))
         while running := [task for task in tasks if not task.done()]:
-            await asyncio.wait(running)
+            left_s = min(began_s + most_s, max(began_s, self._link.moved_ms / 1000) + silence_s) - _now_s()
+            if left_s <= _TICK_S and is_brief:
+                return
+            if left_s <= _TICK_S:
+                raise TimeoutError(f"no node has answered for {silence_s:g} s, so the last answers are not certified")
+            _, pending = await asyncio.wait(running, timeout=None if left_s == inf else min(left_s, CLOSE_S / 4))
+            if pending and _now_s() - self._link.moved_ms / 1000 > CLOSE_S / 4:  # a long poll is silent too
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(left_s - CLOSE_S / 4):
+                        await self.packs.answers(self.server or 0)
 
     def _raise_failure(self) -> None:
         if self._schedule.failure is not None:
@@ -205,6 +239,7 @@ class Dispatcher:
 
     async def _live(self, unit: Unit) -> None:
         is_alone, sizing = not self._schedule.has_packs, self._sizings[unit.kind]
+        outages = self._link.outages
         try:
             ordered = await sizing.order(unit, is_alone=is_alone)
         except EdgoraError as error:
@@ -214,29 +249,34 @@ class Dispatcher:
         slot = self._schedule.ordered(PackCarrier(*ordered, sizing, self.packs.client.unix_ms))
         try:
             self._dispatch()
-            await self._settle(slot, is_lost=not await self._talk(slot))
+            await self._settle(slot, await self._talk(slot, outages))
         except Exception as error:
             self._schedule.fail(error)
         finally:
             self._schedule.checked(slot)
 
-    async def _talk(self, slot: _Slot) -> bool:
-        """Return whether the pack's server has closed it."""
-        carrier, pack, loss, is_closed = _carrier(slot), _carrier(slot).pack, None, False
+    async def _talk(self, slot: _Slot, outages: int) -> _Ending:
+        """Carry calls until the pack's connection ends. `outages` is the link's count when the pack was ordered."""
+        carrier, pack, loss = _carrier(slot), _carrier(slot).pack, None
+        ending: _Ending = "closed"
         try:
             await self._connect(slot)
-            await pack.talk()
+            await pack.talk(partial(self.packs.check_link, pack.server))
         except EdgoraError as error:
-            loss = error if slot.takes_calls or slot.groups else None
+            ending, loss = "lost", error if slot.takes_calls or slot.groups else None
+            self._schedule.disconnected(slot)
+            server_answers = not isinstance(error, Untrusted) and await self.packs.answers(pack.server)
+            if server_answers and self._link.was_down_since(outages):
+                ending, loss = "outage", None
         else:
-            is_closed = True
-            carrier.sizing.needs_seat |= slot.owes_wanted and _now_s() - slot.turn_s >= HAND_BACK_MS / 1000
-            if slot.takes_calls or slot.owes_wanted:
-                loss = Unavailable(f"server {pack.server} has closed task {hex0x(pack.ticket.task)} early")
+            if not self._link.was_down_since(outages):
+                carrier.sizing.needs_seat |= slot.owes_wanted and _now_s() - slot.turn_s >= HAND_BACK_MS / 1000
+                if slot.takes_calls or slot.owes_wanted:
+                    loss = Unavailable(f"server {pack.server} has closed task {hex0x(pack.ticket.task)} early")
         if loss is not None:
             self.packs.avoid(pack.server)
         self._schedule.closed(slot, loss)
-        return is_closed
+        return ending
 
     async def _connect(self, slot: _Slot) -> None:
         carrier, pack, until_s = _carrier(slot), _carrier(slot).pack, None
@@ -251,13 +291,14 @@ class Dispatcher:
             pack.call(start)
         self._dispatch()
 
-    async def _settle(self, slot: _Slot, *, is_lost: bool) -> None:
+    async def _settle(self, slot: _Slot, ending: _Ending) -> None:
         pack = _carrier(slot).pack
-        if is_lost:
+        if ending == "lost":
             await self.packs.ask_last(pack.server)
         self._schedule.order_ahead(slot)
         self._dispatch()
-        result = await self.packs.result(pack, is_lost=is_lost)
+        may_run_on = ending == "outage" and slot.owes_wanted
+        result = await self.packs.result(pack, is_lost=ending != "closed", may_run_on=may_run_on)
         if not isinstance(result, NoResult):
             await self.checks.filed(pack, result)
             fuel = max(0, result.fuel_used - pack.transcript.fuel)

@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -46,9 +46,9 @@ from edgora.wire.tasks.snippets import leave_out
 
 __all__ = ["Pack", "PackTerms"]
 
-_LOOK_MS = BEAT_MS // 2
-_SILENT_LOOKS = 6
-"""After so many looks without a byte, a server that owes an answer is given up."""
+_POLL_MS = BEAT_MS // 2
+_SILENT_POLLS = 6
+"""After so many polls without a byte from a server that owes an answer, the client checks its own link."""
 _BURST_BYTES = 2**16
 _FROM_SERVER = msgspec.msgpack.Decoder(Piece | AnswerMessage | PackClosed)
 
@@ -109,9 +109,12 @@ class Pack:
         self.is_ended = True
         self._has_output.set()
 
-    async def talk(self) -> None:
-        """Send calls and take answers until the server closes the pack. Raises EdgoraError if it is lost before."""
-        tasks = [asyncio.ensure_future(part) for part in (self._read(), self._write(), self._watch())]
+    async def talk(self, check_link: Callable[[], Awaitable[None]]) -> None:
+        """Send calls and take answers until the server closes the pack. Raises EdgoraError if it is lost before.
+
+        check_link: Returns once the link has worked for long enough that a live server would have been heard.
+        """
+        tasks = [asyncio.ensure_future(part) for part in (self._read(), self._write(), self._watch(check_link))]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             next(task for task in tasks if task in done).result()
@@ -179,15 +182,18 @@ class Pack:
         transcript.add_answer(answer)
         self.signatures.append(signature)
 
-    async def _watch(self) -> None:
-        """Looks are counted, not timed: a pause of this process says nothing of the server."""
+    async def _watch(self, check_link: Callable[[], Awaitable[None]]) -> None:
+        """Raise Unavailable once the server is silent. Polls are counted, not timed, since this process may be paused."""
         silent = 0
-        for _ in range((self.open_ms + 4 * self.ticket.offer.run_ms + OPEN_MS) // _LOOK_MS):
+        for _ in range((self.open_ms + 4 * self.ticket.offer.run_ms + OPEN_MS) // _POLL_MS):
             reads = self._socket.reads
-            await asyncio.sleep(_LOOK_MS / 1000)
+            await asyncio.sleep(_POLL_MS / 1000)
             silent = silent + 1 if reads == self._socket.reads else 0
-            if silent >= _SILENT_LOOKS and (self.unanswered or self.is_ended):
-                break
+            if silent >= _SILENT_POLLS and (self.unanswered or self.is_ended):
+                await check_link()
+                if reads == self._socket.reads:
+                    break
+                silent = 0
         raise Unavailable(f"server {self.server} does not answer")
 
     def take_filed(self, delivery: Delivery) -> ChannelOutput:

@@ -15,6 +15,7 @@ from edgora.client.channels.pack import Pack, PackTerms
 from edgora.client.files import LocalFile, Uploaded
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import demote_node
+from edgora.client.network.outages import probe
 from edgora.client.network.steps import Flow
 from edgora.client.tasks.delivery import Delivery, NoResult, confirmed_most_cost, deliver_patiently, most_cost
 from edgora.client.tasks.flow import submit_with_files
@@ -36,6 +37,9 @@ _ASSIGNMENT_S = 30.0
 _FILING_S = 2.0
 """A closed pack that is not certified by then is cancelled, so that validators look whether its server is still there."""
 _AVOID_S = 60.0
+_HANDSHAKE_S = 5.0
+_MAX_CATCH_UP_S = 5.0
+"""The longest wait for a silent connection, after a probe has shown that the link works."""
 
 
 class ClientAccess(NamedTuple):
@@ -43,7 +47,7 @@ class ClientAccess(NamedTuple):
 
     session: Session
     run: Callable[[Flow[Any]], Awaitable[Any]]
-    connect: Callable[[str], Awaitable[Socket]]
+    connect: Callable[..., Awaitable[Socket]]
     unix_ms: Callable[[], int]
 
 
@@ -54,6 +58,8 @@ class Packs:
     budget: int | None
     near: int | None = None
     """The server to ask first. None leaves that to the order of the client's nodes."""
+    is_pinned: bool = False
+    """Whether the user has chosen the server, so that the channel does not follow the nearest node."""
     spending: Spending = field(init=False)
     tasks: list[bytes] = field(default_factory=list)
     _avoided_until: dict[int, float] = field(default_factory=dict)
@@ -63,6 +69,31 @@ class Packs:
 
     def avoid(self, server: int) -> None:
         self._avoided_until[server] = asyncio.get_running_loop().time() + _AVOID_S
+
+    def nearer_server(self) -> int | None:
+        """Return the server to move to, if the client has found a nearer node since the last move."""
+        session = self.client.session
+        if self.is_pinned or session.measured_nearest is None or session.listing is None:
+            return None
+        found = (each.id for each in session.listing.servers if server_url(session, each) == session.measured_nearest)
+        return None if (server := next(found, None)) == self.near else server
+
+    async def answers(self, server: int) -> bool:
+        """Return whether a server answers a probe. While the client is offline, this waits."""
+        session = self.client.session
+        return bool(await self.client.run(probe(url_of(session, session.listing, server) or session.first_node)))
+
+    async def check_link(self, server: int) -> None:
+        """Wait until the link works, and then until a connection to this server could have caught up."""
+        loop = asyncio.get_running_loop()
+        began_s = loop.time()
+        if await self.answers(server):
+            await asyncio.sleep(min(4 * (loop.time() - began_s), _MAX_CATCH_UP_S))
+
+    def _on_this_link(self, seconds: float) -> float:
+        """Extend a server's time for a short exchange by what this link needs for it."""
+        session = self.client.session
+        return seconds + (4 * session.link.round_trip_ms() + session.latency_ms) / 1000
 
     async def ask_last(self, server: int) -> None:
         """A node that hangs would delay every request that goes to it first."""
@@ -78,6 +109,7 @@ class Packs:
     ) -> tuple[Quote, Sequence[Uploaded]]:
         """Choose the source, and upload what it lacks. If only those in `without` are left, its first comes last."""
         session, now_s, source = self.client.session, asyncio.get_running_loop().time(), self.near
+        self.is_pinned |= order.source is not None
         if avoided := {*without, *(server for server, until_s in self._avoided_until.items() if until_s > now_s)}:
             places = {url.rstrip("/"): place for place, url in enumerate(session.nodes)}
 
@@ -131,18 +163,22 @@ class Packs:
     async def connect(self, pack: Pack) -> None:
         """Raises EdgoraError."""
         loop, session = asyncio.get_running_loop(), self.client.session
-        until_s, sellers = loop.time() + _ASSIGNMENT_S, await self.sellers()
+        outages, sellers = session.link.outages, await self.sellers()
+        until_s = loop.time() + _ASSIGNMENT_S
         urls = {
             seller.id: server_url(session, seller.server)
             for seller in sellers
             if may_read(session, seller.server, for_members=pack.terms.order.is_for_members)
         }
         while loop.time() < until_s and (url := urls.get(pack.server)) and not pack.is_ended:
-            socket = await self.client.connect(f"{url}/v1/tasks/{hex0x(pack.ticket.task)}/calls?{pack.query()}")
+            socket = await self.client.connect(
+                f"{url}/v1/tasks/{hex0x(pack.ticket.task)}/calls?{pack.query()}",
+                timeout_s=self._on_this_link(_HANDSHAKE_S),
+            )
             async with AsyncExitStack() as unused:
                 unused.push_async_callback(socket.close)
                 try:
-                    greeting = decode_greeting(await within(socket.receive(), _FILING_S))
+                    greeting = decode_greeting(await within(socket.receive(), self._on_this_link(_FILING_S)))
                 except TimeoutError:
                     break
                 if greeting.state == "ready" and self._is_common(greeting.engine, pack.ticket.offer.runtime, sellers):
@@ -154,7 +190,9 @@ class Packs:
                 pack.server = greeting.server
             elif greeting.state != "waiting":
                 break
-        session.clear_cache()
+        await self.answers(pack.server)
+        if not session.link.was_down_since(outages):
+            session.clear_cache()
         raise Unavailable(
             f"server {pack.server} has not opened task {hex0x(pack.ticket.task)}", fix="see `edgora doctor`"
         )
@@ -172,10 +210,14 @@ class Packs:
         with suppress(EdgoraError):  # it has ended, or will at its deadline
             await self.client.run(post_cancel(self.client.session, pack.ticket.task))
 
-    async def result(self, pack: Pack, *, is_lost: bool) -> Delivery | NoResult:
-        """Wait for the end of a closed pack. NoResult is certain to cost nothing. Raises EdgoraError."""
+    async def result(self, pack: Pack, *, is_lost: bool, may_run_on: bool = False) -> Delivery | NoResult:
+        """Wait for the end of a closed pack. NoResult is certain to cost nothing. Raises EdgoraError.
+
+        may_run_on: Only its connection has failed. Its server finishes the call, which a repeat would pay for again.
+        """
         session, run, ticket = self.client.session, self.client.run, pack.ticket
-        cancelling = asyncio.ensure_future(self.cancel(pack, 0 if is_lost else _FILING_S))
+        filing_s = self._on_this_link(_FILING_S) + (ticket.offer.run_ms / 1000 if may_run_on else 0)
+        cancelling = asyncio.ensure_future(self.cancel(pack, 0 if is_lost and not may_run_on else filing_s))
         try:
             delivery: Delivery = await run(deliver_patiently(session, ticket, None, follows=False))
         except NoResult as nothing:

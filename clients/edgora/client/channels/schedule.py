@@ -72,6 +72,8 @@ class PackState(Enum):
     CURRENT = auto()
     RETIRED = auto()
     """It gets no more calls, but still owes answers."""
+    DISCONNECTED = auto()
+    """Its connection has failed. No pack is ordered until it is known whether its server is to blame."""
     ENDED = auto()
     """It is being filed. The ledger decides about the calls that it has not answered."""
 
@@ -111,7 +113,7 @@ class Slot(Generic[C]):
 
     @property
     def takes_calls(self) -> bool:
-        return self.state not in {PackState.RETIRED, PackState.ENDED}
+        return self.state not in {PackState.RETIRED, PackState.DISCONNECTED, PackState.ENDED}
 
     @property
     def owes_wanted(self) -> bool:
@@ -178,7 +180,8 @@ class Schedule(Generic[C]):
                 {"renew": self.renew, "retire": self._retire, "stop": self._stop}[what](slot)
         while (current := self._current()) is not None and self._send(current, now_s):
             pass
-        if self._supply is _Supply.FREE and self._in(PackState.SPARE) is None and len(self._slots) < _MAX_PACKS:
+        may_order = self._supply is _Supply.FREE and self._in(PackState.DISCONNECTED) is None
+        if may_order and self._in(PackState.SPARE) is None and len(self._slots) < _MAX_PACKS:
             if current is None and self._has_waiting():
                 self._order(self._waiting[0].unit)
             elif current is not None and current.renewal is _Renewal.DUE and self._sample and not self.failure:
@@ -197,6 +200,11 @@ class Schedule(Generic[C]):
     @property
     def has_packs(self) -> bool:
         return bool(self._slots)
+
+    @property
+    def slots(self) -> Sequence[Slot[C]]:
+        """The packs that are not checked yet."""
+        return self._slots
 
     def ordered(self, carrier: Carrier[C]) -> Slot[C]:
         self._slots.append(slot := Slot(carrier))
@@ -240,6 +248,10 @@ class Schedule(Generic[C]):
             self._waiting.appendleft(call)
         slot.sent.clear()
         self._retire(slot)
+
+    def disconnected(self, slot: Slot[C]) -> None:
+        slot.state = PackState.DISCONNECTED
+        slot.due_s.clear()
 
     def closed(self, slot: Slot[C], loss: Exception | None) -> None:
         """Its connection has ended. With `loss`, its server has failed the channel."""

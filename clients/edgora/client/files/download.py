@@ -7,7 +7,7 @@ from io import BytesIO
 
 from edgora.client.files.transfer import CHUNK_TIMEOUT_MS, Meter, Window, in_thread
 from edgora.client.network.nodes import Nodes, ask_several
-from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Together
+from edgora.client.network.steps import Flow, Http, Now, Pause, Race, Reply, Together
 from edgora.crypto.files import FileCipher
 from edgora.crypto.results import referenced_file
 from edgora.crypto.seal import Envelope, SealError
@@ -18,6 +18,8 @@ __all__ = ["download_result"]
 
 _PASSES = 4
 _PAUSE_MS = 500
+_HEDGE_MS = 5_000
+"""After so long without a reply that flows, the next holder is asked as well."""
 
 
 def download_result(
@@ -74,16 +76,20 @@ def download_result(
         for attempt in range(_PASSES):
             if attempt:
                 yield Pause(_PAUSE_MS * attempt)
-            for url in tuple(order):
+            unasked = list(order)
+            while unasked:
                 path = chunk_path(file_id, run.start, len(run))
-                reply = yield Http("GET", url + path, headers=session.headers, timeout_ms=CHUNK_TIMEOUT_MS)
-                if not isinstance(reply, Reply) or reply.status != HTTPStatus.OK:
-                    run = run[:1]  # the link may have become slow
-                elif opened := (yield from in_thread(partial(open_run, run, reply.body))):
-                    if isinstance(opened, SealError):
-                        raise opened
-                    order.insert(0, order.pop(order.index(url)))
-                    return opened
+                request = Http("GET", path, headers=session.headers, timeout_ms=CHUNK_TIMEOUT_MS)
+                replies = yield Race([request._replace(url=url + path) for url in unasked], 1, _HEDGE_MS)
+                for index, reply in replies.items():
+                    is_good = isinstance(reply, Reply) and reply.status == HTTPStatus.OK
+                    if is_good and (opened := (yield from in_thread(partial(open_run, run, reply.body)))):
+                        if isinstance(opened, SealError):
+                            raise opened
+                        order.insert(0, order.pop(order.index(unasked[index])))
+                        return opened
+                unasked = [url for index, url in enumerate(unasked) if replies.get(index) is None]
+                run = run[:1]  # the link may have become slow
         raise Unavailable(f"no node gives chunk {run.start} of the result", field="result", fix="ask again later")
 
     def fetch(run: range) -> Flow[list[bytes] | EdgoraError]:

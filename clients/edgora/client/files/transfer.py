@@ -9,8 +9,8 @@ from edgora.wire.tasks.files import MAX_RUN_CHUNKS, reuse_chunk_memory, run_from
 __all__ = ["CHUNK_TIMEOUT_MS", "Meter", "Window", "in_thread", "shown_bytes"]
 
 T = TypeVar("T")
-CHUNK_TIMEOUT_MS = 50_000
-"""A little more than a node waits for one chunk."""
+CHUNK_TIMEOUT_MS = 20_000
+"""How long the transfer of a chunk may stand still."""
 _REQUESTS = 4
 _MAX_WINDOW = _REQUESTS * MAX_RUN_CHUNKS
 _QUICK_MS, _SLOW_MS = 1_000, 4_000
@@ -23,11 +23,11 @@ def in_thread(call: Callable[[], T]) -> Flow[T]:
 
 
 class Window:
-    """The number of chunks in flight. Many hide a fast link's latency; on a slow link all of them would time out."""
+    """The number of chunks in flight. Many hide a fast link's latency; on a slow link, an outage would lose them all."""
 
     def __init__(self, run_chunks: int = MAX_RUN_CHUNKS) -> None:
         reuse_chunk_memory()
-        self.chunks, self.run_chunks = 2, run_chunks
+        self.chunks, self.run_chunks = 1, run_chunks
 
     def runs(self, wanted: Sequence[int]) -> list[range]:
         """Return the first of the wanted chunks, as one run for each request."""

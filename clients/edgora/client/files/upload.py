@@ -16,7 +16,7 @@ from edgora.client.files.local import LocalFile, changed_error
 from edgora.client.files.transfer import CHUNK_TIMEOUT_MS, Meter, Window, in_thread, shown_bytes
 from edgora.client.keys.file_memory import KnownFile
 from edgora.client.network.nodes import ask, connect, decode_reply
-from edgora.client.network.steps import Entropy, Flow, Http, Now, Pause, Tell, Together, Unreachable
+from edgora.client.network.steps import Entropy, Flow, Http, Now, Pause, Tell, TimeOnline, Together, Unreachable
 from edgora.crypto.files import KEY_BYTES, FileCipher
 from edgora.wire.errors import EdgoraError, NoSpace, NotFound, TooLarge, TooMany, Unavailable
 from edgora.wire.problems import error_from_response
@@ -239,19 +239,22 @@ def _put_chunks(
         return error_from_response(reply.status, reply.body, f"PUT {target}")
 
     done = manifest.size - sum(map(manifest.plain_length, missing))
-    progress_ms = yield Now()
-    meter = Meter("uploading", file.label, manifest.size, progress_ms, done)
+    stalled_since_ms: int | None = None
+    meter = Meter("uploading", file.label, manifest.size, (yield Now()), done)
     while missing:
-        began_ms = yield Now()
+        began_ms = yield TimeOnline()
         batch, missing = missing[: window.chunks], missing[window.chunks :]
         runs = window.runs(batch)
         outcomes: list[EdgoraError | None] = yield Together([put(run) for run in runs])
-        now_ms = yield Now()
+        now_ms = yield TimeOnline()
         failed = {index: error for run, error in zip(runs, outcomes, strict=True) if error is not None for index in run}
         for index in set(batch) - failed.keys():
             sent.append(index)
             done += manifest.plain_length(index)
-            progress_ms = now_ms
+        if len(failed) < len(batch):
+            stalled_since_ms = None
+        elif stalled_since_ms is None:  # from the first failure, since one chunk may take minutes
+            stalled_since_ms = now_ms
         window.adapt(now_ms - began_ms, failed=bool(failed))
         yield from meter.tell(done)
         for error in failed.values():
@@ -261,7 +264,8 @@ def _put_chunks(
                 window.run_chunks = 1
                 continue
             is_alone = len(batch) == 1  # several at once may be too much for the link
-            if not isinstance(error, Unavailable | TooMany) or (is_alone and now_ms - progress_ms > _STALL_MS):
+            is_stalled = stalled_since_ms is not None and now_ms - stalled_since_ms > _STALL_MS
+            if not isinstance(error, Unavailable | TooMany) or (is_alone and is_stalled):
                 fix = "nothing was paid; submit again, and the upload goes on where it stopped"
                 raise Unavailable(error.detail, field="node", fix=fix)
         if failed:

@@ -1,7 +1,7 @@
 """What `chat` and `transcribe` return."""
 
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
@@ -62,8 +62,14 @@ class ChatReply:
 class ChatStream:
     """An answer in pieces of text, for one `for` or `async for`. Leaving the loop stops the model."""
 
-    def __init__(self, pieces: AsyncGenerator[str | ChatReply, None], *, blocks: bool) -> None:
-        self._pieces, self._blocks = pieces, blocks
+    def __init__(
+        self,
+        pieces: AsyncGenerator[str | ChatReply, None],
+        *,
+        blocks: bool,
+        bound: Callable[[], AbstractAsyncContextManager[None]] = nullcontext,
+    ) -> None:
+        self._pieces, self._blocks, self._bound = pieces, blocks, bound
         self._reply: ChatReply | None = None
 
     @property
@@ -72,10 +78,11 @@ class ChatStream:
         return self._reply
 
     async def _next(self) -> str | None:
-        async for piece in self._pieces:
-            if isinstance(piece, str):
-                return piece
-            self._reply = piece
+        async with self._bound():
+            async for piece in self._pieces:
+                if isinstance(piece, str):
+                    return piece
+                self._reply = piece
         return None
 
     async def __aiter__(self) -> AsyncIterator[str]:

@@ -1,19 +1,23 @@
 """A map in the asynchronous client. Each of its tasks is followed by an asyncio task."""
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Coroutine, Iterable
 from contextlib import suppress
 from contextvars import Context
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
 
+from edgora.client.account.session import Session
+from edgora.client.deadlines import asyncio_bound
 from edgora.client.functions.calls import fix_shown
 from edgora.client.maps.blocking import pull_from
 from edgora.client.maps.driver import SLICE_MS, Driver, Emit, Perform, Pull, Pulled, Spawn, Wait
 from edgora.client.maps.progress import MapProgress
+from edgora.client.maps.stopping import CLOSE_S, warn_of_uncancelled
 from edgora.client.network.steps import Flow
 from edgora.client.shell import loop_ms, now_ms
-from edgora.wire.errors import EdgoraError
+from edgora.client.tasks.transactions import post_cancel
+from edgora.wire.errors import EdgoraError, RuleRefused
 
 __all__ = ["AsyncMap", "AsyncMaps"]
 
@@ -24,8 +28,10 @@ _Pairs = AsyncGenerator[tuple[int, Any], None]
 class AsyncMaps:
     """The maps of one client. See `blocking.Maps`."""
 
-    def __init__(self, run: Callable[[Flow[Any]], Awaitable[Any]]) -> None:
-        self.run = run
+    def __init__(self, run: Callable[[Flow[Any]], Coroutine[Any, Any, Any]], session: Session) -> None:
+        self.run, self._session = run, session
+        self._cancelling: set[asyncio.Task[None]] = set()
+        self._is_closing = False
         self.running: dict[Driver, _Pairs] = {}
         self.left: list[Driver] = []
         self.channels: set[Any] = set()
@@ -41,13 +47,48 @@ class AsyncMaps:
         self._beside.add(task := asyncio.create_task(run(), context=Context()))  # it belongs to no one caller's bill
         task.add_done_callback(self._beside.discard)
 
+    def start_beside(self, flow: Flow[None]) -> None:
+        """Run a flow that nobody waits for, until the client is closed."""
+        self._beside.add(task := asyncio.create_task(self.run(flow), context=Context()))
+        task.add_done_callback(self._beside.discard)
+
+    async def cancel_beside(self, flow: Flow[None], *, waits: bool) -> None:
+        """Cancel tasks in the background. With `waits`, wait for that for `CLOSE_S`."""
+        self._cancelling.add(task := asyncio.create_task(self._cancel(flow)))
+        task.add_done_callback(self._cancelling.discard)
+        if waits and not self._is_closing:
+            await asyncio.wait([task], timeout=CLOSE_S)
+
+    async def _cancel(self, flow: Flow[None]) -> None:
+        try:
+            await self.run(flow)
+        except asyncio.CancelledError:
+            if not self._is_closing:  # `asyncio.run` is ending, and nobody has closed the client
+                await self._cancel_remaining()
+            raise
+
+    async def _cancel_remaining(self) -> None:
+        with suppress(TimeoutError, EdgoraError):
+            async with asyncio.timeout(CLOSE_S):
+                while task := next(iter(self._session.cancelling), None):
+                    with suppress(RuleRefused):  # it has ended
+                        await self.run(post_cancel(self._session, task))
+                    self._session.cancelling.discard(task)
+        warn_of_uncancelled(self._session)
+
     async def close(self, *, is_interrupted: bool = False) -> None:
         self.before_close()
-        for task in self._beside:
-            task.cancel()
-        await asyncio.gather(*self._beside, return_exceptions=True)
-        for pairs in list(self.running.values()):
-            await _close(pairs)
+        self._is_closing = True  # all maps share one wait
+        try:
+            await _end(self._beside)
+            for pairs in list(self.running.values()):
+                await _close(pairs)
+            if self._cancelling:
+                await asyncio.wait(self._cancelling, timeout=CLOSE_S)
+        finally:
+            await _end(self._cancelling)
+            self._is_closing = False
+            warn_of_uncancelled(self._session)
         left, self.left = self.left, []
         for driver in left:
             if not is_interrupted:
@@ -55,8 +96,16 @@ class AsyncMaps:
             driver.release()
         # Side by side, so that one cancellation reaches them all.
         closing = [channel.aclose(is_interrupted=is_interrupted) for channel in self.channels]
-        for failure in filter(None, await asyncio.gather(*closing, return_exceptions=True)):
+        failures = await asyncio.gather(*closing, return_exceptions=True)
+        await _end(self._beside)  # their last requests may have started a survey
+        for failure in filter(None, failures):
             raise failure
+
+
+async def _end(tasks: set[asyncio.Task[None]]) -> None:
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
 
 
 class AsyncMap(Generic[T]):
@@ -143,16 +192,17 @@ async def _perform(maps: AsyncMaps, driver: Driver, items: Any) -> _Pairs:
 
     async def report(flow: Flow[Any]) -> None:
         try:
-            posted.put_nowait(await maps.run(flow))
+            posted.put_nowait(await maps.run(driver.patiently(flow)))
         except Exception as error:
             posted.put_nowait(error)
 
-    async def stop() -> None:
+    async def stop(cause: BaseException | None) -> None:
         del maps.running[driver]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-        await maps.run(driver.stop())
+        try:
+            await _end(tasks)
+        finally:
+            if rest := await maps.run(driver.begin_stop(releases=not isinstance(cause, GeneratorExit | None))):
+                await maps.cancel_beside(rest, waits=not isinstance(cause, asyncio.CancelledError | TimeoutError))
 
     reader = _Reader(items, lambda: posted.put_nowait(None)) if isinstance(items, AsyncIterator) else None
     if reader is not None:
@@ -170,16 +220,18 @@ async def _perform(maps: AsyncMaps, driver: Driver, items: Any) -> _Pairs:
                 case Pull(most):
                     answer = pull_from(items, most) if reader is None else reader.pull(most)
                 case Perform(flow):
-                    answer = await maps.run(flow)
+                    async with asyncio_bound(driver.deadline):
+                        answer = await maps.run(driver.patiently(flow))
                 case Spawn(flow):
                     spawn(report(flow))
                 case Wait(ms):
                     await asyncio.sleep(0)
                     reports = []
                     if ms:
-                        with suppress(TimeoutError):
-                            async with asyncio.timeout(ms / 1000):
-                                reports.append(await posted.get())
+                        async with asyncio_bound(driver.deadline):
+                            with suppress(TimeoutError):
+                                async with asyncio.timeout(ms / 1000):
+                                    reports.append(await posted.get())
                     answer = loop_ms(), reports + [posted.get_nowait() for _ in range(posted.qsize())]
                 case Emit(pairs):
                     until_ms = now_ms() + SLICE_MS
@@ -187,19 +239,16 @@ async def _perform(maps: AsyncMaps, driver: Driver, items: Any) -> _Pairs:
                         yield pair
                         if not posted.empty() or now_ms() > until_ms:
                             break
-    except GeneratorExit:
+    except GeneratorExit as left:
         maps.left.append(driver)
-        await stop()
+        await stop(left)
         raise
-    except BaseException:
-        try:
-            await stop()
-        finally:
-            driver.release()
+    except BaseException as error:
+        await stop(error)
         with fix_shown():
             raise
     try:
-        await stop()
+        await stop(None)
         await maps.run(driver.forget())
     finally:
         driver.release()

@@ -39,6 +39,7 @@ from edgora.client.network.steps import (
     ReadJournal,
     Reply,
     Tell,
+    TimeOnline,
     UnixTime,
     WriteJournal,
 )
@@ -199,6 +200,7 @@ class Attempts:
     def abandon(self, tasks: Sequence[bytes]) -> Flow[int]:
         """Cancel tasks that may or may not have reached the ledger. Return how many may still be running."""
         entries = yield ReadJournal()
+        self.session.cancelling.update(tasks)
         for done, task in enumerate(tasks):
             fields = entries.get(task, {"stage": "refused"})
             try:
@@ -210,6 +212,7 @@ class Attempts:
                 return len(tasks) - done
             if is_open and not (yield from self._cancel(task)):
                 return len(tasks) - done
+            self.session.cancelling.discard(task)
         return 0
 
     # ---- from the units to a task
@@ -238,13 +241,13 @@ class Attempts:
         return (yield from self._spot_check(ended, checks)) if checks else ended
 
     def _submit(self, attempt: Attempt) -> Flow[tuple[Ticket, Quote]]:
-        """Where money is short, the task makes do with what is free."""
+        """Submit a task. Where money is short, lower its limits to fit the unreserved balance."""
         allowance, shortage = attempt.allowance, None
         while True:
             try:
                 with suppress(_NowhereElse):
-                    return (yield from self._submit_within(attempt, allowance, is_choosy=True))
-                return (yield from self._submit_within(attempt, allowance, is_choosy=False))
+                    return (yield from self._submit_within(attempt, allowance, avoids_failed=True))
+                return (yield from self._submit_within(attempt, allowance, avoids_failed=False))
             except (DepositShort, BudgetSpent, BudgetHeld) as error:
                 of_deposit = isinstance(error, DepositShort)
                 if attempt.least_fuel is None or not (self.is_native or of_deposit):
@@ -259,7 +262,7 @@ class Attempts:
     def _free_wei(self, *, of_deposit: bool) -> Flow[tuple[int, bool]]:
         """Return what is free, and whether waiting has freed it. Native tasks hold far more than they will cost."""
         session, has_waited = self.session, False
-        until_ms = (yield Now()) + (
+        until_ms = (yield TimeOnline()) + (
             self.patience_ms or _SUBMIT_PATIENCE_MS + session.known()[0].genesis.market.batch_ms
         )
         while True:
@@ -269,7 +272,7 @@ class Attempts:
             else:
                 yield from update_budget(session)
                 free, held = budget.limit - budget.spent - budget.held, budget.held
-            if not self.is_native or free >= held or (yield Now()) > until_ms:
+            if not self.is_native or free >= held or (yield TimeOnline()) > until_ms:
                 return free, has_waited and free >= held
             has_waited = True
             yield Pause(_MONEY_PAUSE_MS)
@@ -281,7 +284,9 @@ class Attempts:
             avoided.update(self.session.overstating, () if order.verify else self.session.outvoted)
         return avoided
 
-    def _submit_within(self, attempt: Attempt, allowance: int | None, *, is_choosy: bool) -> Flow[tuple[Ticket, Quote]]:
+    def _submit_within(
+        self, attempt: Attempt, allowance: int | None, *, avoids_failed: bool
+    ) -> Flow[tuple[Ticket, Quote]]:
         session, rung = self.session, attempt.rung
         patience_ms = self._submit_ms
         changes: dict[str, Any] = {"spread": attempt.is_crowded}
@@ -294,7 +299,7 @@ class Attempts:
         is_quick = self.is_single and isinstance(lone := attempt.units[0].payload, Program) and not lone.files
         draft, order = drafted() if is_quick else (yield InThread(drafted))
         self.is_source_fixed, self.is_native = order.source is not None, kind_of(order.runtime).is_paid_by_time
-        if avoid := self._avoided(attempt, order) if is_choosy else set():
+        if avoid := self._avoided(attempt, order) if avoids_failed else set():
             order, changes["spread"] = replace(order, spread=True), True
         if self.is_single and allowance is not None and order.runtime and not order.lock:
             yield from self._fund_ahead(attempt, allowance, has_files=bool(draft.files))

@@ -1,5 +1,6 @@
 """A map in the blocking client. Items are read and results handed over in the caller's thread; each task has its own."""
 
+import atexit
 import sys
 import threading
 from collections import deque
@@ -12,10 +13,13 @@ from types import TracebackType
 from typing import Any, Generic, Protocol, Self, TypeVar
 from weakref import WeakSet
 
+from edgora.client.account.session import Session
+from edgora.client.deadlines import blocking_bound, unbounded, wait_s
 from edgora.client.functions.calls import fix_shown
 from edgora.client.maps.driver import SLICE_MS, Driver, Emit, Perform, Pull, Pulled, Spawn, Wait
 from edgora.client.maps.progress import MapProgress
 from edgora.client.maps.relay import Relay
+from edgora.client.maps.stopping import CLOSE_S, warn_of_uncancelled
 from edgora.client.network.steps import Flow
 from edgora.client.shell import now_ms
 from edgora.wire.errors import EdgoraError
@@ -26,7 +30,7 @@ T = TypeVar("T")
 Source = Callable[[int], Pulled]
 
 _STOP_S = 30
-"""How long the cancelling of a map's tasks is waited for."""
+"""The longest wait after Ctrl-C, while nodes answer, to learn what the cancelled tasks cost."""
 
 
 class _Closing(Protocol):
@@ -36,8 +40,10 @@ class _Closing(Protocol):
 class Maps:
     """The maps and channels of one client."""
 
-    def __init__(self, run: Callable[[Flow[Any]], Any]) -> None:
-        self.run = run
+    def __init__(self, run: Callable[[Flow[Any]], Any], session: Session) -> None:
+        self.run, self._session = run, session
+        self._cancelling: set[threading.Thread] = set()
+        self._is_closing = self._was_closed = False
         self.running = WeakSet[_Closing]()
         self.channels: set[Any] = set()
         self.left: list[Driver] = []
@@ -52,9 +58,60 @@ class Maps:
 
         threading.Thread(target=Context().run, args=(run,), name="edgora map", daemon=True).start()
 
+    def start_beside(self, flow: Flow[None], on_end: Callable[[], object] = lambda: None) -> threading.Thread:
+        """Run a flow that nobody waits for. It ends at the latest when the client's connections are closed."""
+
+        def run() -> None:
+            try:
+                with unbounded():
+                    self.run(flow)
+            except Exception:
+                if not self._was_closed:
+                    raise
+            finally:
+                on_end()
+
+        thread = threading.Thread(target=copy_context().run, args=(run,), name="edgora flow", daemon=True)
+        thread.start()
+        return thread
+
+    def cancel_beside(self, flow: Flow[None], *, is_ctrl_c: bool, relays: bool) -> None:
+        """Cancel tasks in the background, and wait for that for `CLOSE_S`, or until the caller's deadline.
+
+        relays: Whether this thread runs the user's callbacks meanwhile.
+        """
+        posted, began_ms = SimpleQueue[Any](), now_ms()
+        relay = Relay(posted.put, self.run)
+        self._cancelling -= {thread for thread in self._cancelling.copy() if not thread.is_alive()}
+        self._cancelling.add(self.start_beside(relay.around(flow) if relays else flow, partial(posted.put, None)))
+        _with_cancellations.add(self)
+        try:
+            while not self._is_closing:
+                since_ms = max(began_ms, self._session.link.moved_ms) if is_ctrl_c else began_ms
+                left_s = min(since_ms / 1000 + CLOSE_S, began_ms / 1000 + _STOP_S) - now_ms() / 1000
+                with suppress(Empty):
+                    if left_s <= 0 or not relay.serve(posted.get(timeout=wait_s(left_s))):
+                        break
+        except TimeoutError:
+            pass
+        finally:
+            relay.release()
+
+    def await_cancellations(self) -> None:
+        until_s = now_ms() / 1000 + CLOSE_S
+        while self._cancelling:
+            self._cancelling.pop().join(max(0, until_s - now_ms() / 1000))
+        warn_of_uncancelled(self._session)
+
     def close(self, *, is_interrupted: bool = False) -> None:
-        for running in list(self.running):
-            running.close()
+        self._is_closing = True  # all maps share one wait
+        try:
+            for running in list(self.running):
+                running.close()
+        finally:
+            self._is_closing = False
+        self.await_cancellations()
+        self._was_closed = True
         left, self.left = self.left, []
         for driver in left:
             if not is_interrupted:
@@ -63,6 +120,16 @@ class Maps:
         with ExitStack() as channels:  # each may raise
             for channel in list(self.channels):
                 channels.callback(channel.close, is_interrupted=is_interrupted)
+
+
+_with_cancellations = WeakSet[Maps]()
+
+
+@atexit.register
+def _await_all_cancellations() -> None:
+    """A script may end without closing its client."""
+    for maps in list(_with_cancellations):
+        maps.await_cancellations()
 
 
 class Map(Generic[T]):
@@ -119,24 +186,31 @@ def pull_from(items: Iterator[Any], most: int) -> Pulled:
 def _perform(
     maps: Maps, driver: Driver, source: Source, posted: SimpleQueue[Any]
 ) -> Generator[tuple[int, Any], None, None]:
-    def spawn(flow: Flow[Any]) -> threading.Thread:
+    def spawn(flow: Flow[Any]) -> None:
         def run() -> None:
             try:
-                posted.put(maps.run(flow))
+                with unbounded():  # the caller's thread keeps the deadline
+                    posted.put(maps.run(flow))
             except BaseException as error:  # a callback may raise KeyboardInterrupt or SystemExit
                 posted.put(error)
 
-        thread = threading.Thread(target=copy_context().run, args=(run,), name="edgora map", daemon=True)
-        thread.start()
-        return thread
+        threading.Thread(target=copy_context().run, args=(run,), name="edgora map", daemon=True).start()
 
-    def stop() -> None:
-        """The garbage collector may end a map while its thread holds the client's locks, so another does this."""
-        if driver.is_single:  # its call ends it
-            relay.close()
-            maps.run(driver.stop())
-        elif not sys.is_finalizing():
-            spawn(driver.stop()).join(_STOP_S)
+    def stop(cause: BaseException | None) -> None:
+        relay.close()
+        rest: Flow[None] | None = None
+
+        def begin() -> Flow[None]:
+            nonlocal rest
+            rest = yield from driver.begin_stop(releases=not isinstance(cause, GeneratorExit | None))
+
+        if driver.is_single or cause is None:
+            maps.run(begin())
+        elif not sys.is_finalizing():  # the garbage collector may end a map while its thread holds the client's locks
+            maps.start_beside(begin()).join(_STOP_S)
+        if rest is not None:
+            with blocking_bound(driver.deadline):
+                maps.cancel_beside(rest, is_ctrl_c=isinstance(cause, KeyboardInterrupt), relays=driver.is_single)
 
     steps, relay = driver.steps(posted.put), Relay(posted.put, maps.run)
     answer: Any = None
@@ -151,13 +225,15 @@ def _perform(
                 case Pull(most):
                     answer = source(most)
                 case Perform(flow):
-                    answer = maps.run(flow)
+                    with blocking_bound(driver.deadline):
+                        answer = maps.run(driver.patiently(flow))
                 case Spawn(flow):
-                    spawn(relay.around(flow) if driver.is_single else flow)
+                    patient = driver.patiently(flow)
+                    spawn(relay.around(patient) if driver.is_single else patient)
                 case Wait(ms):
                     reports = []
-                    with suppress(Empty):
-                        reports.append(posted.get(timeout=ms / 1000))
+                    with suppress(Empty), blocking_bound(driver.deadline):
+                        reports.append(posted.get(timeout=wait_s(ms / 1000) if ms else 0))
                         while True:
                             reports.append(posted.get_nowait())
                     reports = [report for report in reports if not relay.serve(report)]
@@ -168,20 +244,16 @@ def _perform(
                         yield pair
                         if not posted.empty() or now_ms() > until_ms:
                             break
-    except GeneratorExit:
-        stop()
+    except GeneratorExit as left:
+        stop(left)
         maps.left.append(driver)
         raise
-    except BaseException:
-        try:
-            stop()
-        finally:
-            driver.release()
+    except BaseException as error:
+        stop(error)
         with fix_shown():
             raise
     try:
-        relay.close()
-        maps.run(driver.stop())
+        stop(None)
         maps.run(driver.forget())
     finally:
         driver.release()

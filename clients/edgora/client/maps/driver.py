@@ -15,6 +15,7 @@ from edgora.client.account.budget import NamedBill
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import Session, get_listing
 from edgora.client.amounts import format_money
+from edgora.client.deadlines import Deadline
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import hex0x
 from edgora.client.maps.attempts import Accepted, Attempts, Checked, Ended, ShortOfMoney, Withdrawn
@@ -23,8 +24,10 @@ from edgora.client.maps.progress import Bar, MapProgress
 from edgora.client.maps.proof import ProofWriter
 from edgora.client.maps.schedule import Attempt, Schedule
 from edgora.client.maps.sizing import Place, Unit
+from edgora.client.maps.stopping import until_first_wait
 from edgora.client.maps.work import Computation
-from edgora.client.network.steps import Entropy, Flow, Now, ReadJournal, Tell, WriteJournal, flow_of
+from edgora.client.network.outages import through_outages
+from edgora.client.network.steps import Entropy, Flow, Now, Pause, ReadJournal, Tell, WriteJournal, flow_of
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
@@ -188,6 +191,10 @@ class Driver:
         self.sharing: Sharing | None = None
         self._shared_tasks: list[bytes] = []
         self._bill: NamedBill | None = None
+        self.deadline: Deadline | None = None
+        """When the client that performs the steps raises TimeoutError."""
+        self._key = ""
+        """What equal maps have in common."""
 
     @property
     def is_single(self) -> bool:
@@ -214,6 +221,30 @@ class Driver:
             yield from self._drive(first, post, began_ms)
         if self._last.error is not None:
             raise self._last.error
+
+    def patiently(self, flow: Flow[T]) -> Flow[T]:
+        """Return a flow of this map that waits while the client is offline, until the map is stopped."""
+        return through_outages(self._session, flow, self._settings.patience_ms, self._is_running)
+
+    def _is_running(self) -> bool:
+        return self._attempts is None or not self._attempts.is_stopped
+
+    def begin_stop(self, *, releases: bool) -> Flow[Flow[None] | None]:
+        """Do the part of `stop` that needs no network, and return the rest, if any, for the background.
+
+        releases: Whether to call `release` after both parts.
+        """
+
+        def whole() -> Flow[None]:
+            self._session.stopping_maps.append(self._key)
+            try:
+                yield from through_outages(self._session, self.stop())
+            finally:
+                if releases:
+                    self.release()
+                self._session.stopping_maps.remove(self._key)
+
+        return until_first_wait(whole())
 
     def stop(self) -> Flow[None]:
         """Cancel what still runs, and finish the proof if every result was handed over. This ends every map."""
@@ -279,6 +310,9 @@ class Driver:
             self._bill = session.budget.named_bill()
         name = work.fingerprint.encode() + first.digest if self._bill is None else f"bill {self._bill.name}".encode()
         key = sha256(name).hexdigest()[:32]
+        while key in session.stopping_maps:  # it may leave a paid result for this one
+            yield Pause(SLICE_MS)
+        self._key = key
         earlier = yield from self._recall(key, first)
         if self._bill is not None:
             self._bill.costs |= {task: int(one["cost"]) for task, one in earlier.entries.items() if "cost" in one}

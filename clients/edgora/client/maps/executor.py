@@ -11,6 +11,7 @@ from queue import SimpleQueue
 from typing import Any, ParamSpec, TypeVar, cast
 
 from edgora.client.account.session import Session
+from edgora.client.deadlines import Deadline
 from edgora.client.functions.calls import Function, Outcome, runtime_for
 from edgora.client.maps.blocking import Map, Maps
 from edgora.client.maps.calls import Call, CallWork
@@ -67,6 +68,7 @@ class Executor(concurrent.futures.Executor):
         budget: int | None,
         limits: Mapping[str, Any],
         runtime: str | None = None,
+        deadline: Deadline | None = None,
         **results: Any,
     ) -> None:
         self._results = results
@@ -77,7 +79,9 @@ class Executor(concurrent.futures.Executor):
         work.budget = budget
         settings = Settings(ordered=False, budget=budget, resumes=False, value=lambda outcomes: outcomes[0])
         self._posted = SimpleQueue[Any]()
-        self._map = Map[Outcome | Exception](maps, Driver(session, work, settings, None), self._pull, self._posted)
+        driver = Driver(session, work, settings, None)
+        driver.deadline = deadline
+        self._map = Map[Outcome | Exception](maps, driver, self._pull, self._posted)
         self._lock = threading.Lock()
         self._functions: dict[str, Function] = {}
         """By fingerprint. Calls share a task only if the same `Function` has encoded them."""

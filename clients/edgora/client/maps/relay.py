@@ -23,6 +23,9 @@ class _CallerLeft(Exception):
     pass
 
 
+_PERFORM_IT_YOURSELF = object()
+
+
 class Relay:
     def __init__(self, post: Callable[[Any], None], run: Callable[[Flow[Any]], Any]) -> None:
         self._post, self._run = post, run
@@ -48,6 +51,11 @@ class Relay:
         for answers in self._open.copy():
             answers.put(_CallerLeft())
 
+    def release(self) -> None:
+        """Let each flow go on without the caller, and perform such steps in its own thread."""
+        for answers in self._open.copy():
+            answers.put(_PERFORM_IT_YOURSELF)
+
     def _relayed(self, flow: Flow[Any], answers: SimpleQueue[Any]) -> Flow[Any]:
         answer = None
         try:
@@ -56,6 +64,9 @@ class Relay:
                     step = flow.send(answer)
                     is_users = isinstance(step, Tell | Done | OpenLock | ReadJournal | WriteJournal)
                     answer = yield InThread(partial(self._ask, _Request(step, answers))) if is_users else step
+                    if answer is _PERFORM_IT_YOURSELF:
+                        answers.put(answer)  # for its next such step
+                        answer = yield step
         except StopIteration as end:
             return end.value
         finally:

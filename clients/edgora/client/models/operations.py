@@ -1,11 +1,13 @@
 """What a client does with models, written once for both clients (see `client.operations`)."""
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import Any, Generic, Protocol, TypeVar
 
 from edgora.client.account.session import Session
 from edgora.client.channels.asynchronous import ChannelBase
+from edgora.client.deadlines import Deadline
 from edgora.client.files.transfer import in_thread
 from edgora.client.functions.calls import fix_shown
 from edgora.client.limits import Limits
@@ -32,6 +34,11 @@ class _Operations(Protocol[MapT_contra]):
     limits: Limits
     ready_models: dict[str, Ready]
     client: Any
+    timeout_s: float | None
+
+    def bound(self, deadline: Deadline | None) -> AbstractAsyncContextManager[None]: ...
+
+    async def perform_patiently(self, steps: Flow[T]) -> T: ...
 
     async def perform(self, steps: Flow[T]) -> T: ...
 
@@ -53,8 +60,11 @@ class Models(Generic[MapT]):
     async def run(self, caller: Caller, inputs: Mapping[str, Any], outputs: Sequence[str] = ()) -> Outputs:
         edge = self._edge
         with fix_shown():
-            program, agreed = await edge.perform(caller.prepare(edge.session, *caller.check(inputs, outputs)))
-            return caller.read(await edge.outcome(edge.client.run(program, agreed)), edge.session.known()[0])
+            async with edge.bound(Deadline.after(edge.timeout_s)):
+                preparing = caller.prepare(edge.session, *caller.check(inputs, outputs))
+                program, agreed = await edge.perform_patiently(preparing)
+                result = await edge.outcome(edge.client.run(program, agreed))
+            return caller.read(result, edge.session.known()[0])
 
     def map(
         self, caller: Caller, items: object, outputs: Sequence[str], options: _Options, *, batches: Batching | None

@@ -1,10 +1,11 @@
 """What both clients do around a request: log in at a proxy in front of a node, and limit the reply."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import httpx2
 
+from edgora.client.network.link import Transfer
 from edgora.client.network.steps import Reply, Unreachable
 from edgora.outbound.clients import MAX_REPLY_BYTES, ReplyTooLarge, describe
 from edgora.wire.errors import Refused
@@ -42,11 +43,14 @@ class Logins:
 
 
 class ReplyBody:
-    """Collects a reply. A node is not trusted, so one that goes on and on is cut off."""
+    """Collects a reply, and reports its progress. A node is not trusted, so one that goes on and on is cut off."""
 
-    def __init__(self) -> None:
+    def __init__(self, response: httpx2.Response, transfer: Transfer, now_ms: Callable[[], int]) -> None:
+        self._response, self._transfer, self._now_ms = response, transfer, now_ms
         self._parts: list[bytes] = []
         self._length = 0
+        stated = response.headers.get("content-length", "")
+        transfer.begin_reply(now_ms(), int(stated) if stated.isdecimal() else 0)
 
     def add(self, part: bytes) -> None:
         """Raises ReplyTooLarge."""
@@ -54,9 +58,12 @@ class ReplyBody:
         if self._length > MAX_REPLY_BYTES:
             raise ReplyTooLarge(MAX_REPLY_BYTES)
         self._parts.append(part)
+        on_wire = self._response.num_bytes_downloaded or self._length  # less than the length, if it is compressed
+        self._transfer.receive(self._now_ms(), on_wire - self._transfer.received)
 
-    def reply(self, status: int) -> Reply:
-        return Reply(status, b"".join(self._parts))
+    def reply(self) -> Reply:
+        kind = self._response.headers.get("content-type", "")
+        return Reply(self._response.status_code, b"".join(self._parts), {"content-type": kind})
 
 
 def unreachable(error: Exception) -> Unreachable:

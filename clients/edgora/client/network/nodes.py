@@ -2,7 +2,8 @@
 
 If a node is late, unreachable or sends an answer that fails verification, the next node is asked. An unreachable node,
 or one that fails verification, is then demoted: for a while it is asked last. The validators that the user did not
-list stand by, and are enlisted only once all listed nodes have failed.
+list stand by, and are enlisted only once all listed nodes have failed. While no node answers, the client is offline, and
+nobody is demoted.
 
 A `Flow` is a generator that yields steps for the client to perform (see `steps`). Up to f validators may lie.
 """
@@ -16,8 +17,9 @@ from typing import TypeVar
 import msgspec
 
 from edgora.client.keys.trust import LaterEpoch, Trust, hex0x, unhex
+from edgora.client.network.link import LARGE_REPLY_BYTES, Link
 from edgora.client.network.refusals import Unreadable, error_of
-from edgora.client.network.steps import Flow, Http, Now, Pause, Race, Reply, Tell, Unreachable
+from edgora.client.network.steps import Flow, Http, LinkDown, Now, Pause, Race, Reply, Tell, Unreachable
 from edgora.wire import errors, rest
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.urls import NOT_A_NODE_FIX, shown_url
@@ -103,6 +105,17 @@ class Nodes:
     """Those of `members` that are not in `nodes` yet."""
     enlisted: frozenset[str] = frozenset()
     """Those of `nodes` that the user did not give."""
+    link: Link = field(default_factory=Link, compare=False, repr=False)
+    measured_nearest: str | None = None
+    """The given node that has proved clearly nearer than the first (`account.nearness`)."""
+
+    @property
+    def nearest_node(self) -> str:
+        return self.measured_nearest or self.nodes[0].rstrip("/")
+
+    def witnesses(self) -> list[str]:
+        """Return the nodes whose silence means that the client is offline. Before `connect` it means a wrong address."""
+        return [] if self.trust is None else [*self.nodes, *self.standby]
 
     def learn_members(self, urls: Iterable[str]) -> None:
         """Remember the validators' certified URLs, for the case that all nodes fail."""
@@ -212,7 +225,7 @@ def ask_several(
                 nodes.preferred = nodes.nodes.index(last_url)
             return accepted
         error = _best_error(problems)
-        if has_standby and isinstance(error, errors.Unavailable):
+        if has_standby and isinstance(error, errors.Unavailable) and not nodes.link.is_offline:
             yield from enlist_standby(nodes)
             continue
         busy = next((problem for problem in problems if isinstance(problem, errors.TooMany)), None)
@@ -255,13 +268,15 @@ def _run_pass(
     headers = {**nodes.headers, **request.headers}
     while urls and len(accepted) < enough:
         requests = [request._replace(url=base + request.url, headers=headers) for base in urls]
-        began_ms = yield Now()
+        began_ms, outages = (yield Now()), nodes.link.outages
         hedge_delay_ms = min(long_poll_ms + max(_MIN_HEDGE_MS, 2 * nodes.latency_ms), _MAX_HEDGE_MS)
+        hedge_delay_ms += 2 * nodes.link.round_trip_ms()
         answers: Mapping[int, Reply | Unreachable | None]  # by index in `urls`, only for the nodes that were asked
         answers = yield Race(requests, min(enough - len(accepted), len(urls)), hedge_delay_ms)
         took_ms = (yield Now()) - began_ms
-        first_answered = isinstance(answers.get(0), Reply)
-        if first_answered and request.method in {"GET", "POST"} and not long_poll_ms:  # not an upload or a long poll
+        is_small = isinstance(first := answers.get(0), Reply) and len(first.body) <= LARGE_REPLY_BYTES
+        is_query = request.method in {"GET", "POST"} and not long_poll_ms
+        if is_small and is_query and not nodes.link.was_down_since(outages):
             nodes.latency_ms = (3 * nodes.latency_ms + took_ms) // 4
         for index, reply in answers.items():
             base = urls[index]
@@ -288,7 +303,8 @@ def _run_pass(
                     nodes.responsive.add(base)
                     continue
             problems.append(problem)
-            yield from demote_node(nodes, base)
+            if not isinstance(reply, LinkDown):
+                yield from demote_node(nodes, base)
         urls = [base for index, base in enumerate(urls) if index not in answers]
     return accepted[:enough], problems
 
@@ -332,7 +348,9 @@ def _best_error(problems: Sequence[errors.EdgoraError]) -> errors.EdgoraError:
 
 
 def demote_node(nodes: Nodes, base: str) -> Flow[None]:
-    """Move a node to the end of the order for `_DEMOTION_MS`."""
+    """Move a node to the end of the order for `_DEMOTION_MS`, unless the client is offline."""
+    if nodes.link.is_offline:
+        return
     nodes.responsive.discard(base)
     nodes.demoted[base] = (yield Now()) + _DEMOTION_MS
 

@@ -19,6 +19,8 @@ __all__ = [
     "Flow",
     "Http",
     "InThread",
+    "Interrupted",
+    "LinkDown",
     "NextEvent",
     "Now",
     "OpenLock",
@@ -29,6 +31,7 @@ __all__ = [
     "Reply",
     "Step",
     "Tell",
+    "TimeOnline",
     "Together",
     "UnixTime",
     "Unreachable",
@@ -42,7 +45,7 @@ T = TypeVar("T")
 class Http(NamedTuple):
     """Send one request to one node. Answer: Reply or Unreachable.
 
-    `timeout_ms` limits the time until the whole reply has arrived.
+    `timeout_ms` is how long it may stand still. The link's record adds to that (`link.Transfer.patience_ms`).
     """
 
     method: str
@@ -65,10 +68,22 @@ class Unreachable(NamedTuple):
     reason: str
 
 
+class LinkDown(Unreachable):
+    """No reply came, and no other node answered either. That says nothing about the server."""
+
+    __slots__ = ()
+
+
+class Interrupted(Unreachable):
+    """The connection broke, but its server answers on a new one."""
+
+    __slots__ = ()
+
+
 class Race(NamedTuple):
     """Send a hedged request to several nodes. Answer: the mapping from `hedging.RaceSchedule.answers`.
 
-    The first `enough` requests are sent at once, and one more for each that fails. While replies are late, more
+    The first `enough` requests are sent at once, and one more for each that fails. While no reply flows, more
     requests are sent: the first after `hedge_delay_ms`, and the later ones at doubling intervals.
 
     A reply is good if its status is below 300. The race ends with `enough` good replies, or half a second after the
@@ -96,6 +111,12 @@ class Pause(NamedTuple):
 
 class Now(NamedTuple):
     """Read the monotonic clock, for durations. Answer: milliseconds as an int."""
+
+
+class TimeOnline(Now):
+    """Like `Now`, to count a flow's patience. Under `outages.through_outages`, this clock stops during an outage."""
+
+    __slots__ = ()
 
 
 class UnixTime(NamedTuple):

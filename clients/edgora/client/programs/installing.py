@@ -2,7 +2,7 @@
 
 from edgora.client.account.session import Listing, Session, get_listing
 from edgora.client.network.nodes import ask, decode_reply
-from edgora.client.network.steps import Flow, Now, Pause, Tell
+from edgora.client.network.steps import Flow, Pause, Tell, TimeOnline
 from edgora.wire import rest
 from edgora.wire.errors import NoRuntime, Refused
 from edgora.wire.tasks.runtimes import kind_of
@@ -18,7 +18,7 @@ def with_runtime(session: Session, platform: Listing, runtime: str, deadline_ms:
     """Return a listing in which servers have the runtime. Raises NoRuntime. Nothing is paid meanwhile."""
     if not kind_of(runtime).is_installed or platform.offers(runtime):
         return platform
-    end_ms, told = (yield Now()) + min(deadline_ms or _PATIENCE_MS, _PATIENCE_MS), ""
+    end_ms, told = (yield TimeOnline()) + min(deadline_ms or _PATIENCE_MS, _PATIENCE_MS), ""
     while not (platform.offers(runtime) and any(one.name == runtime and one.engine for one in platform.info.runtimes)):
         try:
             state = decode_reply((yield from ask(session, "POST", f"/v1/dev/runtimes/{runtime}")), rest.Installation)
@@ -28,7 +28,7 @@ def with_runtime(session: Session, platform: Listing, runtime: str, deadline_ms:
         if state.failure:
             detail = f"the runtime {runtime} cannot be installed: {state.failure}"
             raise NoRuntime(detail, field="runtime", fix=state.fix)
-        if (yield Now()) >= end_ms:
+        if (yield TimeOnline()) >= end_ms:
             detail = f"the runtime {runtime} is still being installed: {state.step}"
             raise NoRuntime(detail, field="runtime", fix="ask again in a minute")
         if state.step != told:

@@ -27,7 +27,7 @@ from edgora.client.account.session import (
 from edgora.client.files import download_result
 from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
 from edgora.client.network.nodes import ask_several, decode_reply, demote_node, get, learn_epochs, weak_quorum_size
-from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, UnixTime, WriteJournal
+from edgora.client.network.steps import Done, Flow, Http, Pause, Tell, TimeOnline, UnixTime, WriteJournal
 from edgora.client.tasks.agreement import validators_agree
 from edgora.client.tasks.inputs import upload_to_executor
 from edgora.client.tasks.logs import context_of, log_of_member, log_of_result
@@ -190,7 +190,7 @@ def _await_delivery(session: Session, ticket: Ticket, patience_ms: int, *, follo
 
 
 def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: bool) -> Flow[Delivery]:
-    start_ms = yield Now()
+    start_ms = yield TimeOnline()
     last_why = ""
     if follows and session.reports_progress:  # follow the task's events first, to report them as progress
         last_why = (yield from watch(session, ticket.task, PAST_ASSIGNED, patience_ms)).why
@@ -245,7 +245,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                     delivery = _disagreed(ticket, few.certified, answer.result, answer.proofs)
                     break
                 forged_results = 0
-                if (yield Now()) - start_ms > patience_ms:
+                if (yield TimeOnline()) - start_ms > patience_ms:
                     raise
                 yield Pause(100)
             except Refused:  # this node sent a forged result, so ask the next one
@@ -260,7 +260,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
         else:
             end_reports.record_denial()
             forged_results = 0  # only all nodes in a row end the wait: one liar is asked many times during a long one
-            if (yield Now()) - start_ms > patience_ms:
+            if (yield TimeOnline()) - start_ms > patience_ms:
                 raise timeout_error(state, patience_ms)
             yield from leave_if_cut_off(session, start_ms)
             yield from upload_to_executor(session, state)  # only if an executor could not fetch the input

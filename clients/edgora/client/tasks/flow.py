@@ -30,7 +30,7 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_li
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x, offer_body
 from edgora.client.network.nodes import ask_several, connect, decode_reply
-from edgora.client.network.steps import Done, Flow, Http, Now, Pause, ReadJournal, Tell, UnixTime, WriteJournal
+from edgora.client.network.steps import Done, Flow, Http, Pause, ReadJournal, Tell, TimeOnline, UnixTime, WriteJournal
 from edgora.client.tasks.delivery import Delivery, deliver
 from edgora.client.tasks.locks import Unsigned, interrupted_lock, lock_funds
 from edgora.client.tasks.offers import SourceFailed, ensure_funds, prepare_offer
@@ -79,6 +79,8 @@ _STALE_OFFER_RULES = frozenset(
     )
 )
 """Refusals which suggest that the offer was based on servers' stale adverts, or on a node's wrong clock."""
+_AGED_OFFER_RULES = frozenset(("DEADLINE_TOO_SOON", "EXPIRED", "VOUCHER_TOO_EARLY"))
+"""Refusals of a transaction that was signed before an outage, and arrived after it."""
 _TRANSIENT_RULES = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT", "SETTLEMENT_BEHIND"))
 """Refusals that may pass: the transaction was signed from stale account data, or a node or the chain is behind."""
 _RETRY_PAUSE_MS = 250
@@ -140,7 +142,7 @@ def _submit(
     `earlier` is a refused ticket for the same order. The new transaction reuses its sequence number, so at most one of
     the two is executed, even if the refusing node lied. `is_retry` means that one source has already failed.
     """
-    use_cache = session.is_cache_fresh((yield UnixTime()))
+    use_cache, outages = session.is_cache_fresh((yield UnixTime())), session.link.outages
     resumed = (yield from interrupted_lock(session, order, agreed)) if order.lock else None
     if resumed is not None:
         unsigned, funds = resumed, (yield from account(session))
@@ -150,6 +152,8 @@ def _submit(
                 session, order, agreed, patience_ms, use_cache=use_cache, is_retry=is_retry, files=files
             )
         except EdgoraError as error:
+            if session.link.outages != outages:  # the offer may have aged meanwhile
+                return (yield from _submit(session, order, files, agreed, remark, patience_ms, earlier))
             source_failed = isinstance(error, SourceFailed)
             if is_retry or not (use_cache or source_failed):
                 cause = error.__cause__ if source_failed else None  # SourceFailed only wraps the real error
@@ -163,7 +167,7 @@ def _submit(
         funds = yield from ensure_funds(session, order, quote, known or (yield from account(session)), patience_ms)
     if session.budget is not None:
         yield from hold_money(session, unsigned.offer)
-    retry_until_ms = (yield Now()) + patience_ms
+    retry_until_ms = (yield TimeOnline()) + patience_ms
     if order.lock:  # paid from money locked on the chain for this task, not by a voucher on the deposit
         lock_lag_ms = yield from lock_funds(session, order, unsigned)
         retry_until_ms += lock_lag_ms
@@ -178,6 +182,8 @@ def _submit(
             if not order.lock:
                 session.max_owed_wei += unsigned.offer.max_cost + unsigned.settling
             return ticket
+        if session.link.outages != outages and refusal.rule in _AGED_OFFER_RULES:
+            return (yield from _submit(session, order, files, agreed, remark, patience_ms, ticket))
         if (use_cache or resumed is not None) and refusal.rule in _STALE_OFFER_RULES:
             session.clear_cache()
             session.prefer_next()  # in case this node's clock is wrong
@@ -206,7 +212,7 @@ def _is_retryable(refusal: RuleRefused, attempt: int, until_ms: int) -> Flow[boo
     if refusal.rule == "DEPOSIT_SHORT":
         return attempt < _DEPOSIT_RETRIES
     if refusal.rule in _TRANSIENT_RULES or is_seq_conflict(refusal):
-        now_ms: int = yield Now()
+        now_ms: int = yield TimeOnline()
         return now_ms < until_ms
     return False
 

@@ -58,15 +58,15 @@ def upload_input(
     return decode_reply(reply, rest.StoredInput)
 
 
-def upload_options(session: Session, octets: int, *, is_retry: bool) -> dict[str, Any]:
-    """Return the timeout and retry arguments for a request of `octets` bytes to the source.
+def upload_options(session: Session, *, is_retry: bool) -> dict[str, Any]:
+    """Return the timeout and retry arguments for a request to the source.
 
-    The first source gets one try and a short timeout, because other sources are available. That timeout grows with
-    recent latency, and by one second per megabyte.
+    The first source gets one try and a short timeout, because other sources are available. The timeout is the time
+    without progress, whatever the size.
     """
     if is_retry:
         return {"timeout_ms": _RETRY_UPLOAD_TIMEOUT_MS, "once": False}
-    return {"timeout_ms": _FIRST_UPLOAD_TIMEOUT_MS + 2 * session.latency_ms + octets // 1_000, "once": True}
+    return {"timeout_ms": _FIRST_UPLOAD_TIMEOUT_MS + 2 * session.latency_ms, "once": True}
 
 
 def upload_module_to(session: Session, order: Order, node: str, *, is_retry: bool) -> Flow[None]:
@@ -76,10 +76,10 @@ def upload_module_to(session: Session, order: Order, node: str, *, is_retry: boo
         return
     path = f"/v1/modules/{name}"
     try:
-        yield from ask(session, "HEAD", path, node=node, **upload_options(session, 0, is_retry=is_retry))
+        yield from ask(session, "HEAD", path, node=node, **upload_options(session, is_retry=is_retry))
     except NotFound:
         trust, _ = session.known()
-        options, query = upload_options(session, len(order.module), is_retry=is_retry), ""
+        options, query = upload_options(session, is_retry=is_retry), ""
         if order.runtime:  # the node checks it against that runtime's limits, which takes a while for a large one
             options["timeout_ms"] += _MODULE_CHECK_MS
             query = f"runtime={quote_plus(order.runtime)}&"
@@ -154,7 +154,7 @@ def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
         if is_unnamed_stranger(session, platform, executor):  # the result may come from a member meanwhile
             if url in session.demoted or not (yield from is_reachable(session, url)):
                 return
-            timeout_ms = _STRANGER_TIMEOUT_MS + offer.input_octets // 1_000
+            timeout_ms = _STRANGER_TIMEOUT_MS
         sealed = reseal_with_key(envelope, key, trust.server_key(server))
         # An executor waits for files that are arriving, but not for its input. The source has that already.
         files = session.task_files.get(unhex(state.id), ())

@@ -113,6 +113,7 @@ def prepare_offer(
     if not use_cache:
         funds = yield from ensure_funds(session, order, bid, (yield from account(session)), patience_ms)
     offer, envelope, key = yield from _seal_offer(session, order, bid)
+    outages = session.link.outages
     try:
         if files:
             yield from upload_files(session, files, bid.source_url, for_members=order.servers is not None)
@@ -120,7 +121,8 @@ def prepare_offer(
         held = session.held_snippets.setdefault(bid.source, set())
         stored = yield from upload_without_snippets(order.plaintext, envelope, key, held, store)
     except EdgoraError as error:
-        yield from demote_node(session, bid.source_url)
+        if session.link.outages == outages:  # otherwise it may rightly refuse an offer that has aged
+            yield from demote_node(session, bid.source_url)
         raise SourceFailed(error.detail) from error
     if stored.account is not None and (funds is None or stored.account.height >= funds.height):
         funds = stored.account
@@ -234,12 +236,7 @@ def _store_input(
 ) -> Flow[rest.StoredInput]:
     """Upload the sealed input to the source, and verify the source's signature that it keeps the input."""
     stored = yield from upload_input(
-        session,
-        offer,
-        envelope,
-        bid.source_url,
-        headers=headers,
-        **upload_options(session, offer.input_octets, is_retry=is_retry),
+        session, offer, envelope, bid.source_url, headers=headers, **upload_options(session, is_retry=is_retry)
     )
     trust, _ = session.known()
     trust.check_stored(offer, unhex(stored.stored))

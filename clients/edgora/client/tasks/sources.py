@@ -55,7 +55,7 @@ def bring_files(
                 else []
             )
         except Unavailable as error:
-            if not tries_left or order.source is not None:
+            if not tries_left or order.source is not None or session.link.is_offline:
                 raise
             yield Tell("waiting", f"{error.detail}; trying another server")
             yield from demote_node(session, quote.source_url)

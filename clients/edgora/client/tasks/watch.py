@@ -10,7 +10,7 @@ from typing import TypeVar
 from edgora.client.account.session import Session, connect, leave_if_cut_off
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, decode_reply, get, weak_quorum_size
-from edgora.client.network.steps import Flow, Http, NextEvent, Now, Pause, Reply, Tell, Unreachable, WriteJournal
+from edgora.client.network.steps import Flow, Http, NextEvent, Pause, Reply, Tell, TimeOnline, Unreachable, WriteJournal
 from edgora.client.tasks.inputs import upload_to_executor
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Unavailable, Unknown
@@ -76,12 +76,12 @@ def retry_not_found(make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[
 
     The node that accepted the task may be down, and the other nodes may be behind.
     """
-    start_ms = yield Now()
+    start_ms = yield TimeOnline()
     while True:
         try:
             return (yield from make_flow())
         except NotFound:
-            if (yield Now()) - start_ms > min(_NOT_FOUND_RETRY_MS, patience_ms):
+            if (yield TimeOnline()) - start_ms > min(_NOT_FOUND_RETRY_MS, patience_ms):
                 raise
             yield Pause(500)
 
@@ -127,7 +127,7 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
     path = f"/v1/tasks/{hex0x(task)}"
     last_event_id = 0
     last_why = ""
-    start_ms = yield Now()
+    start_ms = yield TimeOnline()
     event_node = session.first_node
     end_reports = EndReports(session)
     executor: int | None = None
@@ -139,8 +139,8 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
             if state.executor != executor:
                 executor = state.executor
                 yield Tell("assigned", f"server {executor} has it")
-            if session.reports_progress and (yield Now()) - progress_ms >= _PROGRESS_MS:
-                progress_ms = yield Now()
+            if session.reports_progress and (yield TimeOnline()) - progress_ms >= _PROGRESS_MS:
+                progress_ms = yield TimeOnline()
                 yield from _tell_progress(session, path)
         elif state.why != last_why:
             last_why = state.why
@@ -154,7 +154,7 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
             session.prefer_next()
             continue
         end_reports.record_denial()
-        if (yield Now()) - start_ms > patience_ms:
+        if (yield TimeOnline()) - start_ms > patience_ms:
             raise timeout_error(state, patience_ms)
         yield from leave_if_cut_off(session, start_ms)
         yield from upload_to_executor(session, state)  # acts only if an earlier executor could not get the input

@@ -11,8 +11,10 @@ import httpx2
 from edgora.deploy.simulated.seeds import Delays
 from edgora.deploy.simulated.sockets import SimulatedSocket
 
-__all__ = ["Application", "Message", "Network", "OpenRequests", "Receive", "Send"]
+__all__ = ["PACED", "Application", "Message", "Network", "OpenRequests", "Receive", "Send"]
 
+PACED = "paced"
+"""The extension of a request whose body reaches the node piece by piece, as its stream yields it."""
 T = TypeVar("T")
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -95,7 +97,7 @@ class _Transport(httpx2.AsyncBaseTransport):
             served = application({**scope, "type": "websocket"}, socket.receive, socket.send)
             network.requests.start(node, served).add_done_callback(socket.end)
             return await socket.response()
-        exchange = _Exchange(await request.aread())
+        exchange = _Exchange(request.stream if request.extensions.get(PACED) else await request.aread())
         network.requests.start(node, application(scope, exchange.receive, exchange.send)).add_done_callback(
             exchange.end
         )
@@ -110,12 +112,20 @@ class _Transport(httpx2.AsyncBaseTransport):
 class _Exchange(httpx2.AsyncByteStream):
     """One request as the application sees it, and the body of its reply as the client does."""
 
-    def __init__(self, body: bytes) -> None:
-        self._body: bytes | None = body
+    def __init__(self, body: Any) -> None:
+        self._body: bytes | AsyncIterator[bytes] | None = body if isinstance(body, bytes) else aiter(body)
         self._sent = asyncio.Queue[Message | None]()
         self._closed = asyncio.Event()
 
     async def receive(self) -> Message:
+        if isinstance(self._body, AsyncIterator):
+            try:
+                return {"type": "http.request", "body": await anext(self._body), "more_body": True}
+            except StopAsyncIteration:
+                self._body = b""
+            except httpx2.TransportError:
+                self._body = None
+                return {"type": "http.disconnect"}
         if self._body is not None:
             body, self._body = self._body, None
             return {"type": "http.request", "body": body, "more_body": False}

@@ -30,6 +30,8 @@ WEBSOCKETS: Mapping[str, Any] = {
 """The options of `uvicorn.Config` for a node."""
 TAKE_SECONDS = 30.0
 """How long a client may leave a pending response unread before its connection is aborted."""
+_MIN_TAKEN_OCTETS = 32 * 1024
+"""A client that has read this much in that time is on a slow link, and gets the time again."""
 
 
 def client_key(host: str) -> str:
@@ -176,7 +178,15 @@ class HttpConnection(HttpToolsProtocol):
 
     def _start_write_timer(self) -> None:
         if self._write_timer is None:
-            self._write_timer = self.loop.call_later(TAKE_SECONDS, self.transport.abort)
+            unread = self.transport.get_write_buffer_size()
+            self._write_timer = self.loop.call_later(TAKE_SECONDS, self._abort_unless_read, unread)
+
+    def _abort_unless_read(self, unread_before: int) -> None:
+        self._write_timer = None
+        if unread_before - self.transport.get_write_buffer_size() < _MIN_TAKEN_OCTETS:
+            self.transport.abort()
+        else:
+            self._start_write_timer()
 
     def _stop_write_timer(self) -> None:
         if self._write_timer is not None:

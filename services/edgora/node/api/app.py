@@ -19,6 +19,7 @@ from edgora.node.api.middleware.ingress import IngressMiddleware
 from edgora.node.api.middleware.problems import errors, install
 from edgora.node.api.middleware.traffic import BodyRule, TrafficLimits
 from edgora.node.api.middleware.uploaders import UploadAuthenticator
+from edgora.node.api.routes import link
 from edgora.node.host.settings import LimitSettings
 from edgora.node.limits.rate_limits import TokenBuckets
 from edgora.own_hosts import OwnHosts, OwnHostsMiddleware
@@ -96,7 +97,8 @@ def build_app(
         responses=errors(*_COMMON_ERRORS),
         separate_input_output_schemas=False,
     )
-    routers = [*routers, api_pages(app.title, _ABOUT, _LINKS)]
+    traffic = TrafficLimits(_BODY_RULES, _MAX_BODY_OCTETS, limits.traffic_octets, upload_folder)
+    routers = [*routers, link.router(traffic.received_bytes), api_pages(app.title, _ABOUT, _LINKS)]
     for router in routers:
         app.include_router(router)
     install(app)
@@ -107,7 +109,7 @@ def build_app(
     )
     app.add_middleware(
         IngressMiddleware,
-        traffic=TrafficLimits(_BODY_RULES, _MAX_BODY_OCTETS, limits.traffic_octets, upload_folder),
+        traffic=traffic,
         request_limit=request_limit,
         uploaders=uploaders,
         client_header=client_header,

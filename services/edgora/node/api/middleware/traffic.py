@@ -7,8 +7,9 @@ is whoever uploads without the signature of an account that the ledger knows.
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager
+from dataclasses import dataclass
 from io import BytesIO
 from itertools import pairwise
 from pathlib import Path
@@ -26,9 +27,9 @@ from edgora.wire.errors import Refused, TooLarge, TooMany
 __all__ = ["BodyRule", "TrafficLimits"]
 
 BASE_TIMEOUT_S = 30.0
-"""The base timeout for receiving a request body or sending a large response."""
-MIN_OCTETS_PER_S = 64 * 1024
-"""The minimum transfer rate. The timeout grows by the time that the bytes take at this rate."""
+"""How long the transfer of a request body or a large response may stand still."""
+MIN_OCTETS_PER_S = 2 * 1024
+"""The minimum transfer rate, a quarter of a throttled phone's. Bytes that move earn the time that they take at it."""
 REQUEST_OCTETS = 16 * 1024
 """Bytes of memory that each pending request is charged, not counting its body."""
 _PIECE_OCTETS, _LAST_PIECE_OCTETS = 2**19, 1024
@@ -61,6 +62,11 @@ class _UploadLimits:
         """By path pattern: limits how many complete bodies are loaded into memory at a time."""
 
 
+@dataclass(slots=True, eq=False)
+class _Progress:
+    received: int = 0
+
+
 class TrafficLimits:
     """Charges requests, their bodies and their responses to byte budgets that the clients share."""
 
@@ -77,6 +83,22 @@ class TrafficLimits:
         self._account_uploads = _UploadLimits(total_octets // 2, rules)
         self._stranger_uploads = _UploadLimits(total_octets // 8, rules)
         self._responses = FairShare(total_octets // 4, "bytes of answers")
+        self._uploads: dict[str, _Progress] = {}
+
+    def received_bytes(self, path: str) -> int | None:
+        """Return how much has arrived of the newest PUT to this path, if that is under way."""
+        return self._uploads[path].received if path in self._uploads else None
+
+    @contextmanager
+    def _progress_of(self, scope: Scope) -> Iterator[_Progress]:
+        path, progress = scope["path"], _Progress()
+        if scope.get("method") == "PUT":
+            self._uploads[path] = progress
+        try:
+            yield progress
+        finally:
+            if self._uploads.get(path) is progress:
+                del self._uploads[path]
 
     def charge_request(self, client: str) -> AbstractContextManager[None]:
         """Charge one pending request to `client` until the context exits. Raises TooMany."""
@@ -99,16 +121,21 @@ class TrafficLimits:
         budget = uploads.in_flight if on_disk else self._small_requests
         # A large upload is charged to the account that signed it, if any; everything else to the network address.
         client = uploader.owner if on_disk else uploader.address
-        with budget.hold(client, octets), TemporaryFile(dir=self._folder) if on_disk else BytesIO() as file:
+        with (
+            budget.hold(client, octets),
+            TemporaryFile(dir=self._folder) if on_disk else BytesIO() as file,
+            self._progress_of(scope) as progress,
+        ):
             try:
-                async with asyncio.timeout(_timeout_s(octets)):
+                async with asyncio.timeout(BASE_TIMEOUT_S) as timeout:
                     async for chunk in _body_chunks(receive):
                         if file.tell() + len(chunk) > octets:
                             raise _too_large(rule)
-                        file.write(chunk)
+                        progress.received += file.write(chunk)
+                        _postpone(timeout, len(chunk))
             except TimeoutError:
                 raise SlowBody(
-                    f"the body was not complete after {_timeout_s(octets):.0f} s",
+                    f"the body has stalled after {progress.received} bytes",
                     field="body",
                     fix=f"send at least {MIN_OCTETS_PER_S // 1024} KiB a second",
                 ) from None
@@ -151,6 +178,13 @@ class TrafficLimits:
 
 def _timeout_s(octets: int) -> float:
     return BASE_TIMEOUT_S + octets / MIN_OCTETS_PER_S
+
+
+def _postpone(timeout: asyncio.Timeout, octets: int) -> None:
+    """Add the time that these bytes have earned. A quick start saves none for later."""
+    if not timeout.expired():
+        earned_s = (timeout.when() or 0) + octets / MIN_OCTETS_PER_S
+        timeout.reschedule(min(earned_s, asyncio.get_running_loop().time() + BASE_TIMEOUT_S))
 
 
 def _split(message: Message) -> list[Message]:
