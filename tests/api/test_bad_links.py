@@ -140,7 +140,8 @@ async def test_on_any_link_all_results_are_right_and_paid_once(seed):
     async def outages():
         for _ in range(3):
             await asyncio.sleep(draw.uniform(0, 4 + 8e5 / link.up_bits_s))
-            link.cut(seconds := draw.choice((1, 3, 20, 60)), draw.choice(OUTAGES))
+            link.cut(seconds := draw.choice((1, 3, 20, 60)), how := draw.choice(OUTAGES))
+            cuts.append((seconds, how))
             await asyncio.sleep(seconds)
 
     async def stream():
@@ -154,11 +155,13 @@ async def test_on_any_link_all_results_are_right_and_paid_once(seed):
         results = [each.stdout async for each in user.map(program(), [b"%d" % size for size in sizes])]
         assert results == list(map(noise, sizes))
 
-    draw, sizes = random.Random(seed), (1, 50_000, 100_000, 300_000)
+    draw, cuts, sizes = random.Random(seed), [], (1, 50_000, 100_000, 300_000)
     link = DeviceLink(draw.uniform(0, 0.8), *(64e3 * (100e6 / 64e3) ** draw.random() ** 2 for _ in range(2)))
     async with phone(link, seed) as (platform, user):
         await asyncio.gather(outages(), stream(), work())
-        assert (paid_runs(platform), set(sources(platform))) == (13, {0})
+        assert paid_runs(platform) == 13
+        # A connection that dies in silence, while probes get through, looks like a server that hangs.
+        assert set(sources(platform)) == {0} or any(how == "blackhole" and seconds < 4 for seconds, how in cuts)
 
 
 async def test_a_short_gap_costs_a_channel_no_more_than_its_length():
