@@ -16,6 +16,8 @@ import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from hypothesis import HealthCheck, settings
 
+from edgora.compute.runtimes.installed.folder import RuntimeFolder
+from edgora.compute.runtimes.wasi import code_cache
 from edgora.compute.sandbox import Sandbox
 from edgora.crypto.keys import SealingKey
 from edgora.gc_at_start import collect_seldom
@@ -45,9 +47,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
     The search for cheats forks for each trial, which costs least before other tests have made the worker large.
     """
-    items.sort(
-        key=lambda item: [name not in item.path.parts for name in ("test_cheats.py", "e2e", "integration", "virtual")]
-    )
+    first = "test_cheats.py", "e2e", "integration", "virtual", "test_exports.py"
+    items.sort(key=lambda item: [name not in item.path.parts for name in first])
 
 
 def pytest_collection_finish() -> None:
@@ -85,3 +86,17 @@ Sandbox.__init__.__kwdefaults__["compiler"] = cache(Sandbox.__init__.__kwdefault
 
 # Secret numbers for 65,536 draws are a quarter of what a node's start costs. No test draws a thousand times.
 AuditChains.__init__.__defaults__ = (1_024,)
+
+_RUNTIMES, _is_intact, _found_intact = RuntimeFolder().path, code_cache.is_intact, set()
+
+
+def _is_intact_once(path: Path) -> bool:
+    """Each node would hash the 50 MB of an installed runtime's machine code. Tests damage only folders of their own."""
+    if not path.is_relative_to(_RUNTIMES):
+        return _is_intact(path)
+    if path not in _found_intact and _is_intact(path):
+        _found_intact.add(path)
+    return path in _found_intact
+
+
+code_cache.is_intact = _is_intact_once

@@ -3,6 +3,7 @@
 FastAPI builds them twice for each node, which is a third of the work of a test in virtual time.
 """
 
+import inspect
 from functools import cache
 
 from fastapi import routing
@@ -24,5 +25,14 @@ def share_route_fields() -> None:
             known[key] = details
         return details
 
-    utils.analyze_param = analyze_once
+    locate, places = routing._extract_endpoint_context, {}
+
+    def locate_once(endpoint):
+        """For its error messages, FastAPI parses a route's source at its first request, on each node and in each fork."""
+        code = getattr(inspect.unwrap(endpoint), "__code__", endpoint)
+        if code not in places:
+            places[code] = locate(endpoint)
+        return places[code]
+
+    utils.analyze_param, routing._extract_endpoint_context = analyze_once, locate_once
     routing.create_model_field = cache(routing.create_model_field)

@@ -4,6 +4,7 @@ with science_served(), Virtual() as platform: ...
 """
 
 import os
+import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -13,6 +14,7 @@ from unittest import mock
 import pytest
 
 from edgora.compute.limits import Limits, RunResult
+from edgora.compute.runtimes.environments import folder as installing
 from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.compute.runtimes.environments.guest.confinement import lack
 from edgora.compute.runtimes.environments.lock import read_lock
@@ -41,6 +43,23 @@ class Served:
         return self.sandbox.run(
             None, plaintext, limits, digest=program.info.digest, runtime=self.runtime, files=files, **how
         )
+
+
+@contextmanager
+def bytecode_lent() -> Iterator[None]:
+    """An environment that adds packages to the installed `science` compiles only those. The others are the same wheels."""
+    ours, python = EnvironmentFolder(FOLDER).packages(read_lock(SCIENCE)), installing._python
+
+    def run(*arguments: str):
+        if arguments[0] != "compileall":
+            return python(*arguments)
+        theirs = Path(arguments[-1])
+        for compiled in ours.rglob("__pycache__"):
+            shutil.copytree(compiled, theirs / compiled.relative_to(ours), dirs_exist_ok=True)
+        return python(*arguments[:-1], *(str(each) for each in theirs.iterdir() if not (ours / each.name).exists()))
+
+    with mock.patch.object(installing, "_python", run):
+        yield
 
 
 @contextmanager

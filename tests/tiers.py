@@ -24,6 +24,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     terms = [] if " or " in wanted or "(" in wanted else wanted.strip().split(" and ")
     if "not realtime" in terms and _tier_of(collection_path) == "realtime":
         return True
+    if {"realtime", "not ray"} <= set(terms) and collection_path.is_file() and _tier_of(collection_path) != "realtime":
+        return True
     if "not slow" in terms and collection_path.suffix == ".py" and _ALL_SLOW.search(collection_path.read_bytes()):
         return True
     return None

@@ -71,8 +71,11 @@ def test_deadline_is_at_least_as_good_as_the_manuals_policy(scenario: str, edf: 
 @pytest.mark.parametrize(("cloud", "failed", "seconds"), [(0, 0.133, 2.8), (1, 0.092, 2.3)])
 def test_edgecloudsims_published_points_return(cloud: int, failed: float, seconds: float) -> None:
     run = ("edgecloudsim", "fleet.ues=200", f"device.policy.cloud={cloud}")
-    assert mean("missed_share", *run) == pytest.approx(failed, rel=0.15)
-    assert mean("queue_ms", *run) + mean("compute_ms", *run) == pytest.approx(1000 * seconds, rel=0.15)
+    missed, queue_ms, compute_ms = (
+        mean(figure, *run, seeds=sized(1, 5)) for figure in ("missed_share", "queue_ms", "compute_ms")
+    )
+    assert missed == pytest.approx(failed, rel=0.15)
+    assert queue_ms + compute_ms == pytest.approx(1000 * seconds, rel=0.15)
 
 
 def test_blocks_of_one_transaction_win_only_among_few_validators(tmp_path: Path) -> None:

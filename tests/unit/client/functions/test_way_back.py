@@ -24,9 +24,10 @@ from edgora import Opaque
 from edgora.client.functions.calls import Batch
 from edgora.client.functions.guest import calls
 from edgora.client.functions.values import Sent
+from sizes import sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
-drawn = settings(max_examples=200, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
+drawn = settings(max_examples=sized(60, 200), deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
 X, Y = (part[::3] for part in datasets.load_iris(return_X_y=True))
 
 

@@ -8,7 +8,7 @@ from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.inputs import ProgramOutput
-from science import MARKS, science_served
+from science import MARKS, bytecode_lent, science_served
 from unit.compute.environments.test_native_runs import printed, script
 
 pytestmark = MARKS
@@ -40,7 +40,7 @@ def test_added_libraries_with_their_own_pools_work_on_their_defaults(tmp_path):
         "print(duckdb.sql('select key, sum(value) from t.parquet group by key order by key').fetchall())"
     )
     lock = EnvironmentFolder(tmp_path).extended(["polars==2.2.0", "duckdb==2.0.1"])
-    with science_served(lock, tmp_path) as extended:
+    with bytecode_lent(), science_served(lock, tmp_path) as extended:
         for cores in (1, 2):
             result = extended.run(script(text), cores=cores)
             assert ProgramOutput.unpack(result.output).stdout == 2 * b"[(1, 3), (2, 4)]\n", result.log.stderr

@@ -39,6 +39,7 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.generation import BEGIN_FUEL, FunctionCall, LongChatCall, LongMessage
 from edgora.wire.tasks.module import module_digest
+from sizes import sized
 from spoken import SMALL_MODELS, WEATHER
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -116,7 +117,7 @@ def test_any_text_has_the_tokens_of_the_models_own_tokenizer(server):
     awkward = st.sampled_from(["\n", "\r\n", " ", "\t", "1", "²", "'s", "<|im_end|>", "<|", "{{ x }}", "\\", "👩‍💻"])
     pieces = st.text(st.characters(codec="utf-8", exclude_characters="\0")) | awkward
 
-    @settings(max_examples=1_000, deadline=None)
+    @settings(max_examples=sized(250, 1_000), deadline=None)
     @given(st.lists(pieces).map("".join))
     @example("Steps:\n\n1. Wash")
     def compare(text):
