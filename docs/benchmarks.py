@@ -98,6 +98,10 @@ def calls(found: Any) -> Iterator[str]:
     yield table("as tasks | Edgora | Dask", columns(found["rows"][1:], "what edgora dask"))
 
 
+def link(found: Any) -> Iterator[str]:
+    yield table("over a slow link | Edgora | plain HTTP", columns(found["link"], "what edgora http"))
+
+
 def packages(found: Any) -> Iterator[str]:
     """A lone call stands under `crowds`, and a large array under `data`."""
     rows = columns(found["packages"][1:], "what edgora_s joblib_s dask_s")
@@ -198,6 +202,7 @@ TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
         limits,
         solvers,
         calls,
+        link,
         packages,
         data,
         models,

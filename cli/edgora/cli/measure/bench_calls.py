@@ -1,16 +1,26 @@
 """`edgora bench calls`: Python functions as calls, maps and channels."""
 
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 
+if TYPE_CHECKING:
+    from rich.table import Table
+
+    from edgora.deploy.benchmarks.work.link import LinkRow
+
 __all__ = ["bench_calls"]
 
 _SIZES = {"calls", "items", "seconds", "long_items", "item_seconds"}
-_UNUSED_OPTIONS = {"paired": _SIZES, "limits": {*_SIZES, "turns", "quick"}, "data": {*_SIZES, "turns"}}
+_UNUSED_OPTIONS = {
+    "paired": _SIZES,
+    "limits": {*_SIZES, "turns", "quick"},
+    "data": {*_SIZES, "turns"},
+    "link": {*_SIZES, "turns"},
+}
 
 
 @cli_command(needs_extra="dev")
@@ -23,9 +33,10 @@ def bench_calls(
     item_seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Time of each of those, in the sandbox.")] = 1.0,
     quick: Annotated[bool, typer.Option("--quick", help="5 calls, 500 items, 0.1 s, and 4 items of 0.1 s.")] = False,
     part: Annotated[
-        Literal["all", "plain", "packages", "crowds", "paired", "limits", "data"],
+        Literal["all", "plain", "packages", "link", "crowds", "paired", "limits", "data"],
         typer.Option(
-            help="Plain Python, numpy and sympy, or both. `crowds` is many calls at once, in three runs. "
+            help="Plain Python, numpy and sympy, traffic over a slow link, or all three. "
+            "`crowds` is many calls at once, in three runs. "
             "`paired` alternates with another release every few seconds. "
             "`limits` is what native work is billed, and how users take turns. `data` is large values, and a search."
         ),
@@ -63,6 +74,9 @@ def bench_calls(
         return _data(release, quick=quick)
     if release is not None:
         raise Refused("this part measures no other release", field="release", fix="add --part crowds")
+    if part == "link":
+        link_rows, link_table = _link(quick=quick)
+        return CommandResult({"link": link_rows}, link_table)
     sizes = Sizes(5, 500, 0.1, 4, 0.1) if quick else Sizes(calls, items, seconds, long_items, item_seconds)
     packages = []
     try:
@@ -87,6 +101,10 @@ def bench_calls(
         return CommandResult({"packages": packages}, *tables)
     result = measure(sizes, progress)
     result.packages = packages
+    tables = tables if packages else []
+    if part == "all":
+        result.link, link_table = _link(quick=quick)
+        tables.append(link_table)
     rows = [(r.what, f"{r.edgora:,g}", f"{r.dask:,g}", r.goal, "yes" if r.holds else "NO") for r in result.rows]
     channels = [
         (
@@ -104,8 +122,16 @@ def bench_calls(
         build_table("calls", "what | Edgora | Dask | goal | holds", rows),
         build_table("channels", "what | channel | plain calls | Dask | Ray | bound | holds", channels),
         build_table("Edgora's processor time, in seconds", ["row", "tasks", *parts], causes),
-        *tables[: bool(packages)],
+        *tables,
     )
+
+
+def _link(*, quick: bool) -> tuple[list["LinkRow"], "Table"]:
+    from edgora.deploy.benchmarks.work.link import LinkSizes, bench_link
+
+    rows = bench_link(LinkSizes(calls=3, upload_bytes=500_000, outage_s=1) if quick else LinkSizes(), progress)
+    cells = [(r.what, *("" if x is None else f"{x:g}" for x in (r.edgora, r.http, r.must, r.goal))) for r in rows]
+    return rows, build_table("at 150 ms, 1 Mbit/s up and 5 down", "what | Edgora | plain HTTP | must | goal", cells)
 
 
 def _crowds(calls: int, release: Path | None, *, quick: bool) -> CommandResult:

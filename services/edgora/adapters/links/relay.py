@@ -6,6 +6,7 @@ retransmits after a partition. A cut connection therefore stays open until one o
 
 import asyncio
 import contextlib
+import socket
 
 from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.net.loopback import free_port
@@ -36,6 +37,10 @@ class Direction:
         """Wait until this direction is not cut."""
         await self._uncut.wait()
 
+    async def read(self, reader: asyncio.StreamReader) -> bytes:
+        """Return the next chunk to forward. A subclass may limit the rate here."""
+        return await reader.read(_CHUNK_OCTETS)
+
 
 class LinkRelay:
     """Listens on a port of 127.0.0.1 and forwards each connection to a target address."""
@@ -48,8 +53,12 @@ class LinkRelay:
         self._background = BackgroundTasks()
         self._server: asyncio.Server | None = None
 
-    async def start(self) -> None:
-        self._server = await asyncio.start_server(self._on_accept, "127.0.0.1", self.port)
+    async def start(self, listener: socket.socket | None = None) -> None:
+        """Begin to accept connections, on `listener` if one is given."""
+        if listener is not None:
+            self._server = await asyncio.start_server(self._on_accept, sock=listener)
+        else:
+            self._server = await asyncio.start_server(self._on_accept, "127.0.0.1", self.port)
 
     async def stop(self) -> None:
         if self._server is not None:
@@ -81,7 +90,7 @@ async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, d
     async def read() -> None:
         while True:
             try:
-                data = await reader.read(_CHUNK_OCTETS)
+                data = await direction.read(reader)
             except OSError:
                 data = b""
             await chunks.put((now(), data))

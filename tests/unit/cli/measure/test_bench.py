@@ -36,6 +36,7 @@ def test_a_missing_program(arguments: list[str], fix: str, tmp_path: Path, monke
         ("--part paired --quick --turns 5", "--turns"),
         ("--part limits --quick", "--quick"),
         ("--part data --long-items 2", "--long-items"),
+        ("--part link --items 2", "--items"),
         ("--part crowds --turns 5", "--turns"),
     ],
 )

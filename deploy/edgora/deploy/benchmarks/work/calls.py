@@ -27,6 +27,7 @@ from edgora.deploy.benchmarks.machine import Machine
 from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.deploy.benchmarks.transactions import new_wallets
 from edgora.deploy.benchmarks.work.channels import ChannelRow, channel_rows
+from edgora.deploy.benchmarks.work.link import LinkRow
 from edgora.deploy.benchmarks.work.packages import PackageRow
 from edgora.deploy.scenario import load
 from edgora.wire.errors import Broken
@@ -87,6 +88,7 @@ class CallsResult(msgspec.Struct, kw_only=True):
     """The second map in the sandbox on all cores, without a platform."""
     channels: list[ChannelRow] = []
     packages: list[PackageRow] = []
+    link: list[LinkRow] = []
 
 
 class _Functions(NamedTuple):
