@@ -8,15 +8,19 @@ between them, through a TUN device of each host. It needs root, `ip` and /dev/ne
 
 import asyncio
 import contextlib
+import ctypes
 import fcntl
 import os
 import random
 import shutil
 import signal
+import socket
 import struct
 import subprocess
 import sys
+import time
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import Self
@@ -32,6 +36,11 @@ def missing() -> str:
         return "only root makes network namespaces"
     if shutil.which("ip") is None:
         return "there is no `ip`: apt install iproute2"
+    if (
+        shutil.which("unshare")
+        and subprocess.run(("unshare", "--net", "true"), check=False, capture_output=True).returncode
+    ):
+        return "this container may not make network namespaces"
     return "" if Path("/dev/net/tun").exists() else "there is no /dev/net/tun"
 
 
@@ -85,6 +94,25 @@ class Internet:
         """What goes before a command, so that it runs on that host."""
         return ("ip", "netns", "exec", self._spaces[name])
 
+    def listener(self, name: str, port: int) -> socket.socket:
+        """Return a socket of this process that listens on that host."""
+
+        def listen() -> socket.socket:
+            with Path("/var/run/netns", self._spaces[name]).open("rb") as space:
+                if ctypes.CDLL(None, use_errno=True).setns(space.fileno(), 0):
+                    raise OSError(ctypes.get_errno(), "setns failed")
+            return socket.create_server(("::", port), family=socket.AF_INET6, dualstack_ipv6=True)
+
+        with ThreadPoolExecutor(1) as thread:  # only this thread enters the namespace, and ends there
+            return thread.submit(listen).result()
+
+    def outage(self, seconds: float) -> None:
+        """Lose every packet for so long, without a word to its sender."""
+        assert self._carrier is not None
+        self._carrier.send_signal(signal.SIGUSR1)
+        time.sleep(seconds)
+        self._carrier.send_signal(signal.SIGUSR2)
+
     def off(self, name: str) -> None:
         """The host loses its power: whatever runs there is killed, and nobody answers for it."""
         _ip("-n", self._spaces[name], "link", "set", "wan", "down")
@@ -121,6 +149,9 @@ def _host_of(packet: bytes) -> int:
 
 async def _carry(delay_s: float, loss: float, devices: Sequence[int]) -> None:
     loop = asyncio.get_running_loop()
+    outage = asyncio.Event()
+    loop.add_signal_handler(signal.SIGUSR1, outage.set)
+    loop.add_signal_handler(signal.SIGUSR2, outage.clear)
 
     def arrive(device: int, packet: bytes) -> None:
         with contextlib.suppress(OSError):  # that host is off, or busy: the packet is lost
@@ -129,7 +160,7 @@ async def _carry(delay_s: float, loss: float, devices: Sequence[int]) -> None:
     def leave(device: int) -> None:
         packet = os.read(device, 65_536)
         host = _host_of(packet)
-        if host < len(devices) and random.random() >= loss:
+        if host < len(devices) and random.random() >= loss and not outage.is_set():
             loop.call_later(delay_s, arrive, devices[host], packet)
 
     for device in devices:
