@@ -127,7 +127,7 @@ async def _send_again(packs: Packs, again: Pack, pack: Pack, count: int) -> bool
         again.on_answer = lambda *_: again.end() if not again.unanswered else None
         if not again.unanswered:
             again.end()
-        await again.talk()
+        await again.talk(lambda: packs.check_link(again.server))
     except EdgoraError:
         return False
     return True
