@@ -83,8 +83,8 @@ class Deliveries:
         """Return our copy of a run's log, or else that of the server that has just supplied the result."""
         if (log := await self._bulk.read_log(record.offer_id)) is not None:
             return log.to_jwe()
-        # Clients do not read the logs of packs and of bundled kernels, which a node cannot tell from other modules.
-        is_wanted = not (record.offer.is_channel or record.offer.runtime_kind.has_module)
+        # A classic run rarely leaves a log, and a channel's come with its answers.
+        is_wanted = record.offer.runtime and not record.offer.is_channel
         if is_wanted and supplier != self._bulk.own_server:
             with contextlib.suppress(TimeoutError, Unavailable):
                 async with asyncio.timeout(_LOG_WITH_RESULT_S):
