@@ -4,6 +4,7 @@ import asyncio
 import random
 from contextlib import asynccontextmanager
 
+import httpx2
 import pytest
 
 from edgora import Refused, Unavailable
@@ -110,7 +111,7 @@ async def test_an_upload_goes_on_where_it_stopped(how):
         assert (paid_runs(platform), user.session.nodes) == (1, platform.urls[:1])
 
 
-@pytest.mark.parametrize("how", OUTAGES)
+@pytest.mark.parametrize("how", sized(["blackhole", "login"], OUTAGES))
 async def test_calls_at_every_stage_a_map_and_a_channel_survive_five_minutes_offline(how):
     async def call(number):
         await asyncio.sleep(number / 10)
@@ -192,6 +193,52 @@ async def test_a_server_that_only_trickles_is_left(stdin, bits_s):
         link.trickle_bits_s, user.session.preferred, began = bits_s, 0, now()
         await user.run(program(stdin))
         assert now() - began < 8
+
+
+class OneNeverEnds(DeviceLink):
+    """Node 0 answers `path` with blanks, for ever and just fast enough to count as moving."""
+
+    path = "none yet"
+
+    async def handle_async_request(self, request):
+        async def blanks():
+            yield b" " * 20_000
+            while True:
+                await asyncio.sleep(0.2)
+                yield b" " * 1_000
+
+        if request.url.host == "node0.test" and self.path in request.url.path:
+            return httpx2.Response(200, content=blanks())
+        return await super().handle_async_request(request)
+
+
+@pytest.mark.parametrize("path", ["/inputs", "/delivery"])
+async def test_a_server_whose_answer_never_ends_is_left(path):
+    async with phone(link := OneNeverEnds(0.15, 1e6, 5e6)) as (_, user):
+        link.path = path
+        assert (await asyncio.wait_for(user.run(program(b"200000")), 15)).stdout == noise(200_000)
+
+
+@pytest.mark.parametrize("how", OUTAGES)
+async def test_an_open_channel_does_not_keep_a_client_from_closing(how, caplog):
+    async with phone(link := usual_link()) as (_, user):
+        near, hasty = user.channel(program()), user.limited(timeout=3).channel(program())
+        await asyncio.gather(near(b""), hasty(b""))
+        link.cut(1_000, how)
+        with pytest.raises(TimeoutError, match="not certified"):
+            await asyncio.wait_for(hasty.aclose(), 4)
+        await asyncio.wait_for(user.aclose(), 7)
+        assert near.tasks[0].hex() in caplog.text
+
+
+async def test_a_cancellation_that_waits_for_the_link_holds_up_no_call_beyond_its_patience():
+    async with phone(link := usual_link()) as (_, user):
+        asyncio.get_running_loop().call_later(2, link.cut, 500, "reset")
+        with pytest.raises(TimeoutError):
+            await user.limited(timeout=3).run(program(b"endless"))
+        for stdin in b"endless", b"other":
+            with pytest.raises(Unavailable):
+                await asyncio.wait_for(user.run(program(stdin), patience_ms=3_000), 15)
 
 
 async def test_a_query_a_new_client_and_a_given_patience_do_not_wait_for_the_link():

@@ -448,7 +448,7 @@ async def test_after_a_cancellation_a_run_starts_anew_with_its_whole_total(platf
     if detach:
         await user.cancel(platform.events(TaskAssigned)[0].offer_id)
     else:
-        assert told[-1].sentence.startswith("the task is cancelled, and costs")
+        await platform.until(lambda: told[-1].sentence.startswith("the task is cancelled, and costs"))
     release(platform)
     result = await user.run(program)
     assert (result.ok, result.attempts, opened(platform)) == (True, 1, 2)

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from virtual.platform import Virtual
 
 _MODULES = (
+    "edgora.client.deadlines",
     "edgora.client.shell",
     "edgora.client.sync",
     "edgora.client.maps.blocking",

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+import httpx2
 import msgspec
 import pytest
 from msgspec import structs
@@ -222,6 +223,28 @@ async def test_a_cancelled_call_cancels_its_task(platform: Virtual, rich: Wallet
             await running
         ended = await ue.finish(*ue.journal.tasks())
     assert ended.state == "REFUNDED" if ended.result is None else ended.result.code == "CANCELLED"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_map", [False, True])
+def test_a_timeout_comes_while_offline_and_its_task_is_cancelled_later(platform: Virtual, rich: Wallet, is_map) -> None:
+    def send(request):
+        if is_gone and "accepted" in [fields["stage"] for fields in ue.journal.tasks().values()]:
+            raise httpx2.ConnectError("network is unreachable")
+        if request.url.path.endswith("/cancel"):
+            cancelled.set()
+        return network.handle_request(request)
+
+    is_gone, network, cancelled = True, httpx2.HTTPTransport(), threading.Event()
+    with platform.client(rich, http=httpx2.Client(transport=httpx2.MockTransport(send))) as ue:
+        hasty, program, began_s = ue.limited(timeout=20), Program(command("")), platform.loop.time()
+        with pytest.raises(TimeoutError, match="timeout of 20 s"):
+            list(hasty.map(program, [b""])) if is_map else hasty.run(program)
+        assert platform.loop.time() - began_s >= 20
+        with pytest.raises(TimeoutError):
+            ue.limited(timeout=0.1).account()
+        is_gone = False
+        cancelled.wait()
 
 
 @pytest.mark.slow

@@ -99,6 +99,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
 
     _new_http: Callable[..., HttpClient]
     _mutex_class: type[Mutex]
+    _pool_limits = _LIMITS
     _timeout_s: float | None = None
 
     def __init__(
@@ -164,7 +165,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         self._on_done = on_done
         self._lock_opener = open_lock
         # `ReplyBody` limits each reply, so that the limit holds with a user's own HTTP client too.
-        self._http: HttpClient = http or self._new_http(limits=_LIMITS, max_reply_bytes=None)
+        self._http: HttpClient = http or self._new_http(limits=self._pool_limits, max_reply_bytes=None)
         self._owns_http = http is None
         self._signing_mutex: Mutex = self._mutex_class()  # see `steps.AcquireMutex`
 
@@ -181,7 +182,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         price: The price to offer, unless an operation names its own.
         verify: Whether to deliver a result only after f + 1 servers computed the same. Each of them is paid.
         deadline: Stop a task after this many seconds, and do not repeat it.
-        timeout: Raise TimeoutError this many seconds after a call, even offline, and cancel its task in the background.
+        timeout: Raise TimeoutError this many seconds after a call, even offline, and cancel as Ctrl-C would, in the background.
         It holds for a whole map or executor, and for each call of a channel. Only `limited` takes it.
         runtime: Where Python runs: "sandbox", "native", or an environment by its name. By default it is the sandbox
         unless the code needs a C extension or threads, or is given a value of numpy. "sandbox" also holds for ONNX models.

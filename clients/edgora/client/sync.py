@@ -72,7 +72,7 @@ from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Files, Program
 from edgora.client.programs.results import Result, fetch_result
 from edgora.client.sharing.calls import SharedCalls
-from edgora.client.shell import Shell, copy_signature, now_ms, request_arguments
+from edgora.client.shell import KEEPALIVE_S, MAX_IDLE, Shell, copy_signature, now_ms, request_arguments
 from edgora.client.tasks import flow
 from edgora.client.tasks.evidence import evidence
 from edgora.client.tasks.locks import unless_open
@@ -90,6 +90,7 @@ __all__ = ["Client"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
+_PIECE_BYTES = 2**18
 _TURN = threading.RLock()
 """Flows in different threads share a session. They take turns between their steps, as under asyncio."""
 _TYPES = {"ItemsT": Iterable[Any], "MapT": Map[Any], "ModelT": "Model", "ChannelT": Channel}
@@ -157,6 +158,8 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
     __doc__ = Shell.__doc__
     _new_http = staticmethod(http_client)
     _mutex_class = threading.Lock
+    # An abandoned request keeps its connection, so those to one node that hangs could fill a limited pool.
+    _pool_limits = httpx2.Limits(max_connections=None, max_keepalive_connections=MAX_IDLE, keepalive_expiry=KEEPALIVE_S)
 
     connect = _client_method(session.connect)
     deliver = _client_method(flow.deliver)
@@ -401,15 +404,25 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         return schedule.answers()
 
     def _send(self, transfer: Transfer) -> Reply | Unreachable:
-        step = transfer.request
+        step, arguments = transfer.request, request_arguments(transfer.request)
+        if self._owns_http and transfer.size > _PIECE_BYTES:  # a user's transport may need the body as a whole
+            arguments["content"], arguments["headers"]["Content-Length"] = _pieces_of(transfer), str(transfer.size)
         try:
-            with self._http.stream(**request_arguments(step), **self._logins.arguments(step.url)) as response:
+            with self._http.stream(**arguments, **self._logins.arguments(step.url)) as response:
                 body = ReplyBody(response, transfer, now_ms)
                 for part in takewhile(lambda _: not transfer.is_over, response.iter_bytes()):
                     body.add(part)
         except FAILURES as error:
             return unreachable(error)
         return body.reply()
+
+
+def _pieces_of(transfer: Transfer) -> Iterator[bytes]:
+    """Yield a request's body, and break off once the request is abandoned."""
+    for start in range(0, transfer.size, _PIECE_BYTES):
+        if transfer.is_over:
+            raise httpx2.WriteError("the request was abandoned")
+        yield (transfer.request.body or b"")[start : start + _PIECE_BYTES]
 
 
 def _read_events(

@@ -149,6 +149,8 @@ class Session(Nodes):
     """When the client may next look for a nearer node (`Now`)."""
     cancelling: set[bytes] = field(default_factory=set)
     """The tasks that nobody waits for, and that are not cancelled yet."""
+    is_closing: bool = False
+    """Whether the client is being closed. Its maps then share one wait, and its channels do not wait for the link."""
     stopping_maps: list[str] = field(default_factory=list)
     """The keys of the maps that are being cancelled in the background."""
     held_snippets: dict[int, set[bytes]] = field(default_factory=dict)
@@ -314,7 +316,7 @@ def leave_if_cut_off(session: Session, waiting_since_ms: int) -> Flow[None]:
     if not session.standby:
         return
     now_ms = yield Now()
-    if now_ms >= max(session.next_contact_check_ms, waiting_since_ms + _CONTACT_CHECK_MS):
+    if now_ms >= session.next_contact_check_ms and (yield TimeOnline()) - waiting_since_ms >= _CONTACT_CHECK_MS:
         session.next_contact_check_ms = now_ms + _CONTACT_CHECK_MS
         with suppress(errors.EdgoraError):
             yield from require_quorum(session)

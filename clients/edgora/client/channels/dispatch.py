@@ -3,7 +3,6 @@
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine, Sequence
-from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import Any, Literal, cast
@@ -36,6 +35,7 @@ _log = logging.getLogger("edgora.channel")
 _Slot = Slot[PendingCall]
 _Ending = Literal["closed", "lost", "outage"]
 """How a pack's connection ends: its server closes it, its server fails, or the client's link fails."""
+_PROBE_AFTER_S = 0.25
 _TICK_S = 0.001
 """A loop may run a timer this much early."""
 
@@ -175,6 +175,7 @@ class Dispatcher:
         """Have all packs filed, and wait for these tasks.
 
         A `timeout` that suits one call may be shorter than a block. So here it bounds only the silence of all nodes.
+        A client that closes while offline gives up too.
 
         is_brief: Give up without an error, after `PACK_S` or a silence of `CLOSE_S`.
         """
@@ -182,17 +183,28 @@ class Dispatcher:
         self._dispatch()
         began_s = _now_s()
         most_s, silence_s = (PACK_S, CLOSE_S) if is_brief else (inf, max(CLOSE_S, self.timeout_s or inf))
-        while running := [task for task in tasks if not task.done()]:
-            left_s = min(began_s + most_s, max(began_s, self._link.moved_ms / 1000) + silence_s) - _now_s()
-            if left_s <= _TICK_S and is_brief:
-                return
-            if left_s <= _TICK_S:
-                raise TimeoutError(f"no node has answered for {silence_s:g} s, so the last answers are not certified")
-            _, pending = await asyncio.wait(running, timeout=None if left_s == inf else min(left_s, CLOSE_S / 4))
-            if pending and _now_s() - self._link.moved_ms / 1000 > CLOSE_S / 4:  # a long poll is silent too
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(left_s - CLOSE_S / 4):
-                        await self.packs.answers(self.server or 0)
+        leaves_if_offline = self.packs.client.session.is_closing and not self._audits_all
+        probing = asyncio.ensure_future(self._probe_while_silent()) if leaves_if_offline or silence_s < inf else None
+        try:
+            while running := [task for task in tasks if not task.done()]:
+                left_s = min(began_s + most_s, max(began_s, self._link.heard_ms / 1000) + silence_s) - _now_s()
+                is_gone = leaves_if_offline and self._link.is_offline and _now_s() - began_s >= CLOSE_S
+                if is_gone or (is_brief and left_s <= _TICK_S):
+                    return
+                if left_s <= _TICK_S:
+                    raise TimeoutError(f"no node has answered for {silence_s:g} s; the last answers are not certified")
+                await asyncio.wait(running, timeout=min(left_s, _PROBE_AFTER_S) if probing else None)
+        finally:
+            if probing is not None:
+                probing.cancel()
+                await asyncio.wait([probing])
+
+    async def _probe_while_silent(self) -> None:
+        """A long poll is silent too, so only a probe shows that nodes still answer."""
+        while True:
+            await asyncio.sleep(_PROBE_AFTER_S)
+            if _now_s() - self._link.heard_ms / 1000 > _PROBE_AFTER_S:
+                await self.packs.answers(self.server or 0)
 
     def _raise_failure(self) -> None:
         if self._schedule.failure is not None:

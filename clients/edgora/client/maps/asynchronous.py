@@ -31,7 +31,6 @@ class AsyncMaps:
     def __init__(self, run: Callable[[Flow[Any]], Coroutine[Any, Any, Any]], session: Session) -> None:
         self.run, self._session = run, session
         self._cancelling: set[asyncio.Task[None]] = set()
-        self._is_closing = False
         self.running: dict[Driver, _Pairs] = {}
         self.left: list[Driver] = []
         self.channels: set[Any] = set()
@@ -56,14 +55,14 @@ class AsyncMaps:
         """Cancel tasks in the background. With `waits`, wait for that for `CLOSE_S`."""
         self._cancelling.add(task := asyncio.create_task(self._cancel(flow)))
         task.add_done_callback(self._cancelling.discard)
-        if waits and not self._is_closing:
+        if waits and not self._session.is_closing:
             await asyncio.wait([task], timeout=CLOSE_S)
 
     async def _cancel(self, flow: Flow[None]) -> None:
         try:
             await self.run(flow)
         except asyncio.CancelledError:
-            if not self._is_closing:  # `asyncio.run` is ending, and nobody has closed the client
+            if not self._session.is_closing:  # `asyncio.run` is ending, and nobody has closed the client
                 await self._cancel_remaining()
             raise
 
@@ -78,7 +77,7 @@ class AsyncMaps:
 
     async def close(self, *, is_interrupted: bool = False) -> None:
         self.before_close()
-        self._is_closing = True  # all maps share one wait
+        self._session.is_closing = True
         try:
             await _end(self._beside)
             for pairs in list(self.running.values()):
@@ -87,7 +86,6 @@ class AsyncMaps:
                 await asyncio.wait(self._cancelling, timeout=CLOSE_S)
         finally:
             await _end(self._cancelling)
-            self._is_closing = False
             warn_of_uncancelled(self._session)
         left, self.left = self.left, []
         for driver in left:

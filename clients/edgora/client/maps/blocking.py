@@ -43,7 +43,7 @@ class Maps:
     def __init__(self, run: Callable[[Flow[Any]], Any], session: Session) -> None:
         self.run, self._session = run, session
         self._cancelling: set[threading.Thread] = set()
-        self._is_closing = self._was_closed = False
+        self._was_closed = False
         self.running = WeakSet[_Closing]()
         self.channels: set[Any] = set()
         self.left: list[Driver] = []
@@ -86,8 +86,8 @@ class Maps:
         self._cancelling.add(self.start_beside(relay.around(flow) if relays else flow, partial(posted.put, None)))
         _with_cancellations.add(self)
         try:
-            while not self._is_closing:
-                since_ms = max(began_ms, self._session.link.moved_ms) if is_ctrl_c else began_ms
+            while not self._session.is_closing:
+                since_ms = max(began_ms, self._session.link.heard_ms) if is_ctrl_c else began_ms
                 left_s = min(since_ms / 1000 + CLOSE_S, began_ms / 1000 + _STOP_S) - now_ms() / 1000
                 with suppress(Empty):
                     if left_s <= 0 or not relay.serve(posted.get(timeout=wait_s(left_s))):
@@ -104,12 +104,9 @@ class Maps:
         warn_of_uncancelled(self._session)
 
     def close(self, *, is_interrupted: bool = False) -> None:
-        self._is_closing = True  # all maps share one wait
-        try:
-            for running in list(self.running):
-                running.close()
-        finally:
-            self._is_closing = False
+        self._session.is_closing = True
+        for running in list(self.running):
+            running.close()
         self.await_cancellations()
         self._was_closed = True
         left, self.left = self.left, []

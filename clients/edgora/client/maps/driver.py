@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 
 from edgora.client.account.budget import NamedBill
 from edgora.client.account.sellers import advertisers
-from edgora.client.account.session import Session, get_listing
+from edgora.client.account.session import Session, get_listing, require_quorum
 from edgora.client.amounts import format_money
 from edgora.client.deadlines import Deadline
 from edgora.client.files.transfer import in_thread
@@ -311,6 +311,8 @@ class Driver:
         name = work.fingerprint.encode() + first.digest if self._bill is None else f"bill {self._bill.name}".encode()
         key = sha256(name).hexdigest()[:32]
         while key in session.stopping_maps:  # it may leave a paid result for this one
+            if session.link.is_offline:  # a request makes this map's own patience count
+                yield from require_quorum(session)
             yield Pause(SLICE_MS)
         self._key = key
         earlier = yield from self._recall(key, first)

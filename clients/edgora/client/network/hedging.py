@@ -49,8 +49,8 @@ class RaceSchedule:
         """All that were started. The sender stops those that are over."""
         self._in_flight: dict[int, Transfer] = {}
         """The requests that are under way, without the probes."""
-        self._compared: set[int] = set()
-        """The slow replies that another node was no faster than."""
+        self._compared: dict[int, int] = {}
+        """The slow replies that another node was no faster than, each with the time by which it should have ended."""
         self._check: LinkCheck | None = None
         self._unexplained: int | None = None
         """The request that ended last, if no node answered it and no check has said why."""
@@ -59,6 +59,7 @@ class RaceSchedule:
         """Return the indices of the transfers to send now. Requests that have stalled become Unreachable."""
         self._now_ms = now_ms
         self._drop_second_copies()
+        self._drop_last_trickle()
         self._give_up_stalled()
         if self._first_good_ms is None and self._missing_count < self._race.enough:
             self._first_good_ms = now_ms
@@ -169,10 +170,22 @@ class RaceSchedule:
         if now_ms - transfer.moved_ms > gap_ms * (transfer.sharers + (transfer.received > _SAMPLE_BYTES)):
             return False
         is_sampled = transfer.is_large_reply and transfer.received < _SAMPLE_BYTES
-        if index in self._compared or is_sampled or now_ms - transfer.reply_began_ms < gap_ms:
+        if now_ms < self._compared.get(index, 0) or is_sampled or now_ms - transfer.reply_began_ms < gap_ms:
             return True
-        is_slow = _SLOWDOWN * transfer.sharers * transfer.reply_rate(now_ms) < (self._link.down_rate or 0)
-        return not is_slow and transfer.expected <= _HUGE_BYTES
+        return not self._is_slow(transfer) and transfer.expected <= _HUGE_BYTES
+
+    def _is_slow(self, transfer: Transfer) -> bool:
+        return _SLOWDOWN * transfer.sharers * transfer.reply_rate(self._now_ms) < (self._link.down_rate or 0)
+
+    def _drop_last_trickle(self) -> None:
+        """Give up a slow reply that has no rival left. The others may have been behind, and deserve another turn."""
+        if self._sent_count < max(2, len(self._race.requests)) or len(self._in_flight) != 1:
+            return
+        ((index, transfer),) = self._in_flight.items()
+        is_long = self._now_ms - (transfer.reply_began_ms or self._now_ms) > transfer.request.timeout_ms
+        if is_long and self._check is None and self._is_slow(transfer) and not self._is_flowing(index):
+            self._link.down_rate = transfer.reply_rate(self._now_ms)  # if it is the link, the next try is left alone
+            self._end(index, Unreachable("its answer only trickles"))
 
     def _drop_second_copies(self) -> None:
         """Keep one large reply. If the first is suspiciously slow, the beginning of the second decides which."""
@@ -185,11 +198,12 @@ class RaceSchedule:
             if not self._is_flowing(first):
                 if flying[second].received < _SAMPLE_BYTES:
                     continue
-                if 2 * flying[second].remaining_ms(now_ms) < flying[first].remaining_ms(now_ms):
+                first_ms = flying[first].remaining_ms(now_ms, flying[second].expected)
+                if 2 * flying[second].remaining_ms(now_ms, flying[first].expected) < first_ms:
                     self._hedge_count = 0
                     self._end(first, Unreachable("its answer only trickles"))
                     return
-                self._compared.add(first)
+                self._compared[first] = now_ms + 2 * first_ms
             self._hedge_count = 0
             self._end(second, None)
 

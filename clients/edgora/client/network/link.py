@@ -23,6 +23,10 @@ _MAX_ROUND_TRIP_MS = 2_000
 _MAX_EXTRA_MS = 15_000
 """The most that a transfer's size or age adds to its timeout."""
 _RELIABLE_SAMPLE_MS = 1_000
+_BULK_PATHS = ("/delivery", "/result", "/chunks/")
+"""Their replies may have any size. They are hedged, so a node that drags one out can be compared with another."""
+_MAX_STRETCH = 4
+"""The bytes of any other reply add at most this many timeouts, or a node could hold the client by never ending it."""
 _STORED_BYTES_PER_MS = 1_000
 """How fast a busy node checks and stores a body that has arrived."""
 
@@ -49,6 +53,12 @@ class Link:
     @property
     def is_offline(self) -> bool:
         return self.offline_since_ms is not None
+
+    @property
+    def heard_ms(self) -> int:
+        """When a node was last heard. Unlike `moved_ms`, a login page does not count."""
+        since_ms = self.offline_since_ms
+        return self.moved_ms if since_ms is None else since_ms
 
     def was_down_since(self, outages: int) -> bool:
         """Whether the client has been offline since `outages` was read."""
@@ -93,7 +103,8 @@ class Transfer:
         """The time up to which it has kept `MIN_RATE`. A transfer that trickles falls ever further behind."""
         self.reply_began_ms: int | None = None
         self.received = self.expected = 0
-        self.is_over = False
+        self.is_over = self.is_length_guessed = False
+        self._is_bulk = request.method == "GET" and any(part in request.url for part in _BULK_PATHS)
         self._sent = 0
         self._is_sent_known = False
         link.transfers.add(self)
@@ -140,17 +151,20 @@ class Transfer:
     def receive(self, now_ms: int, count: int) -> None:
         self.received += count
         if self.received > self.expected:  # without a stated length, assume that half has come
-            self.expected = 2 * self.received
+            self.expected, self.is_length_guessed = 2 * self.received, True
         self._link.moved_ms = now_ms
-        self._move(now_ms, count)
+        if self._is_bulk or 1000 * self.received <= _MAX_STRETCH * self.request.timeout_ms * MIN_RATE:
+            self._move(now_ms, count)
 
     def reply_rate(self, now_ms: int) -> int:
         """Return the rate of the reply so far. Its first bytes were under way before they were seen."""
         began_ms = self.began_ms if self.reply_began_ms is None else self.reply_began_ms
         return 1000 * self.received // (1 + now_ms - began_ms + self._link.round_trip_ms(self.server))
 
-    def remaining_ms(self, now_ms: int) -> int:
-        return 1000 * (self.expected - self.received) // max(1, self.reply_rate(now_ms))
+    def remaining_ms(self, now_ms: int, least_bytes: int = 0) -> int:
+        """Return how long the reply will take yet. If it states no length, at least `least_bytes` more are assumed."""
+        remaining = max(self.expected - self.received, least_bytes if self.is_length_guessed else 0)
+        return 1000 * remaining // max(1, self.reply_rate(now_ms))
 
     def measure(self, now_ms: int) -> None:
         """Add a transfer that a node has answered to the link's record."""

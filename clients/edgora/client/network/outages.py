@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, SILENCE_MESSAGE, Nodes
 from edgora.client.network.probes import is_from_node, probe_of
 from edgora.client.network.steps import (
+    AcquireMutex,
     Flow,
     Http,
     Interrupted,
@@ -25,6 +26,7 @@ from edgora.client.network.steps import (
     Together,
     Unreachable,
 )
+from edgora.wire.errors import NoAnswer
 
 __all__ = ["MAX_OFFLINE_MS", "probe", "through_outages"]
 
@@ -69,6 +71,9 @@ class _Waiter:
             while True:
                 try:
                     step = flow.send(answer)
+                    # The flow that holds the mutex may be waiting for the link with more patience than this one has.
+                    while isinstance(step, AcquireMutex) and not (yield from self._wait_until_online()):
+                        step = flow.throw(NoAnswer(f"no node answers: {self.nodes.link.cause}", field="node"))
                 except StopIteration as end:
                     result: T = end.value
                     return result

@@ -173,6 +173,7 @@ class SharedTask(Driver):
         self._claims += [earlier] if earlier else []
         self._post: Callable[[Any], None] | None = None
         self._last_task: bytes | None = None
+        self._call_keys = [request.key for request in requests]
         self.is_unwanted = False
         self.parts: Sequence[Part] = ()
         """One for each call, unless no task has ended."""
@@ -187,12 +188,15 @@ class SharedTask(Driver):
     def cancel(self) -> Flow[None]:
         """Stop it from outside, when the last of its calls has left."""
         self.is_unwanted = True
+        self._session.stopping_maps += self._call_keys
         try:
             yield from super().stop()
         finally:
             if self._post is not None:
                 self._post(_Over())
             self.release()  # at once, so that calls which are made again find a result that came too early to cancel
+            for key in self._call_keys:
+                self._session.stopping_maps.remove(key)
 
     def stop(self) -> Flow[None]:
         if self._attempts is not None and (self.is_unwanted or self.failure):

@@ -41,7 +41,7 @@ from edgora.client.tasks.watch import PAST_ASSIGNED, finish, watch
 from edgora.crypto.results import result_secret
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
-from edgora.wire.errors import Conflict, EdgoraError, RuleRefused, Unavailable, Unknown
+from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, Unavailable, Unknown
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import TaskPayload
 from edgora.wire.units import OfferId
@@ -152,7 +152,7 @@ def _submit(
                 session, order, agreed, patience_ms, use_cache=use_cache, is_retry=is_retry, files=files
             )
         except EdgoraError as error:
-            if session.link.outages != outages:  # the offer may have aged meanwhile
+            if session.link.outages != outages and isinstance(error.__cause__, Refused):  # the offer may have aged
                 return (yield from _submit(session, order, files, agreed, remark, patience_ms, earlier))
             source_failed = isinstance(error, SourceFailed)
             if is_retry or not (use_cache or source_failed):

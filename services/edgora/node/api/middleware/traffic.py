@@ -65,6 +65,7 @@ class _UploadLimits:
 @dataclass(slots=True, eq=False)
 class _Progress:
     received: int = 0
+    moved_s: float = 0
 
 
 class TrafficLimits:
@@ -83,21 +84,22 @@ class TrafficLimits:
         self._account_uploads = _UploadLimits(total_octets // 2, rules)
         self._stranger_uploads = _UploadLimits(total_octets // 8, rules)
         self._responses = FairShare(total_octets // 4, "bytes of answers")
-        self._uploads: dict[str, _Progress] = {}
+        self._uploads: dict[str, set[_Progress]] = {}
 
     def received_bytes(self, path: str) -> int | None:
-        """Return how much has arrived of the newest PUT to this path, if that is under way."""
-        return self._uploads[path].received if path in self._uploads else None
+        """Return how much has arrived of the request to this path that has moved last, if any is under way."""
+        latest = max(self._uploads.get(path, ()), key=lambda progress: progress.moved_s, default=None)
+        return None if latest is None else latest.received
 
     @contextmanager
     def _progress_of(self, scope: Scope) -> Iterator[_Progress]:
         path, progress = scope["path"], _Progress()
-        if scope.get("method") == "PUT":
-            self._uploads[path] = progress
+        self._uploads.setdefault(path, set()).add(progress)
         try:
             yield progress
         finally:
-            if self._uploads.get(path) is progress:
+            self._uploads[path].remove(progress)
+            if not self._uploads[path]:
                 del self._uploads[path]
 
     def charge_request(self, client: str) -> AbstractContextManager[None]:
@@ -132,6 +134,7 @@ class TrafficLimits:
                         if file.tell() + len(chunk) > octets:
                             raise _too_large(rule)
                         progress.received += file.write(chunk)
+                        progress.moved_s = asyncio.get_running_loop().time()
                         _postpone(timeout, len(chunk))
             except TimeoutError:
                 raise SlowBody(
