@@ -9,6 +9,7 @@ import { Wallet } from "./keys/wallet.js";
 import { mostFuel, quoteOrders, tooDear } from "./account/orders.js";
 import { mergeStrips } from "./kernels/images.js";
 import { nodeUrls } from "./network/nodes.js";
+import { bounded } from "./network/waits.js";
 import { refused } from "./wire/errors.js";
 import { Session } from "./account/session.js";
 import { Ticket } from "./ticket.js";
@@ -26,12 +27,17 @@ const DEFAULT_DEPOSIT_WEI = 10n ** 16n;
 const CHANNEL_OPTIONS = ["args", "env", "files", "publicFiles", "seconds", "memory", "maxCost", "maxPrice", "audit", "top", "threshold", "runtime", "servers"];
 const QUOTE_WAIT_MS = 30_000; // how long a quote waits for unavailable nodes
 const MAX_WAIT_MS = 120_000; // how long a deposit or an exit waits
+const CLOSE_MS = 2_000;
 const RETENTION_MS = 3_600_000; // how long nodes keep ended tasks; `resume` gives up on tickets older than this
 
 /** The user's client (UE: user equipment). types/index.d.ts documents its methods. @implements {Interface} */
 class UE {
   /** @type {Map<string, Ticket>} */
   #tickets = new Map();
+  /** @type {Set<Ticket>} */
+  #working = new Set();
+  /** @type {Set<import("./channels/channel.js").Channel>} */
+  #channels = new Set();
   #servers;
 
   /** @param {Session} session @param {Journal} journal @param {Settings} settings */
@@ -71,31 +77,36 @@ class UE {
     return (await import("./models/index.js")).openModel(url);
   }
 
-  /** @param {Runnable} kernel @param {InputFile | undefined} file @param {Options} options */
-  async #readProgram(kernel, file, options) {
+  /** @param {Runnable} kernel @param {InputFile | undefined} file @param {Options} options @param {Session} session */
+  async #readProgram(kernel, file, options, session) {
     if (!isModel(kernel)) return (await import("./programs/index.js")).readProgram(/** @type {Octets} */ (kernel), file, options);
     const { checkOptions, modelProgram, openModel } = await import("./models/index.js");
     checkOptions(options);
     const model = await openModel(kernel.url);
     const tensors = await model.tensorsOf(file, this.readPicture);
-    return this.session.retryUnavailable(() => modelProgram(this.session, model, tensors, options, this.report), QUOTE_WAIT_MS, this.report);
+    return session.retryUnavailable(() => modelProgram(session, model, tensors, options, this.report), QUOTE_WAIT_MS, this.report);
   }
 
   /** @param {Runnable} kernel @param {InputFile} [file] @param {Options} [options] */
-  async quote(kernel, file, options = {}) {
+  quote(kernel, file, options = {}) {
+    return bounded(options, (signal) => this.#quote(kernel, file, options, this.session.view({ signal })));
+  }
+
+  /** @param {Runnable} kernel @param {InputFile | undefined} file @param {Options} options @param {Session} session */
+  async #quote(kernel, file, options, session) {
     const preferences = this.#preferencesOf(options);
     if (isModel(kernel) || isProgram(kernel, options)) {
       const { makePlan } = await import("./programs/index.js");
-      const program = await this.#readProgram(kernel, file, options);
-      const plan = () => makePlan(this.session, this.journal.storage, program, options, preferences, this.report);
-      return (await this.session.retryUnavailable(plan, QUOTE_WAIT_MS, this.report)).quote;
+      const program = await this.#readProgram(kernel, file, options, session);
+      const plan = () => makePlan(session, this.journal.storage, program, options, preferences, this.report);
+      return (await session.retryUnavailable(plan, QUOTE_WAIT_MS, this.report)).quote;
     }
     const request = await readRequest(kernel, file, options, this.readPicture);
     prepareOrders(request); // throws early if the request is invalid, before any node is asked
-    const quotes = await this.session.retryUnavailable(async () => {
-      const { count, build } = prepareOrders(request, isImageRequest(request) ? await mostFuel(this.session) : undefined);
+    const quotes = await session.retryUnavailable(async () => {
+      const { count, build } = prepareOrders(request, isImageRequest(request) ? await mostFuel(session) : undefined);
       const orders = Array.from({ length: count }, (_, number) => build(number));
-      return quoteOrders(this.session, orders, preferences);
+      return quoteOrders(session, orders, preferences);
     }, QUOTE_WAIT_MS, this.report);
     const sum = (/** @type {"fuelLimit" | "expectedMs"} */ name) => quotes.reduce((total, quote) => total + quote[name], 0);
     const { source, sourceUrl, servers, refusals } = quotes[0];
@@ -126,7 +137,7 @@ class UE {
         entry.isProgram = true;
         const { maxCost } = entry.wishes;
         if (options.agreed && (maxCost === undefined || options.agreed.maximum < maxCost)) entry.wishes.maxCost = options.agreed.maximum;
-        return { program: await this.#readProgram(kernel, file, options), options };
+        return { program: await this.#readProgram(kernel, file, options, this.session.patient(this.report)), options };
       }
       const request = await readRequest(kernel, file, options, this.readPicture);
       journal.saveInput(entry.id, request);
@@ -136,7 +147,7 @@ class UE {
       await journal.saveEntry(entry);
       return work;
     });
-    return journal === this.journal ? this.#openTicket(entry, saved) : new Ticket(this.session, journal, entry, saved, this.onEvent);
+    return this.#openTicket(entry, saved, journal, options);
   }
 
   /** @param {Runnable} kernel @param {InputFile} [file] @param {Options} [options] */
@@ -150,12 +161,12 @@ class UE {
     if (unfit) throw refused(`a channel has no option ${unfit}`, { field: unfit, fix: `there are ${CHANNEL_OPTIONS.join(", ")}` });
     if (!globalThis.WebSocket) throw refused("a channel needs WebSocket", { field: "channel", fix: "use Node 22, or node --experimental-websocket" });
     const { Channel, Packs, kernelWork, programWork } = await import("./channels/work.js"); // few pages need it
-    const packs = new Packs(this.session, this.journal, { ...this.#preferencesOf(options), verify: options.audit === true });
-    if (kernel === "chat" || kernel === "transcribe") return new Channel(packs, await (await import("./channels/generation.js")).generationWork(packs, kernel, options));
-    if (typeof kernel === "string") return new Channel(packs, kernelWork(packs, kernel, (file) => readRequest(kernel, file, options, this.readPicture)));
+    const packs = new Packs(this.session.patient(this.report), this.journal, { ...this.#preferencesOf(options), verify: options.audit === true });
+    if (kernel === "chat" || kernel === "transcribe") return new Channel(this.#channels, packs, await (await import("./channels/generation.js")).generationWork(packs, kernel, options));
+    if (typeof kernel === "string") return new Channel(this.#channels, packs, kernelWork(packs, kernel, (file) => readRequest(kernel, file, options, this.readPicture)));
     const model = isModel(kernel) ? await (await import("./models/index.js")).openModel(kernel.url) : null;
     const inline = { ...options, isInline: true };
-    return new Channel(packs, programWork(packs, options, (file) => this.#readProgram(kernel, file, inline), (output) => model?.read(output, options) ?? {}));
+    return new Channel(this.#channels, packs, programWork(packs, options, (file) => this.#readProgram(kernel, file, inline, packs.session), (output) => model?.read(output, options) ?? {}));
   }
 
   /** @param {string} kernel @param {InputFile} [file] @param {Options} [options] */
@@ -168,12 +179,14 @@ class UE {
     return { output, ...decodeOutput(kernel, output) };
   }
 
-  /** @param {TicketEntry} entry @param {Promise<Work>} request */
-  #openTicket(entry, request) {
+  /** @param {TicketEntry} entry @param {Promise<Work>} request @param {Options} [bounds] */
+  #openTicket(entry, request, journal = this.journal, bounds) {
     // Drop ended tickets to free the memory of their pictures.
     for (const [id, other] of this.#tickets) if (other.entry.stage !== "open") this.#tickets.delete(id);
-    const ticket = new Ticket(this.session, this.journal, entry, request, this.onEvent);
-    this.#tickets.set(entry.id, ticket);
+    const ticket = new Ticket(this.session, journal, entry, request, this.onEvent, bounds);
+    if (journal === this.journal) this.#tickets.set(entry.id, ticket);
+    this.#working.add(ticket);
+    ticket.ended.then(() => this.#working.delete(ticket));
     return ticket;
   }
 
@@ -212,6 +225,15 @@ class UE {
   /** @param {string} task */
   async cancel(task) {
     await this.journal.exclusively(() => cancel(this.session, task));
+  }
+
+  async close() {
+    const ends = [...[...this.#working].map((ticket) => ticket.cancel()), ...[...this.#channels].map((channel) => channel.close())];
+    await bounded({ timeoutMs: CLOSE_MS }, () => Promise.allSettled(ends)).catch(() => {});
+    const left = [...this.#working, ...this.#channels].flatMap((each) => each.unfinishedTasks);
+    this.session.link.closing.abort(new DOMException("the client is closed", "AbortError"));
+    if (left.length) this.report("uncancelled", `these tasks may still run and be paid: ${left.join(", ")}`);
+    return left;
   }
 
   async balance() {

@@ -13,7 +13,7 @@ import { cancel } from "./tasks/transactions.js";
 import { proofDocument } from "./tasks/proofs.js";
 import { fileBytes } from "./account/sellers.js";
 import { waitMessage } from "./account/session.js";
-import { monotonicMs, pause } from "./network/transport.js";
+import { bounded, pause } from "./network/waits.js";
 import { payableAfterMs } from "./wire/times.js";
 import { finish } from "./tasks/watch.js";
 import { isImageRequest, decodeOutput, prepareOrders } from "./kernels/request.js";
@@ -26,7 +26,7 @@ import { isImageRequest, decodeOutput, prepareOrders } from "./kernels/request.j
 /** @import { Plan } from "./programs/plans.js" */
 /** @import { Program } from "./programs/program.js" */
 /** @import { Delivery } from "./tasks/delivery.js" */
-/** @import { Options, Progress, Result, Ticket as Interface } from "./types/index.d.ts" */
+/** @import { Bounds, Options, Progress, Result, Ticket as Interface } from "./types/index.d.ts" */
 /** @import { Request, OrderList } from "./kernels/request.js" */
 
 /** @typedef {Request | Plan | {program: Program, options: Options} | undefined} Work a `Plan` is a program that is resumed */
@@ -68,7 +68,7 @@ export class Ticket {
   #uploads = [];
   /** @type {Order["bringFiles"]} */
   #bringFiles;
-  /** @type {Set<string>} the tasks that have a result, or have ended without one */
+  /** @type {Set<string>} the tasks that have a result, have ended without one, or are cancelled */
   #over = new Set();
   #waitMs = RESULT_WAIT_MS; // grows with the deadlines of the tasks
 
@@ -78,18 +78,36 @@ export class Ticket {
    * @param {TicketEntry} entry
    * @param {Promise<Work>} request the file and what to do with it
    * @param {(progress: Progress) => void} onEvent
+   * @param {Bounds} [bounds]
    */
-  constructor(session, journal, entry, request, onEvent) {
-    this.session = session;
+  constructor(session, journal, entry, request, onEvent, bounds = {}) {
+    this.session = session.patient(this.#report);
     this.journal = journal;
     this.entry = entry;
     this.onEvent = onEvent;
     if (entry.cancelled) this.#cancelled.abort(refused(CANCELLED, { field: "ticket" }));
     const submitted = this.#submitTasks(request);
-    this.accepted = submitted.then(({ tasks }) => Promise.all(tasks)).then(() => {});
-    this.outcome = submitted.then(({ tasks, orders }) => this.#collect(tasks, orders));
+    const work = submitted.then(({ tasks, orders }) => this.#collect(tasks, orders));
+    let isWorking = true;
+    /** Resolves when the work has ended, which may be long after a timeout. */
+    this.ended = work.then(() => { isWorking = false; }, (error) => {
+      isWorking = false;
+      return this.#onFailure(error);
+    }).catch(() => {});
+    this.outcome = bounded(bounds, () => work);
+    this.accepted = Promise.race([submitted.then(({ tasks }) => Promise.all(tasks)), this.outcome]).then(() => {});
     this.accepted.catch(() => {}); // avoids an unhandled rejection if the caller never awaits it
-    this.outcome.catch((error) => this.#onFailure(error)).catch(() => {});
+    this.outcome.catch(() => (isWorking ? this.cancel() : undefined)).catch(() => {});
+  }
+
+  /** The tasks that may still run. */
+  get unfinishedTasks() {
+    return this.tasks.filter((task) => !this.#over.has(task));
+  }
+
+  /** The session for work that `cancel` stops. */
+  get #stoppable() {
+    return this.session.view({ signal: this.#cancelled.signal });
   }
 
   get id() {
@@ -118,10 +136,10 @@ export class Ticket {
 
   async cancel() {
     this.#cancelled.abort(refused(CANCELLED, { field: "ticket" }));
+    this.entry.cancelled = true;
+    await this.journal.saveEntry(this.entry); // at once, because an outage may hold the lock until the page is closed
     // The lock waits for a task that is being signed.
     await this.journal.exclusively(async () => {
-      this.entry.cancelled = true;
-      await this.journal.saveEntry(this.entry);
       for (const record of await this.journal.records(this.entry)) {
         if (record?.stage !== "accepted" || this.#over.has(record.task)) continue;
         await cancel(this.session, record.task).catch(async (error) => {
@@ -129,6 +147,7 @@ export class Ticket {
           const { state, cancelling } = await this.session.get(`/v1/tasks/${record.task}`);
           if (["OPEN", "ASSIGNED"].includes(state) && !cancelling) throw error; // otherwise there is nothing left to stop
         });
+        this.#over.add(record.task);
       }
     });
   }
@@ -167,12 +186,12 @@ export class Ticket {
    * @returns {Promise<T>}
    */
   async #retry(action) {
-    const deadline = monotonicMs() + this.#waitMs;
+    const deadline = this.session.waitClockMs() + this.#waitMs;
     for (let lastSentence = ""; ; ) {
       try {
         return await action();
       } catch (error) {
-        if (!isTransient(error) || monotonicMs() > deadline) throw error;
+        if (!isTransient(error) || this.session.waitClockMs() > deadline) throw error;
         const sentence = waitMessage(error);
         if (sentence !== lastSentence) this.#report("waiting", sentence);
         lastSentence = sentence;
@@ -204,7 +223,8 @@ export class Ticket {
 
   /** Plan a program and upload its files. The signing lock is not held meanwhile. @param {{program: Program, options: Options}} work */
   async #prepareProgram({ program, options }) {
-    const { session, journal, entry } = this;
+    const { journal, entry } = this;
+    const session = this.#stoppable;
     const { chooseHolder, fileBringer, makePlan } = await import("./programs/index.js");
     const { signal } = this.#cancelled;
     const { plan, uploads } = await this.#retry(() => makePlan(session, journal.storage, program, options, entry.wishes, this.#report, signal));
@@ -228,7 +248,7 @@ export class Ticket {
     let maxFuel = this.entry.mostFuel;
     if (request && isImageRequest(request) && !this.tasks.length) {
       prepareOrders(request); // throws early if the request is invalid, before any node is asked
-      maxFuel = await this.#retry(() => mostFuel(this.session));
+      maxFuel = await this.#retry(() => mostFuel(this.#stoppable));
     }
     const orders = request ? prepareOrders(request, maxFuel) : null;
     if (orders && orders.count !== this.entry.count) {
@@ -267,7 +287,7 @@ export class Ticket {
     this.#cancelled.signal.throwIfAborted();
     const { build, count } = /** @type {OrderList} */ (orders);
     const { maxCost } = this.entry.wishes;
-    return submit(this.session, build(number), { ...this.entry.wishes, maxCost: maxCost && maxCost / BigInt(count) }, save, this.#report, ORDER_WAIT_MS);
+    return submit(this.#stoppable, build(number), { ...this.entry.wishes, maxCost: maxCost && maxCost / BigInt(count) }, save, this.#report, ORDER_WAIT_MS);
   }
 
   /**

@@ -6,7 +6,6 @@ import { refused, unavailable, outcomeUnknown } from "../wire/errors.js";
 import { keccak } from "../wire/hashing.js";
 import { maxCost, maxSettlementFee } from "../wire/prices.js";
 import { decode } from "../wire/shapes.js";
-import { sendRequest } from "../network/transport.js";
 import { AccountTotals, Voucher } from "../wire/structures.js";
 
 /** @import { Session, Report } from "./session.js" */
@@ -67,8 +66,8 @@ async function findFaucet(session) {
   const { items } = await session.get("/v1/servers");
   for (const url of new Set([session.firstNode, ...session.nodes, ...items.map((/** @type {any} */ server) => session.serverUrl(server))])) {
     if (!url) continue;
-    const reply = await sendRequest("GET", `${url}/v1/info`, 5_000);
-    if ("reason" in reply) unreachable.push(url);
+    const [[, reply]] = await session.exchange([url], { method: "GET", path: "/v1/info", timeoutMs: 5_000 });
+    if (!reply || "reason" in reply) unreachable.push(url);
     else if (reply.status === 200 && JSON.parse(reply.text).development) return url;
   }
   if (unreachable.length) throw unavailable(`no reachable node has a faucet; silent: ${unreachable.join(", ")}`, { field: "balance" });

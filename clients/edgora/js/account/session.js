@@ -5,8 +5,10 @@
 
 import { bigEndian, concat, hex0x, utf8 } from "../wire/bytes.js";
 import { isTransient, NoAnswer, NoQuorum, untrusted } from "../wire/errors.js";
-import { Nodes, SILENCE_MESSAGE } from "../network/nodes.js";
-import { EventFeed, monotonicMs, pause } from "../network/transport.js";
+import { Nodes } from "../network/nodes.js";
+import { SILENCE_MESSAGE } from "../network/outages.js";
+import { EventFeed } from "../network/transport.js";
+import { pause } from "../network/waits.js";
 import { serverStateKey } from "../keys/trust.js";
 import { unpack } from "../wire/msgpack.js";
 import { Upload } from "../wire/structures.js";
@@ -44,9 +46,9 @@ const newer = (a, b) => (a.height >= b.height ? a : b);
 /** One client's view of a platform. */
 export class Session extends Nodes {
   /** @type {Listing | null} */
-  #listing = null;
-  #nextContactCheckMs = 0; // when `leaveIfCutOff` may ask again
-  #lastAcceptedMs = 0; // when the ledger last accepted one of our tasks, which showed a quorum and enough funds
+  _listing = null;
+  _nextContactCheckMs = 0; // when `leaveIfCutOff` may ask again
+  _lastAcceptedMs = 0; // when the ledger last accepted one of our tasks, which showed a quorum and enough funds
   /** Upper bound on what our account has spent and reserved, in wei: the last proven total plus our tasks since. */
   maxOwedWei = 0n;
   /** @type {Set<string>} the URLs of the modules that we have uploaded */
@@ -73,19 +75,19 @@ export class Session extends Nodes {
 
   /** Whether the cache can be relied on: the ledger accepted one of our tasks within CACHE_TTL_MS. */
   get isCacheFresh() {
-    const age = Date.now() - this.#lastAcceptedMs;
+    const age = Date.now() - this._lastAcceptedMs;
     return age >= 0 && age < CACHE_TTL_MS;
   }
 
   /** Record that the ledger has just accepted one of our tasks. */
   recordAccepted() {
-    this.#lastAcceptedMs = Date.now();
+    this._lastAcceptedMs = Date.now();
   }
 
   /** Clear the cache. */
   clearCache() {
-    this.#listing = null;
-    this.#lastAcceptedMs = 0;
+    this._listing = null;
+    this._lastAcceptedMs = 0;
     this.storedModules.clear();
     this.responsive.clear();
   }
@@ -95,31 +97,31 @@ export class Session extends Nodes {
    * @param {number} [maxAgeMs]
    */
   async getListing(maxAgeMs = 0) {
-    const age = Date.now() - (this.#listing?.fetchedMs ?? 0);
-    if (this.#listing && age >= 0 && age < maxAgeMs) return this.#listing;
+    const age = Date.now() - (this._listing?.fetchedMs ?? 0);
+    if (this._listing && age >= 0 && age < maxAgeMs) return this._listing;
     this.responsive.clear();
     const answers = await this.askSeveral("GET", "/v1/info", JSON.parse, { enough: this.weakQuorumSize });
     const fetchedMs = Date.now();
     const clockSkew = (/** @type {any} */ info) => Math.abs(info.time_ms - fetchedMs);
     // A node may lie about the time, so take the answer closest to our own clock.
     const info = answers.map(([, answer]) => answer).reduce((a, b) => (clockSkew(a) <= clockSkew(b) ? a : b));
-    const servers = await this.#certifiedServers(info.time_ms);
-    await Promise.all(servers.map(async (server) => { server.admitted &&= await this.#isAdmitted(server.id); }));
-    this.#listing = { fetchedMs, info, servers };
-    const urls = new Map(this.#listing.servers.map((server) => [server.signer, this.serverUrl(server)]));
+    const servers = await this._certifiedServers(info.time_ms);
+    await Promise.all(servers.map(async (server) => { server.admitted &&= await this._isAdmitted(server.id); }));
+    this._listing = { fetchedMs, info, servers };
+    const urls = new Map(this._listing.servers.map((server) => [server.signer, this.serverUrl(server)]));
     this.learnMembers(this.trust.validators.flatMap((address) => urls.get(hex0x(address)) ?? []));
-    return this.#listing;
+    return this._listing;
   }
 
   /** Whether a server's admission is proven, for a state that is no older than its advert's. @param {number} server */
-  async #isAdmitted(server) {
+  async _isAdmitted(server) {
     const proven = await this.fetchStateProof(hex0x(concat(utf8("m/A/"), bigEndian(server, 2)))).catch(() => null);
     if (!proven?.value || proven.height < this.trust.provenHeightOf(server)) return false;
     return /** @type {unknown[]} */ (unpack(proven.value))[0] === true;
   }
 
   /** @param {number} nowMs @returns {Promise<any[]>} */
-  async #certifiedServers(nowMs) {
+  async _certifiedServers(nowMs) {
     const answers = await this.askSeveral("GET", "/v1/servers?read=certified", (text) => {
       const { items, height, proof } = JSON.parse(text);
       return proof
@@ -172,8 +174,8 @@ export class Session extends Nodes {
    * @param {number} waitingSinceMs
    */
   async leaveIfCutOff(waitingSinceMs) {
-    if (!this.standby.length || monotonicMs() < Math.max(this.#nextContactCheckMs, waitingSinceMs + CONTACT_CHECK_MS)) return;
-    this.#nextContactCheckMs = monotonicMs() + CONTACT_CHECK_MS;
+    if (!this.standby.length || this.waitClockMs() < Math.max(this._nextContactCheckMs, waitingSinceMs + CONTACT_CHECK_MS)) return;
+    this._nextContactCheckMs = this.waitClockMs() + CONTACT_CHECK_MS;
     await this.requireQuorum().catch(() => {}); // the caller's next request meets the same trouble
   }
 
@@ -186,7 +188,7 @@ export class Session extends Nodes {
    * @returns {Promise<T>}
    */
   async retryUnavailable(work, maxWaitMs, report) {
-    const deadline = monotonicMs() + maxWaitMs;
+    const deadline = this.waitClockMs() + maxWaitMs;
     for (let lastSentence = ""; ; ) {
       let cause;
       try {
@@ -195,14 +197,14 @@ export class Session extends Nodes {
         if (!isTransient(error)) throw error;
         cause = error;
       }
-      this.preferNext();
+      if (!this.link.isOffline) this.preferNext();
       try {
         await this.requireQuorum();
       } catch (error) {
         if (!isTransient(error)) throw error;
         if (error instanceof NoQuorum) cause = error;
       }
-      if (monotonicMs() >= deadline) throw cause;
+      if (this.waitClockMs() >= deadline) throw cause;
       const sentence = waitMessage(cause);
       if (sentence !== lastSentence) report("waiting", sentence);
       lastSentence = sentence;

@@ -4,6 +4,7 @@ import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
 import { pack as packed } from "../wire/msgpack.js";
 import { RESULT_CODES } from "../wire/structures.js";
 import { newSigner } from "../keys/wallet.js";
+import { bounded } from "../network/waits.js";
 import { tooDear } from "../account/orders.js";
 import { membersOrAll } from "../account/readers.js";
 import { advertisers, median, rulesOf } from "../account/sellers.js";
@@ -11,6 +12,7 @@ import { CACHE_TTL_MS } from "../account/session.js";
 import { REPEATS } from "../tasks/losses.js";
 import { MAX_CALL_BYTES, OPEN_MS, START_FUEL } from "./pack.js";
 
+/** @typedef {import("../types/index.js").Bounds} Bounds */
 /** @typedef {import("./pack.js").Pack} Pack */
 /** @typedef {import("../account/orders.js").Order} Order */
 
@@ -34,9 +36,11 @@ export class Channel {
   #isClosed = false;
   #packs;
   #work;
+  #openChannels;
 
-  /** @param {import("./packs.js").Packs} packs @param {import("./work.js").Work} work */
-  constructor(packs, work) {
+  /** @param {Set<Channel>} openChannels the client's @param {import("./packs.js").Packs} packs @param {import("./work.js").Work} work */
+  constructor(openChannels, packs, work) {
+    this.#openChannels = openChannels.add(this);
     this.#packs = packs;
     this.#work = work;
   }
@@ -49,27 +53,38 @@ export class Channel {
     return [...this.#packs.tasks];
   }
 
-  /** @param {any} [file] */
-  async call(file) {
-    while (this.#underWay.size >= MAX_UNDER_WAY) await Promise.race(this.#underWay);
-    if (this.#isClosed) throw refused("the channel is closed", { field: "channel" });
-    return tracked(this.#underWay, this.#work(file, (order, onPiece) => this.#send(order, onPiece)));
+  get unfinishedTasks() {
+    return [...this.#packs.unfinished];
   }
 
-  /** @param {Order} order the call as a task of its own @param {import("./pack.js").OnPiece} [onPiece] */
-  async #send(order, onPiece) {
+  /** @param {any} [file] @param {Bounds} [bounds] */
+  call(file, bounds = {}) {
+    return bounded(bounds, (signal) => this.#call(file, signal));
+  }
+
+  /** @param {any} file @param {AbortSignal} signal */
+  async #call(file, signal) {
+    while (this.#underWay.size >= MAX_UNDER_WAY) await Promise.race(this.#underWay);
+    if (this.#isClosed) throw refused("the channel is closed", { field: "channel" });
+    return tracked(this.#underWay, this.#work(file, (order, onPiece) => this.#send(order, signal, onPiece)));
+  }
+
+  /** @param {Order} order the call as a task of its own @param {AbortSignal} signal @param {import("./pack.js").OnPiece} [onPiece] */
+  async #send(order, signal, onPiece) {
     if (order.plaintext.length > MAX_CALL_BYTES) throw tooLarge(`a call has at most ${MAX_CALL_BYTES} bytes`, { field: "FILE", fix: "send it as a task" });
     for (let losses = 0; ; ) {
       if (this.#packs.failure) throw this.#packs.failure;
+      signal.throwIfAborted();
       const pack = this.#packFor(order) ?? await this.#renew(order).then(() => this.#packFor(order));
-      if (pack && !pack.calls.length) {
+      if (pack && !pack.calls.length && !signal.aborted) {
         const timer = setTimeout(() => this.#renewAhead(pack), PACK_MS);
         pack.closed.then(() => clearTimeout(timer));
       }
+      signal.throwIfAborted();
       const answer = await pack?.call(order.plaintext, onPiece);
       if (pack && answer) return this.#delivered(pack, answer);
       const tried = pack ?? this.#current?.pack;
-      if (tried?.isRetired && !tried.answered && (losses += 1) > REPEATS) throw (await tried.closed) ?? unavailable("no server answers this call");
+      if (tried?.isRetired && !tried.answered && !tried.metOutage && (losses += 1) > REPEATS) throw (await tried.closed) ?? unavailable("no server answers this call");
     }
   }
 
@@ -166,12 +181,18 @@ export class Channel {
     if (this.#packs.latest) await this.#packs.audit(this.#packs.latest);
   }
 
-  async close() {
+  /** @param {Bounds} [bounds] */
+  close(bounds = {}) {
+    return bounded(bounds, () => this.#close());
+  }
+
+  async #close() {
     this.#isClosed = true;
     await Promise.all(this.#underWay);
     await this.#opening?.catch(() => {});
     await this.#endPacks();
     this.#packs.stopWatching();
+    this.#openChannels.delete(this);
     if (this.#packs.failure) throw this.#packs.failure;
   }
 }

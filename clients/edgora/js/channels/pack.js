@@ -7,6 +7,7 @@ import { decode, list, octets, structure, text, typedStructure, uint } from "../
 import { RunFigures } from "../wire/structures.js";
 import { offerOf } from "../keys/trust.js";
 import { isSignedBy, sha256, signDigest, subtleCrypto } from "../keys/wallet.js";
+import { checkLink } from "../network/probes.js";
 
 /** @typedef {import("../types/index.js").Octets} Octets */
 /** @typedef {{code: number, fuel: number, output: Octets, log?: any}} Answer */
@@ -18,6 +19,7 @@ export const OPEN_MS = 30_000;
 export const MAX_CALL_BYTES = 2 ** 24;
 const [ITEM_BYTES, OUTPUT_BYTES, IV_BYTES] = [32, 128, 12];
 const [BEAT_MS, SILENT_BEATS, GREETING_MS] = [500, 3, 7_000];
+const PIECE_BYTES = 2 ** 16; // a WebSocket shows nothing of a message until all of it has come
 const LAST_ANSWER_CODE = 6;
 
 const digest = octets(32);
@@ -47,6 +49,9 @@ export class Pack {
   #reading = Promise.resolve();
   #isEnded = false;
   #silentBeats = 0;
+  #isChecking = false;
+  #url = "";
+  #outages;
   /** @type {any} */ #socket;
   /** @type {any} */ #key;
   /** @type {(loss: unknown) => void} */ #close = () => {};
@@ -54,17 +59,25 @@ export class Pack {
   /** @param {import("../account/session.js").Session} session @param {PackTerms} terms @param {any} record */
   constructor(session, terms, record) {
     this.session = session;
+    this.#outages = session.link.outages;
     this.terms = terms;
     this.record = record;
     this.offerId = unhex(record.task);
     this.offer = offerOf(JSON.parse(record.submission).offer);
     this.server = this.offer.source;
     /** @type {Promise<unknown>} how the server was lost, or null once it has closed the pack in order */
-    this.closed = new Promise((resolve) => { this.#close = resolve; }).finally(() => {
+    this.closed = new Promise((resolve) => { this.#close = resolve; }).then(async (loss) => {
       this.isRetired = this.#isEnded = true;
       this.#socket?.close();
-      return this.#reading;
+      await this.#reading;
+      if (loss && this.#url && !this.metOutage) await checkLink(session.link, this.#url, session.witnesses);
+      return loss;
     });
+  }
+
+  /** Whether the client has been offline during this pack, so that its loss says nothing about its server. */
+  get metOutage() {
+    return this.session.link.wasDownSince(this.#outages);
   }
 
   get answered() {
@@ -97,6 +110,7 @@ export class Pack {
     this.#key = await subtleCrypto().importKey("raw", this.terms.given[1], "AES-GCM", false, ["encrypt", "decrypt"]);
     for (let tries = 0; tries < 15 && servers.get(this.server)?.url; tries += 1) {
       const { url, signer } = /** @type {any} */ (servers.get(this.server));
+      this.#url = url;
       const { state, server = 0, engine = "", openMs = 0 } = await this.#greeting(url, signer);
       if (state === "ready" && isCommon(engine)) return this.#begin(engine, openMs);
       this.#socket.onclose = this.#socket.onmessage = null;
@@ -104,9 +118,9 @@ export class Pack {
       if (state === "elsewhere") this.server = server;
       else if (state !== "waiting") break;
     }
-    this.session.clearCache();
     this.#close(unavailable(`server ${this.server} has not opened task ${this.record.task}`, { fix: "a proxy on the way must pass WebSockets on" }));
     await this.closed;
+    if (!this.metOutage) this.session.clearCache();
   }
 
   /** @param {string} url @param {Octets} signer @returns {Promise<{state: string, server?: number, engine?: string, openMs?: number}>} */
@@ -117,7 +131,7 @@ export class Pack {
     const inTurn = (/** @type {() => any} */ step) => { this.#reading = this.#reading.then(step).catch(this.#close); };
     /** @type {any} */ let timer;
     return new Promise((resolve, reject) => {
-      timer = setTimeout(socket.onclose = socket.onerror = reject, GREETING_MS);
+      timer = setTimeout(socket.onclose = socket.onerror = reject, GREETING_MS + this.session.link.delayMs(url));
       socket.onmessage = (first) => {
         socket.onmessage = ({ data }) => inTurn(() => this.#take(new Uint8Array(data), signer));
         socket.onclose = () => inTurn(() => this.#close(unavailable(`the connection to server ${this.server} broke`)));
@@ -137,9 +151,28 @@ export class Pack {
       if ((ageMs += BEAT_MS) > 0.9 * openMs) this.retire(); // a call that crosses the server's close would wait for the ledger
       const isSilent = (this.#silentBeats += 1) > SILENT_BEATS;
       const isOverdue = ageMs > 2 * OPEN_MS + 4 * long.runMs;
-      if (isOverdue || (isSilent && (this.#waiting.length || this.#isEnded))) this.#close(unavailable(`server ${this.server} does not answer`));
+      if (isOverdue || this.session.link.closing.signal.aborted) this.#giveUp();
+      else if (isSilent && !this.#isChecking) this.#checkSilence().catch(this.#close);
     }, BEAT_MS);
     this.closed.then(() => clearInterval(watch));
+  }
+
+  #giveUp() {
+    this.#close(unavailable(`server ${this.server} does not answer`));
+  }
+
+  /** Leave a silent server, unless the link is down or may still be carrying a message. */
+  async #checkSilence() {
+    if (!this.owesAnswers && !this.#isEnded) return;
+    const { session, session: { link } } = this;
+    const { outages } = link;
+    this.#isChecking = true;
+    const serverAnswers = await checkLink(link, this.#url, session.witnesses);
+    await session.waiter?.untilOnline(session);
+    this.#isChecking = false;
+    if (link.outages !== outages) this.#silentBeats = 0;
+    const allowanceMs = serverAnswers ? link.delayMs(this.#url) + link.allowanceMs(this.calls[this.answered]?.length ?? 0, PIECE_BYTES) : 0;
+    if ((this.#silentBeats - SILENT_BEATS) * BEAT_MS > allowanceMs) this.#giveUp();
   }
 
   /** @param {Octets} call @param {OnPiece} [onPiece] @returns {Promise<Answer | null>} null once it is certain that this pack is not paid for it */

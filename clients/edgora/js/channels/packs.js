@@ -26,6 +26,7 @@ export class Packs {
   cost = 0n;
   committed = 0n; // the most that all packs so far can cost
   /** @type {string[]} */ tasks = [];
+  /** @type {Set<string>} those whose end is not known yet */ unfinished = new Set();
   /** @type {number | undefined} */ near;
   /** @type {unknown} what the user must hear at its next call */ failure;
   /** @type {Pack | undefined} the last that has answered */ latest;
@@ -73,12 +74,13 @@ export class Packs {
     const pack = new Pack(session, terms, await signed.finally(() => { this.committed -= maximum; }));
     this.committed += maxCost(pack.offer) + settling;
     this.tasks.push(pack.record.task);
+    this.unfinished.add(pack.record.task);
     const sellers = advertisers((await session.getListing(CACHE_TTL_MS)).servers);
     const having = (/** @type {string} */ engine) => sellers.filter(({ server, terms: { runtimes } }) =>
       isAuditor(session, server) && runtimes.some(([name, own]) => name === terms.order.runtime && own === engine));
     const servers = new Map(sellers.filter(({ server }) => mayRead(session, server, wishes)).map(({ id, server }) => [id, { url: session.serverUrl(server), signer: session.trust.signerOf(id) }]));
     await pack.connect(servers, (engine) => having(engine).length >= (pack.offer.long?.runs ?? 1));
-    pack.closed.then((loss) => (loss || pack.owesAnswers) && this.avoid(pack.server));
+    pack.closed.then((loss) => (loss || pack.owesAnswers) && !pack.metOutage && this.avoid(pack.server));
     return pack;
   }
 
@@ -88,6 +90,7 @@ export class Packs {
     const { offer, record } = pack;
     const timer = setTimeout(() => this.journal.exclusively(() => cancel(session, record.task)).catch(quiet), (await pack.closed) ? 0 : FILING_MS);
     const delivery = await session.retryUnavailable(() => deliver(session, record, false, false, quiet, 10 * WAIT_MS), WAIT_MS, quiet).finally(() => clearTimeout(timer));
+    this.unfinished.delete(record.task);
     if ("why" in delivery) {
       if (!delivery.isCertain && !(await confirmLoss(session, record.task))) throw unavailable(`too few nodes confirm that ${delivery.why}`);
       this.committed -= maxCost(offer);
@@ -135,11 +138,11 @@ export class Packs {
   /** Look now and then whether a certified pack has lost its audit. @param {string} task @param {number} server */
   #watch(task, server) {
     const look = setInterval(async () => {
-      const state = await this.session.get(`/v1/tasks/${task}`).catch(quiet);
+      const state = await this.session.view({ waiter: undefined }).get(`/v1/tasks/${task}`).catch(quiet);
       if (!state || state.state === "DONE") return;
       clearInterval(look);
       this.#looks.delete(look);
-      if (hasEndedEmpty(state) && await confirmLoss(this.session, task)) {
+      if (hasEndedEmpty(state) && await confirmLoss(this.session, task).catch(quiet)) {
         this.failure ??= untrusted(`auditors have not confirmed the answers of server ${server} in task ${task}`, { field: "result" });
       }
     }, LOOK_MS);

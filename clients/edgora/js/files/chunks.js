@@ -9,7 +9,7 @@ import { bigEndian, bytesEqual, concat, utf8 } from "../wire/bytes.js";
 
 export const CHUNK_BYTES = 2 ** 20;
 export const MEDIA_TYPE = "application/octet-stream";
-export const CHUNK_TIMEOUT_MS = 50_000; // a little more than a node waits for one chunk
+export const CHUNK_TIMEOUT_MS = 15_000; // how long a chunk may stand still
 const NONCE_BYTES = 12;
 const HEAD_BYTES = 9;
 

@@ -2,36 +2,36 @@
 
 import { badSeal } from "../keys/sealing.js";
 import { sha256 } from "../keys/wallet.js";
-import { sendRequest } from "../network/transport.js";
 import { bytesEqual, fromBigEndian, hex0x } from "../wire/bytes.js";
 import { unavailable } from "../wire/errors.js";
 import { CHUNK_BYTES, CHUNK_TIMEOUT_MS, chunkIndices, fileCipher, forEachChunk, isListed, packManifest } from "./chunks.js";
 import { meter } from "./meter.js";
 
-/** @import { Report } from "../account/session.js" */
+/** @import { Report, Session } from "../account/session.js" */
 /** @import { Octets } from "../wire/bytes.js" */
 
-const CHUNKS_AT_ONCE = 2; // they are not retried one by one, so they must not time out on a slow link
+const CHUNKS_AT_ONCE = 2;
 const MANIFEST_TIMEOUT_MS = 15_000;
 
 /**
  * Return the output that a certified reference names. A part that one node lacks or falsifies comes from the next.
  * Throws `bad_seal` if the file is not a result for `key` of at most `limit` bytes, which only the executor can have caused.
+ * @param {Session} session
  * @param {{sealed: Octets}} envelope from `decodeEnvelope`: the file's id and size, and a tag
  * @param {Octets} key
  * @param {number} limit
  * @param {string[]} urls
  * @param {Report} report
  */
-export async function downloadResult({ sealed }, key, limit, urls, report) {
+export async function downloadResult(session, { sealed }, key, limit, urls, report) {
   const [id, size] = [sealed.slice(0, 32), Number(fromBigEndian(sealed.slice(32, 40)))];
   if (sealed.length !== 32 + 8 + 16 || size > limit) throw badSeal(`the envelope names no file of at most ${limit} bytes`);
   let order = [...new Set(urls)];
   /** @param {string} part @param {number} timeoutMs @param {(bytes: Octets) => Promise<boolean>} isRight */
   const fetchPart = async (part, timeoutMs, isRight) => {
     for (const url of order) {
-      const reply = await sendRequest("GET", `${url}/v1/files/${hex0x(id)}/${part}`, timeoutMs);
-      if (!("bytes" in reply) || !reply.bytes || !(await isRight(reply.bytes))) continue;
+      const [[, reply]] = await session.exchange([url], { method: "GET", path: `/v1/files/${hex0x(id)}/${part}`, timeoutMs });
+      if (!reply || !("bytes" in reply) || !reply.bytes || !(await isRight(reply.bytes))) continue;
       order = [...new Set([url, ...order])];
       return reply.bytes;
     }

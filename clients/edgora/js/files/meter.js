@@ -1,6 +1,6 @@
 // Tells how far a transfer is, a few times a second. One that ends before the first report is not mentioned.
 
-import { monotonicMs } from "../network/transport.js";
+import { monotonicMs } from "../network/waits.js";
 import { formatBytes } from "../wire/amounts.js";
 
 /** @import { Report } from "../account/session.js" */

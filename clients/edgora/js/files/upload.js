@@ -7,7 +7,7 @@
 //   members-file/ADDRESS/HASH   the same for tasks that only members may read: strangers may know the other key
 
 import { sha256 } from "../keys/wallet.js";
-import { monotonicMs, pause } from "../network/transport.js";
+import { monotonicMs, pause } from "../network/waits.js";
 import { formatBytes } from "../wire/amounts.js";
 import { concat, hex0x } from "../wire/bytes.js";
 import { EdgoraError, isTransient, refused, unavailable } from "../wire/errors.js";
@@ -23,6 +23,7 @@ import { meter } from "./meter.js";
 
 const CHUNKS_AT_ONCE = 4; // a browser has six connections to a host, and events and polls need some
 const CONFIRMED_MS = 60_000; // how long a node's word that it has a file is relied on; it promises twice that
+const FAST_RATE = 500; // bytes a millisecond; one chunk fills a slower link, and an outage then loses only that
 const RETRY_MS = 500;
 
 /** @type {WeakMap<Blob, {name: string, isPublic: boolean, storage: Storage}>} saves reading a file again after its quote */
@@ -74,7 +75,8 @@ export class Upload {
    */
   async bringTo(server, url, report, signal) {
     if (this.#confirmed.url === url && monotonicMs() - this.#confirmed.ms < CONFIRMED_MS) return;
-    const { session, file, known } = this;
+    const { file, known } = this;
+    const session = this.session.view({ signal: undefined }); // a chunk under way is finished, so that a later upload need not repeat it
     const path = `/v1/files/${hex0x(known.id)}`;
     const options = { contentType: MEDIA_TYPE, node: url };
     const answer = JSON.parse(await session.ask("PUT", `${path}?${await session.uploadQuery(known.id)}`, { body: known.manifest, ...options }));
@@ -99,8 +101,13 @@ export class Upload {
       this.sent += length;
       advance(length);
     };
+    const sendAll = async () => {
+      let done = 0;
+      while (done < missing.length && session.link.upRate < FAST_RATE) await send(missing[done++]);
+      await forEachChunk(missing.slice(done), CHUNKS_AT_ONCE, send);
+    };
     try {
-      await forEachChunk(missing, CHUNKS_AT_ONCE, send).catch(async (error) => {
+      await sendAll().catch(async (error) => {
         if (!isTransient(error)) throw error;
         await pause(RETRY_MS); // several at once may be too much for the link
         await forEachChunk(missing.filter((index) => lacking.has(index)), 1, send);

@@ -3,7 +3,7 @@
 import { liveSellers } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { maxFaulty } from "../keys/certificates.js";
-import { pause } from "../network/transport.js";
+import { pause } from "../network/waits.js";
 import { PAGE_BYTES } from "../wire/amounts.js";
 import { refused } from "../wire/errors.js";
 import { pack } from "../wire/msgpack.js";

@@ -2,61 +2,78 @@
 //
 // A node may refuse, hang, or send its answer byte by byte, so the client never waits for one node alone.
 
+import { Transfer } from "./link.js";
+import { endIfStalled } from "./probes.js";
+import { send } from "./transport.js";
+import { monotonicMs, onAbort, pause } from "./waits.js";
+
 /** @import { Reply, Unreachable } from "./transport.js" */
 
 const GRACE_MS = 500; // how long to wait for further good answers after the first
+const HUGE_BYTES = 2 ** 19; // a larger reply may be padded to keep the client busy, so another node is asked too
 
 /**
  * Send the same request to several nodes, until `enough` of them give a good (2xx) answer, or GRACE_MS after the first.
  *
- * `enough` requests start at once, and one more starts for each that fails. While answers are outstanding, further
+ * `enough` requests start at once, and one more starts for each that fails. While no answer flows, further
  * requests start: the first after `hedgeMs`, and the delay doubles each time.
- * @param {((cancelled: AbortSignal) => Promise<Reply | Unreachable>)[]} requests
+ * @param {import("./nodes.js").Nodes} nodes
+ * @param {string[]} servers
+ * @param {import("./link.js").HttpRequest} request
  * @param {number} enough
  * @param {number} hedgeMs
  * @returns {Promise<[number, Reply | Unreachable | null][]>} [index, reply] for each started request, in order of
  *   arrival; the reply is null if the request was still outstanding
  */
-export function race(requests, enough, hedgeMs) {
-  const controller = new AbortController();
-  /** @type {Map<number, Reply | Unreachable>} */
+export async function race({ link, witnesses, signal }, servers, request, enough, hedgeMs) {
+  const [over, beganMs] = [new AbortController(), monotonicMs()];
+  const unsubscribe = onAbort(signal, () => over.abort());
+  /** @type {Map<number, Reply | Unreachable | null>} */
   const answers = new Map();
+  /** @type {Map<Transfer, number>} */
+  const inFlight = new Map();
   let started = 0;
-  let successes = 0;
+  let missing = enough;
   let hedges = 0; // how many extra requests may run because answers are late
-  return new Promise((resolve) => {
-    /** @type {ReturnType<typeof setTimeout>} */
-    let timer;
-    const advance = (/** @type {boolean} */ graceOver = false) => {
-      if (controller.signal.aborted) return;
-      if (graceOver || successes >= enough || answers.size === requests.length) {
-        clearTimeout(timer);
-        controller.abort();
-        const outstanding = requests.map((_, index) => index).filter((index) => index < started && !answers.has(index));
-        resolve([...answers, .../** @type {[number, null][]} */ (outstanding.map((index) => [index, null]))]);
-        return;
-      }
-      // Keep one request in flight for each good answer that is still needed, plus the hedges.
-      while (started < requests.length && started - answers.size < enough - successes + hedges) startRequest(started++);
-    };
-    const startRequest = async (/** @type {number} */ index) => {
-      const reply = await requests[index](controller.signal);
-      if (controller.signal.aborted) return;
-      answers.set(index, reply);
-      if ("status" in reply && reply.status < 300) {
-        successes += 1;
-        if (successes === 1) setTimeout(() => advance(true), GRACE_MS);
-      }
-      advance();
-    };
-    const scheduleHedge = (/** @type {number} */ ms) => {
-      timer = setTimeout(() => {
-        hedges += 1;
-        scheduleHedge(2 * ms);
-        advance();
-      }, ms);
-    };
-    scheduleHedge(hedgeMs);
+  const countFlowing = () => [...inFlight.keys()].filter((each) => each.isFlowing && each.expected <= HUGE_BYTES).length;
+  const end = (/** @type {Transfer} */ transfer, /** @type {Reply | Unreachable | null} */ reply) => {
+    answers.set(/** @type {number} */ (inFlight.get(transfer)), reply);
+    inFlight.delete(transfer);
+    transfer.end();
+  };
+  const dropSecondCopy = (/** @type {Transfer} */ newest) => {
+    const large = [...inFlight.keys()].filter((each) => each.isLargeReply);
+    if (large.length <= missing || !large.includes(newest)) return;
+    hedges = 0;
+    end(large.find((each) => !each.isFlowing || each.expected > Math.max(HUGE_BYTES, 2 * newest.expected)) ?? newest, null);
+  };
+  const endAfterGrace = async () => {
+    const tookMs = monotonicMs() - beganMs;
+    await pause(GRACE_MS, over.signal);
+    if (countFlowing()) await pause(tookMs, over.signal);
+    over.abort();
+  };
+  const start = async (/** @type {number} */ index) => {
+    const transfer = new Transfer(link, servers[index], request);
+    inFlight.set(transfer, index);
+    transfer.onProgress = () => dropSecondCopy(transfer);
+    endIfStalled(transfer, witnesses);
+    const reply = await send(transfer);
+    if (over.signal.aborted || !inFlight.has(transfer)) return;
+    end(transfer, reply);
+    if ("status" in reply && reply.status < 300 && missing-- === enough) endAfterGrace();
     advance();
-  });
+  };
+  const advance = () => {
+    if (!missing || answers.size === servers.length) over.abort();
+    // Keep one request in flight for each good answer that is still needed, plus the hedges.
+    while (!over.signal.aborted && started < servers.length && inFlight.size < missing + hedges) start(started++);
+  };
+  for (advance(); !over.signal.aborted; advance()) {
+    await pause(hedgeMs, over.signal);
+    if (countFlowing() < missing) [hedges, hedgeMs] = [hedges + 1, 2 * hedgeMs];
+  }
+  unsubscribe();
+  for (const transfer of inFlight.keys()) end(transfer, null);
+  return [...answers];
 }

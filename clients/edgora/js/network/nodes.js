@@ -7,19 +7,24 @@
 import { maxFaulty } from "../keys/certificates.js";
 import { EdgoraError, isRefusal, NoAnswer, NoRoute, refused, unavailable } from "../wire/errors.js";
 import { race } from "./hedging.js";
-import { monotonicMs, pause, sendRequest } from "./transport.js";
+import { Link } from "./link.js";
+import { SILENCE_MESSAGE, Waiter } from "./outages.js";
+import { checkLink, SILENCE_MS } from "./probes.js";
+import { isFromNode } from "./transport.js";
+import { monotonicMs, pause } from "./waits.js";
 import { LaterEpoch, Trust } from "../keys/trust.js";
 
 /** @import { Report } from "../account/session.js" */
+/** @import { HttpRequest } from "./link.js" */
 /** @import { Reply } from "./transport.js" */
 
 /**
  * @typedef {object} RequestOptions
- * @property {BodyInit} [body]
+ * @property {HttpRequest["body"]} [body]
  * @property {string} [contentType]
  * @property {string} [node] the only node to ask
  * @property {string} [firstNode] the node to ask first
- * @property {number} [timeoutMs]
+ * @property {number} [timeoutMs] how long the request may stand still
  * @property {number} [longPollMs] how long a node may hold the request open; the next node is asked that much later
  * @property {boolean} [singlePass] whether to give up after one pass over the nodes
  */
@@ -40,15 +45,11 @@ const BACKOFF_MS = 300;
 const MIN_HEDGE_MS = 300;
 const MAX_HEDGE_MS = 10_000;
 const DEMOTION_MS = 30_000; // how long a node that did not answer is asked last
-// The least timeout of a GET's first attempt; retries get the full timeout. A silence this long is reported to the user.
-const SILENCE_MS = 4_000;
+const MAX_REPEATS = 20; // after outages; the request may be what takes the link or the only node down
 const MAX_BUSY_MS = 60_000; // how long to keep retrying a request that nodes refuse because they are busy
 const BUSY_RETRY_MS = 5_000; // the longest wait for a busy node if other nodes refused for another reason
 const PLAIN_URL = /^https?:\/\/[\w.:[\]-]+(\/[\w.~%/-]*)?$/; // a server chooses its own URL; a query would cut our paths off
 const LOGIN_STATUSES = [401, 403, 407];
-
-/** The message for the user when no node answers. */
-export const SILENCE_MESSAGE = "no node answers; it goes on by itself once one does";
 
 /** Validate the node URLs and strip trailing slashes. @param {string | string[]} nodes */
 export function nodeUrls(nodes) {
@@ -78,12 +79,18 @@ function errorFromReply({ status, text }, request) {
   return new Kind(problem.code, problem.detail, { ...problem, retryAfterS: problem.retry_after_s ?? null });
 }
 
+/** Private members begin with `_`, because a `view` could not reach those with `#`. */
 export class Nodes {
+  link = new Link();
+  /** @type {Waiter | undefined} set in a view whose requests wait through outages */
+  waiter;
+  /** @type {AbortSignal | undefined} set in a view whose requests can be stopped */
+  signal;
   /** @type {Trust | null} */
-  #trust = null;
+  _trust = null;
   /** @type {Map<string, number>} nodes that are asked last for now, and until when */
-  #demoted = new Map();
-  #preferred = 0; // index of the node that answered last; it is asked first
+  _demoted = new Map();
+  _preferred = 0; // index of the node that answered last; it is asked first
   // Moving average of recent latency. Under load all nodes are slow, so asking more of them early would not help.
   latencyMs = 0;
   /** @type {Set<string>} nodes that gave a good answer and were not demoted since */
@@ -94,11 +101,11 @@ export class Nodes {
   report = () => {};
   onlyGivenNodes = false; // whether the user forbids that other servers take the place of the given nodes
   /** @type {string[]} the validators' certified URLs */
-  #members = [];
+  _members = [];
   /** @type {string[]} the members that are not in `nodes` yet */
   standby = [];
   /** @type {string[]} those of `nodes` that the user did not give */
-  #enlisted = [];
+  _enlisted = [];
 
   /**
    * @param {string[]} nodes base URLs, asked in turn
@@ -111,38 +118,88 @@ export class Nodes {
 
   /** The consortium that the client trusts. Throws before `connect`. */
   get trust() {
-    if (!this.#trust) throw unavailable("not connected yet");
-    return this.#trust;
+    if (!this._trust) throw unavailable("not connected yet");
+    return this._trust;
+  }
+
+  /** Return this object with another `waiter` or `signal`. All other state is shared. @param {{waiter?: Waiter, signal?: AbortSignal}} own @returns {this} */
+  view(own) {
+    return new Proxy(this, { get: (shared, name, view) => Reflect.get(Object.hasOwn(own, name) ? own : shared, name, view) });
+  }
+
+  /** Return a view whose requests wait while the client is offline. @param {Report} report */
+  patient(report) {
+    return this.view({ waiter: new Waiter(report) });
+  }
+
+  throwIfStopped() {
+    this.signal?.throwIfAborted();
+    this.link.closing.signal.throwIfAborted();
+  }
+
+  /** The clock for the client's own limits on a wait. It stands still while an outage is waited for. */
+  waitClockMs() {
+    return monotonicMs() - (this.waiter && this.waiter.givenUpOn !== this.link.outages ? this.link.offlineMs : 0);
+  }
+
+  /** The nodes whose silence means that the client is offline. None before `connect`, so that a wrong address fails quickly. */
+  get witnesses() {
+    return this._trust ? [...this.nodes, ...this.standby] : [];
+  }
+
+  /**
+   * Run a `race`. One that meets an outage is repeated after it, and the caller sees only that, so it blames nobody.
+   * @param {string[]} servers @param {HttpRequest} request
+   */
+  async exchange(servers, request, enough = 1, hedgeMs = MAX_HEDGE_MS) {
+    const { link, signal } = this;
+    for (let repeats = 0, wasBroken = false; ; repeats += 1) {
+      const { outages } = link;
+      const answers = await race(this, servers, request, enough, hedgeMs);
+      this.throwIfStopped();
+      const failed = answers.filter(([, reply]) => reply && !isFromNode(reply));
+      if (!failed.length || !this.witnesses.length || repeats === MAX_REPEATS) return answers;
+      if (answers.some(([, reply]) => isFromNode(reply) && reply.status < 300)) {
+        return link.wasDownSince(outages) ? answers.filter((answer) => !failed.includes(answer)) : answers;
+      }
+      const [[index, reply]] = failed;
+      const serverAnswers = !link.isOffline && await checkLink(link, servers[index], this.witnesses, { signal });
+      this.throwIfStopped();
+      if (link.isOffline && !(await this.waiter?.untilOnline(this))) return answers;
+      if (link.outages !== outages) continue;
+      if (wasBroken || !serverAnswers || !(reply && "reason" in reply && reply.isBroken)) return answers;
+      wasBroken = true; // only the connection has failed, as when the device changes its network
+    }
   }
 
   /** The node to ask first. */
   get firstNode() {
-    return this.nodes[this.#askOrder()[0]];
+    return this.nodes[this._askOrder()[0]];
   }
 
-  #askOrder() {
-    const order = this.nodes.map((_, step) => (this.#preferred + step) % this.nodes.length);
-    return order.sort((a, b) => Number(this.#demoted.has(this.nodes[a])) - Number(this.#demoted.has(this.nodes[b])));
+  _askOrder() {
+    const order = this.nodes.map((_, step) => (this._preferred + step) % this.nodes.length);
+    return order.sort((a, b) => Number(this._demoted.has(this.nodes[a])) - Number(this._demoted.has(this.nodes[b])));
   }
 
   /** Make the next node the one that is asked first. */
   preferNext() {
-    this.#preferred = [...this.#askOrder(), this.#preferred][1]; // a single node stays the preferred one
+    this._preferred = [...this._askOrder(), this._preferred][1]; // a single node stays the preferred one
   }
 
   /** Remember the validators' certified URLs, for the case that all nodes fail. @param {string[]} urls */
   learnMembers(urls) {
     if (this.onlyGivenNodes) return;
-    this.#members = [...new Set(urls.filter((url) => PLAIN_URL.test(url)))];
-    this.standby = this.#members.filter((url) => !this.nodes.includes(url));
+    this._members = [...new Set(urls.filter((url) => PLAIN_URL.test(url)))];
+    this.standby = this._members.filter((url) => !this.nodes.includes(url));
   }
 
   /** From now on, ask the validators that stood by as well. Those that have left or moved since are dropped. */
   enlistStandby() {
     if (!this.standby.length) return;
-    const kept = this.nodes.filter((url) => this.#members.includes(url) || !this.#enlisted.includes(url));
-    this.#enlisted = [...this.#enlisted.filter((url) => kept.includes(url)), ...this.standby];
-    [this.nodes, this.#preferred, this.standby] = [[...kept, ...this.standby], kept.length, []];
+    const kept = this.nodes.filter((url) => this._members.includes(url) || !this._enlisted.includes(url));
+    this._enlisted = [...this._enlisted.filter((url) => kept.includes(url)), ...this.standby];
+    [this.nodes, this._preferred, this.standby] = [[...kept, ...this.standby], kept.length, []];
     this.report("waiting", `${this.nodes[0]} is in trouble; asking the other validators too`);
   }
 
@@ -151,19 +208,20 @@ export class Nodes {
    * @param {Set<string>} urls
    */
   countDistinct(urls) {
-    const given = [...urls].filter((url) => this.nodes.includes(url) && !this.#enlisted.includes(url));
-    return Math.max(given.length, this.#members.filter((url) => urls.has(url)).length);
+    const given = [...urls].filter((url) => this.nodes.includes(url) && !this._enlisted.includes(url));
+    return Math.max(given.length, this._members.filter((url) => urls.has(url)).length);
   }
 
   /** Ask a node last for a while. @param {string} base */
   demoteNode(base) {
+    if (this.link.isOffline) return;
     this.responsive.delete(base);
-    this.#demoted.set(base, monotonicMs() + DEMOTION_MS);
+    this._demoted.set(base, monotonicMs() + DEMOTION_MS);
   }
 
   /** @param {string} base */
   isDemoted(base) {
-    return this.#demoted.has(base);
+    return this._demoted.has(base);
   }
 
   /**
@@ -194,27 +252,28 @@ export class Nodes {
    */
   async askSeveral(method, path, accept, { node, among = node ? [node] : undefined, firstNode, singlePass = false, ...options } = {}) {
     for (let attempt = 0, busyMs = 0; ; ) {
-      for (const [base, until] of this.#demoted) if (until <= monotonicMs()) this.#demoted.delete(base);
-      if (this.nodes.every((base) => this.#demoted.has(base))) this.enlistStandby();
+      for (const [base, until] of this._demoted) if (until <= monotonicMs()) this._demoted.delete(base);
+      if (this.nodes.every((base) => this._demoted.has(base))) this.enlistStandby();
       const hasStandby = !among && this.standby.length > 0;
-      const candidates = among ?? this.#askOrder().map((index) => this.nodes[index]);
+      const candidates = among ?? this._askOrder().map((index) => this.nodes[index]);
       const order = [...new Set(firstNode ? [firstNode, ...candidates] : candidates)];
       const beganMs = monotonicMs();
       const shortTimeoutMs = (options.longPollMs ?? 0) + Math.max(SILENCE_MS, 8 * this.latencyMs);
       const isFirstPlainGet = method === "GET" && !attempt && !options.longPollMs && !singlePass;
       const useShortTimeout = (isFirstPlainGet || hasStandby) && shortTimeoutMs < (options.timeoutMs ?? TIMEOUT_MS);
       const attemptOptions = useShortTimeout ? { ...options, timeoutMs: shortTimeoutMs } : options;
-      const { accepted, problems } = await this.#runPass(method, path, accept, order, attemptOptions);
+      const { accepted, problems } = await this._runPass(method, path, accept, order, attemptOptions);
       if (accepted.length) {
         this.silenceReported = false;
         const index = this.nodes.indexOf(accepted[accepted.length - 1][0]);
-        if (!among && index >= 0) this.#preferred = index;
+        if (!among && index >= 0) this._preferred = index;
         return accepted;
       }
       const refusals = problems.filter(isRefusal);
       // Throw the most telling error: a refusal before an outage, and not_found last among the refusals.
       const bestError = refusals.find(({ code }) => code !== "not_found") ?? refusals[0] ?? problems[0];
-      if (hasStandby && bestError.code !== "too_many" && !refusals.length) {
+      if (this.link.isOffline && monotonicMs() - beganMs >= SILENCE_MS) throw bestError;
+      if (hasStandby && !this.link.isOffline && bestError.code !== "too_many" && !refusals.length) {
         this.enlistStandby();
         continue;
       }
@@ -224,7 +283,7 @@ export class Nodes {
       if (busy && busyMs < (isRefusal(bestError) ? 1 : MAX_BUSY_MS)) {
         const waitMs = Math.min((busy.retryAfterS ?? 1) * 1000, isRefusal(bestError) ? BUSY_RETRY_MS : MAX_BUSY_MS / 2);
         busyMs += waitMs;
-        await pause(waitMs);
+        await pause(waitMs, this.link.closing.signal);
         continue;
       }
       attempt += 1;
@@ -246,7 +305,7 @@ export class Nodes {
    * @param {string[]} order
    * @param {RequestOptions & {enough?: number}} options
    */
-  async #runPass(method, path, accept, order, { body, contentType = "application/json", timeoutMs = TIMEOUT_MS, longPollMs = 0, enough = 1 }) {
+  async _runPass(method, path, accept, order, { body, contentType = "application/json", timeoutMs = TIMEOUT_MS, longPollMs = 0, enough = 1 }) {
     /** @type {[string, T][]} */
     const accepted = [];
     /** @type {EdgoraError[]} */
@@ -254,12 +313,12 @@ export class Nodes {
     /** @type {Record<string, string>} */
     const headers = body === undefined ? {} : { "Content-Type": contentType };
     while (order.length && accepted.length < enough) {
-      const requests = order.map((base) => (/** @type {AbortSignal} */ signal) => sendRequest(method, base + path, timeoutMs, body, headers, signal));
+      const { outages } = this.link;
       const beganMs = monotonicMs();
       const hedgeMs = Math.min(longPollMs + Math.max(MIN_HEDGE_MS, 2 * this.latencyMs), MAX_HEDGE_MS);
-      const answers = await race(requests, Math.min(enough - accepted.length, order.length), hedgeMs);
+      const answers = await this.exchange(order, { method, path, timeoutMs, body, headers }, Math.min(enough - accepted.length, order.length), hedgeMs);
       const firstAnswered = answers.some(([index, reply]) => index === 0 && reply && "status" in reply);
-      if (firstAnswered && method !== "PUT" && !longPollMs) { // ignore uploads, long polls and dead nodes
+      if (firstAnswered && method !== "PUT" && !longPollMs && !this.link.wasDownSince(outages)) { // ignore uploads, long polls and dead nodes
         this.latencyMs = (3 * this.latencyMs + monotonicMs() - beganMs) / 4;
       }
       for (const [index, reply] of answers) {
@@ -268,25 +327,26 @@ export class Nodes {
         if ("reason" in reply) {
           problems.push(new NoAnswer(`${method} ${base}${path}: ${reply.reason}`, UNREACHABLE_FIX));
           this.demoteNode(base);
-        } else if (LOGIN_STATUSES.includes(reply.status) && this.#enlisted.includes(base)) { // the user has no login there
+        } else if (LOGIN_STATUSES.includes(reply.status) && this._enlisted.includes(base)) { // the user has no login there
           problems.push(new NoAnswer(`${method} ${base}${path}: HTTP ${reply.status}`, UNREACHABLE_FIX));
           this.demoteNode(base);
         } else if (reply.status >= 300) {
-          this.#demoted.delete(base);
+          this._demoted.delete(base);
           problems.push(errorFromReply(reply, `${method} ${base}${path}`));
         } else {
           try {
-            accepted.push([base, await this.#acceptAnswer(base, accept, reply.text)]);
-            this.#demoted.delete(base);
+            accepted.push([base, await this._acceptAnswer(base, accept, reply.text)]);
+            this._demoted.delete(base);
             this.responsive.add(base);
           } catch (error) {
+            this.throwIfStopped();
             const invalidAnswer = new NoAnswer(`the answer of ${base} to ${path} is invalid: ${error}`);
             problems.push(error instanceof EdgoraError ? error : invalidAnswer);
             this.demoteNode(base);
           }
         }
       }
-      const asked = new Set(answers.map(([index]) => index));
+      const asked = new Set(answers.flatMap(([index, reply]) => (reply || accepted.length ? [index] : []))); // a dropped copy may be the only good one
       order = order.filter((_, index) => !asked.has(index));
     }
     return { accepted, problems };
@@ -299,7 +359,7 @@ export class Nodes {
    * @param {(text: string) => T} accept
    * @param {string} text
    */
-  async #acceptAnswer(base, accept, text) {
+  async _acceptAnswer(base, accept, text) {
     for (;;) {
       try {
         return accept(text);
@@ -351,17 +411,17 @@ export class Nodes {
     for (;;) {
       const info = await this.get("/v1/info");
       try {
-        this.#trust = new Trust(info.genesis, this.pinned);
+        this._trust = new Trust(info.genesis, this.pinned);
         this.development = info.development;
         break;
       } catch (error) {
         if (!isRefusal(error) || this.nodes.length === 1) throw error;
         // This node serves another consortium, or a malformed document. Drop it, and ask the others.
-        this.nodes = this.nodes.filter((_, index) => index !== this.#preferred);
-        this.#preferred = 0;
+        this.nodes = this.nodes.filter((_, index) => index !== this._preferred);
+        this._preferred = 0;
       }
     }
-    if (this.pinned === null) report("trust", `first use: trusting consortium ${this.#trust.id} on the node's word`);
-    this.pinned = this.#trust.id;
+    if (this.pinned === null) report("trust", `first use: trusting consortium ${this._trust.id} on the node's word`);
+    this.pinned = this._trust.id;
   }
 }

@@ -1,40 +1,40 @@
-// HTTP requests to nodes, the nodes' event stream, and clock helpers.
+// HTTP requests to nodes, and the nodes' event stream.
 
-import { MAX_REPLY_BYTES, readBytes, readText } from "./replies.js";
+import { MAX_REPLY_BYTES, readBytes } from "./replies.js";
+import { monotonicMs, onAbort, pause } from "./waits.js";
 
-/** @typedef {{status: number, text: string, bytes?: import("../wire/bytes.js").Octets}} Reply a part of a file comes as `bytes` */
-/** @typedef {{reason: string}} Unreachable no answer came; the request may still have arrived */
+/** @typedef {{status: number, isNode: boolean, text: string, bytes?: import("../wire/bytes.js").Octets}} Reply a part of a file comes as `bytes` */
+/** @typedef {{reason: string, isBroken?: boolean}} Unreachable no answer came; the request may still have arrived */
 /** @import { LedgerEvent } from "../types/index.d.ts" */
 
-/** Monotonic time in milliseconds. */
-export const monotonicMs = () => performance.now();
+/** Whether a node has answered, and not a proxy in its place. @param {Reply | Unreachable | null} reply @returns {reply is Reply} */
+export const isFromNode = (reply) => Boolean(reply && "status" in reply && reply.isNode);
 
-/** @param {number} ms */
-export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
-
-/**
- * @param {string} method
- * @param {string} url
- * @param {number} timeoutMs
- * @param {BodyInit} [body]
- * @param {Record<string, string>} [headers]
- * @param {AbortSignal} [cancelled] aborts the request when the answer is no longer needed
- * @returns {Promise<Reply | Unreachable>}
- */
-export async function sendRequest(method, url, timeoutMs, body, headers, cancelled) {
-  const timeout = AbortSignal.timeout(Math.ceil(timeoutMs));
+/** Perform a transfer until it is answered or ended. @param {import("./link.js").Transfer} transfer @returns {Promise<Reply | Unreachable>} */
+export async function send(transfer) {
+  const { link, server, request: { method, path, body, headers }, ending: { signal } } = transfer;
+  const unsubscribe = onAbort(link.closing.signal, () => transfer.end());
   try {
-    // A browser without AbortSignal.any ignores `cancelled`.
-    const signal = cancelled && "any" in AbortSignal ? AbortSignal.any([timeout, cancelled]) : timeout;
-    const reply = await fetch(url, { method, body, headers, signal });
-    if (reply.status === 502) return { reason: "the proxy says that the node does not answer" };
-    if (reply.headers.get("Content-Type") === "application/octet-stream") {
-      return { status: reply.status, text: "", bytes: await readBytes(reply) };
-    }
-    return { status: reply.status, text: await readText(reply) };
+    const reply = await fetch(server + path, { method, body, headers, signal });
+    const { status, ok } = reply;
+    const type = reply.headers.get("Content-Type") ?? "";
+    if (status === 502) return { reason: "the proxy says that the node does not answer" };
+    if (status === 408) return { reason: "the request has stalled on its way", isBroken: true }; // as after a tunnel
+    if (ok ? type.includes("html") : status < 400 || status === 511) return { reason: `HTTP ${status}: a login page answers in its place` };
+    const isNode = ok || type.includes("problem+json");
+    transfer.beginReply((method !== "HEAD" && Number(reply.headers.get("Content-Length"))) || 0);
+    const bytes = await readBytes(reply, (count) => {
+      if (isNode) link.movedMs = monotonicMs();
+      transfer.receive(count);
+    });
+    if (isNode) transfer.measure();
+    return type === "application/octet-stream" ? { status, isNode, text: "", bytes } : { status, isNode, text: new TextDecoder().decode(bytes) };
   } catch (error) {
-    const { name, message, cause } = /** @type {Error & {cause?: Error}} */ (error);
-    return { reason: name === "TimeoutError" ? `no answer within ${Math.round(timeoutMs)} ms` : cause?.message || message };
+    const { message, cause } = /** @type {Error & {cause?: Error}} */ (signal.reason ?? error);
+    return { reason: cause?.message || message, isBroken: !signal.aborted && !(error instanceof RangeError) };
+  } finally {
+    unsubscribe();
+    transfer.end();
   }
 }
 

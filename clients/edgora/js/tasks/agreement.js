@@ -1,7 +1,7 @@
 // What f + 1 validators say about a task, where there is no proof and the word of one node could cost money.
 
 import { CACHE_TTL_MS } from "../account/session.js";
-import { pause } from "../network/transport.js";
+import { pause } from "../network/waits.js";
 import { hex0x } from "../wire/bytes.js";
 import { EdgoraError } from "../wire/errors.js";
 

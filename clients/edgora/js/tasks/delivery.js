@@ -11,7 +11,7 @@ import { runCost } from "../wire/prices.js";
 import { sealContext, openResult, decodeEnvelope, isReference, resultKeyAndIv, saltedDigest } from "../keys/sealing.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { dispute } from "./transactions.js";
-import { monotonicMs, pause } from "../network/transport.js";
+import { pause } from "../network/waits.js";
 import { newestEpoch, offerOf } from "../keys/trust.js";
 import { retryNotFound, PAST_ASSIGNED, hasEndedEmpty, hasResult, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
 import { isUnnamedStranger } from "../account/readers.js";
@@ -55,7 +55,7 @@ class Unconfirmed extends EdgoraError {}
  */
 export async function deliver(session, record, isOwnModule, wantsEvents, report, maxWaitMs) {
   const { task } = record;
-  const start = monotonicMs();
+  const start = session.waitClockMs();
   const endReports = new EndReports(session);
   let mayDispute = Boolean(record.secret); // older records lack the result's secret, so we cannot tell who is at fault
   let lastWhy = wantsEvents ? (await watch(session, task, PAST_ASSIGNED, QUIET_MS, maxWaitMs, report)).why : "";
@@ -77,7 +77,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
     return pollDelivery(session, task, polls);
   };
   for (let failures = 0; ; polls += 1, session.preferNext()) {
-    const { task: state, proofs, result } = await retryNotFound(poll, maxWaitMs);
+    const { task: state, proofs, result } = await retryNotFound(session, poll, maxWaitMs);
     const sender = session.firstNode;
     if (state.why !== lastWhy) {
       lastWhy = state.why;
@@ -96,7 +96,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
           await disputeAndWait(session, task, error, report, maxWaitMs);
           continue;
         }
-        if (error instanceof Unconfirmed && monotonicMs() - start <= maxWaitMs) {
+        if (error instanceof Unconfirmed && session.waitClockMs() - start <= maxWaitMs) {
           failures = 0;
           await pause(100);
           continue;
@@ -110,7 +110,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
     } else {
       endReports.recordDenial();
       failures = 0; // only all nodes in a row end the wait: one liar is asked many times during a long one
-      if (monotonicMs() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
+      if (session.waitClockMs() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
       await session.leaveIfCutOff(start);
       await uploadToExecutor(session, state, report);
       if (PAST_ASSIGNED.includes(state.state)) await pause(100); // this node cannot reach the servers that hold the result
@@ -192,7 +192,7 @@ async function verifyAndOpen(session, { task, salt, secret, submission }, { enve
     if (!offer.long?.runtime || !secret || !isReference(parts)) return openResult(envelope, wallet, sealContext(trust, offer), resultDigest, task, secret);
     const { downloadResult } = await import("../files/download.js"); // few pages need it
     const key = (await resultKeyAndIv(secret, task, resultDigest)).slice(0, 32);
-    return downloadResult(parts, key, offer.outputOctets, await holderUrls(session, [executor, ...(holders ?? [])]), report);
+    return downloadResult(session, parts, key, offer.outputOctets, await holderUrls(session, [executor, ...(holders ?? [])]), report);
   };
   const output = await open().catch((error) => {
     throw error.code === "bad_seal" ? new ExecutorLied(`server ${executor} sealed a result that does not open: ${error.detail}`) : error;

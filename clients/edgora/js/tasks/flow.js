@@ -19,7 +19,7 @@ import { ensureFunds, prepareOffer } from "./offers.js";
 import { maxCost, maxSettlementFee } from "../wire/prices.js";
 import { encode } from "../wire/shapes.js";
 import { isSeqConflict, signNextTx, RETRY_PAUSE_MS, TASK_LANE } from "./transactions.js";
-import { monotonicMs, pause } from "../network/transport.js";
+import { pause } from "../network/waits.js";
 import { offerBody, offerOf } from "../keys/trust.js";
 import { KIND, Offer, TaskPayload } from "../wire/structures.js";
 
@@ -48,6 +48,8 @@ const STALE_OFFER_RULES = [
   "DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FINE_PRICE_TOO_LOW", "FUEL_TOO_LARGE", "NO_SERVER_FITS", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE",
   "FLAGS", "SOURCE_BARRED",
 ];
+// Rules that refuse a submission which was signed before an outage, and arrived after it.
+const AGED_OFFER_RULES = ["DEADLINE_TOO_SOON", "EXPIRED", "VOUCHER_TOO_EARLY"];
 // Rules that refuse a submission signed from outdated account data, or sent while a node or the chain is behind.
 const TRANSIENT_RULES = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT", "SETTLEMENT_BEHIND"];
 const SETTLEMENT_PAUSE_MS = 2_000; // between tries while payments are behind; each try is a transaction
@@ -57,7 +59,7 @@ const SETTLEMENT_PAUSE_MS = 2_000; // between tries while payments are behind; e
  * number, and each voucher (a signed running total to pay) builds on the previous one.
  *
  * The first attempt may use the session's cached data. If that fails, the cache is cleared and the order is submitted
- * once more.
+ * once more. The session's `signal` stops it only until the task is signed: after that, its fate must be learnt.
  * @param {Session} session
  * @param {Order} order
  * @param {Preferences} preferences
@@ -70,6 +72,7 @@ const SETTLEMENT_PAUSE_MS = 2_000; // between tries while payments are behind; e
  */
 export async function submit(session, order, preferences, save, report, maxWaitMs, earlier, sourceFailed = false) {
   const useCache = session.isCacheFresh;
+  const { outages } = session.link;
   const retryUncached = (/** @type {TaskRecord | undefined} */ refusedRecord, /** @type {boolean} */ hasSourceFailed) => {
     session.clearCache();
     return submit(session, order, preferences, save, report, maxWaitMs, refusedRecord, hasSourceFailed);
@@ -79,6 +82,9 @@ export async function submit(session, order, preferences, save, report, maxWaitM
   try {
     prepared = await prepareOffer(session, order, preferences, report, maxWaitMs, useCache, sourceFailed, uploading);
   } catch (error) {
+    session.throwIfStopped();
+    if (session.link.isOffline) throw error;
+    if (session.link.outages !== outages) return submit(session, order, preferences, save, report, maxWaitMs, earlier, sourceFailed); // the offer may have aged
     if (uploading.source) session.demoteNode(uploading.source);
     if (sourceFailed || !(useCache || uploading.source) || !(error instanceof EdgoraError)) throw error;
     return retryUncached(earlier, Boolean(uploading.source));
@@ -90,10 +96,18 @@ export async function submit(session, order, preferences, save, report, maxWaitM
     record = newest;
     await save(newest);
   };
+  session.throwIfStopped();
+  const unstoppable = session.view({ signal: undefined });
   await saveLatest(record);
   try {
-    return await postUntilAccepted(session, record, saveLatest, report, maxWaitMs, quote.sourceUrl);
+    return await postUntilAccepted(unstoppable, record, saveLatest, report, maxWaitMs, quote.sourceUrl);
   } catch (error) {
+    if (session.link.outages !== outages && error instanceof EdgoraError && AGED_OFFER_RULES.includes(error.rule ?? "")) {
+      const hasArrived = await unstoppable.get(`/v1/tasks/${record.task}`).catch((cause) => (cause.code === "not_found" ? null : Promise.reject(cause)));
+      if (!hasArrived) return submit(session, order, preferences, save, report, maxWaitMs, record, sourceFailed);
+      await saveLatest({ ...record, stage: "accepted", earlier: undefined });
+      return record;
+    }
     if (!useCache || !(error instanceof EdgoraError) || !STALE_OFFER_RULES.includes(error.rule ?? "")) throw error;
     session.preferNext(); // this node's clock may be wrong, so try the next node
     return retryUncached(record, sourceFailed);
@@ -113,7 +127,7 @@ export async function submit(session, order, preferences, save, report, maxWaitM
  * @returns {Promise<TaskRecord>}
  */
 export async function postUntilAccepted(session, record, save, report, maxWaitMs, firstNode) {
-  const deadline = monotonicMs() + maxWaitMs;
+  const deadline = session.waitClockMs() + maxWaitMs;
   for (let attempt = 0; ; attempt += 1) {
     try {
       await postSubmission(session, record, report, maxWaitMs, firstNode);
@@ -129,7 +143,7 @@ export async function postUntilAccepted(session, record, save, report, maxWaitMs
         record = { ...record, earlier: undefined }; // its sequence number is used, so it can never be ordered
       } else {
         const mayPassLater = TRANSIENT_RULES.includes(rule) || isSeqConflict(error);
-        const retry = (rule === "DEPOSIT_SHORT" && attempt < DEPOSIT_RETRIES) || (mayPassLater && monotonicMs() < deadline);
+        const retry = (rule === "DEPOSIT_SHORT" && attempt < DEPOSIT_RETRIES) || (mayPassLater && session.waitClockMs() < deadline);
         if (!retry) {
           if (rule) await session.requireQuorum(); // throws if the real cause is that the ledger has no quorum
           throw error;

@@ -66,7 +66,7 @@ export async function uploadToExecutor(session, state, report) {
     if (!node || !mayRead(session, executor, input.preferences ?? {})) return; // that it is the executor is one node's word
     const isStranger = isUnnamedStranger(session, executor); // the result may come from a member meanwhile
     if (isStranger && session.isDemoted(node)) return;
-    const timeoutMs = isStranger ? STRANGER_TIMEOUT_MS + Math.ceil(input.offer.inputOctets / 1_000) : UPLOAD_TIMEOUT_MS;
+    const timeoutMs = isStranger ? STRANGER_TIMEOUT_MS : UPLOAD_TIMEOUT_MS;
     const envelope = await reseal(input.envelope, input.contentKey, session.trust.serverKey(executor));
     await uploadInput(session, input.offer, envelope, (text) => text, { node, timeoutMs, singlePass: true });
     await input.bringFiles?.(executor.id, node); // an executor waits for files that are arriving, but not for its input

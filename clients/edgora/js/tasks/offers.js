@@ -18,7 +18,7 @@ import { AT_SOURCE, AUDITABLE, CHANNEL, MEMBERS, Offer, VERIFY } from "../wire/s
 /** @import { Session, Report } from "../account/session.js" */
 /** @import { OfferFields } from "../wire/structures.js" */
 
-// Upload timeout for the first source. Twice the usual latency and one second per megabyte are added.
+// How long an upload to the first source may stand still. Twice the usual latency is added.
 const FIRST_UPLOAD_TIMEOUT_MS = 500;
 const TOP_UP_TASKS = 10n; // an automatic deposit covers at least this many tasks like the current one
 const MAX_TOP_UP_WEI = 10n ** 18n; // what a faucet gives at once
@@ -45,13 +45,13 @@ export async function prepareOffer(session, order, preferences, report, maxWaitM
     ? await quoteOrders(session, [order], preferences, CACHE_TTL_MS)
     : await session.retryUnavailable(() => quoteOrders(session, [order], preferences), maxWaitMs, report);
   // The first source gets a short timeout and no retry (`singlePass`), because another source can be tried.
-  const uploadOptions = (/** @type {number} */ octets) => ({
-    timeoutMs: sourceFailed ? UPLOAD_TIMEOUT_MS : FIRST_UPLOAD_TIMEOUT_MS + 2 * session.latencyMs + Math.ceil(octets / 1_000),
+  const uploadOptions = {
+    timeoutMs: sourceFailed ? UPLOAD_TIMEOUT_MS : FIRST_UPLOAD_TIMEOUT_MS + 2 * session.latencyMs,
     singlePass: !sourceFailed,
-  });
+  };
   uploading.source = quote.sourceUrl;
   // Upload the module before any deposit is made, because the source refuses invalid modules.
-  await uploadModule(session, order, quote.sourceUrl, uploadOptions(order.module.length));
+  await uploadModule(session, order, quote.sourceUrl, uploadOptions);
   uploading.source = "";
   // With `useCache`, the caller checks the funds later, mostly with the account from the source's answer.
   const fundedAccount = useCache ? null : await ensureFunds(session, quote.maximum, await session.account(), maxWaitMs, report);
@@ -63,7 +63,7 @@ export async function prepareOffer(session, order, preferences, report, maxWaitM
     const signature = unhex(answer.stored);
     session.trust.checkStored(offer, signature);
     return { reply: answer, sourceSignature: signature };
-  }, { node: quote.sourceUrl, ...uploadOptions(offer.inputOctets) });
+  }, { node: quote.sourceUrl, ...uploadOptions });
   uploading.source = "";
   cacheInput(session, { offer, envelope, contentKey, bringFiles: order.bringFiles, preferences });
   report("stored", `server ${offer.source} keeps the sealed input, ${formatBytes(offer.inputOctets)}`);

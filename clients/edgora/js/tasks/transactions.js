@@ -3,7 +3,7 @@
 import { hex0x, unhex } from "../wire/bytes.js";
 import { EdgoraError } from "../wire/errors.js";
 import { encode } from "../wire/shapes.js";
-import { pause } from "../network/transport.js";
+import { pause } from "../network/waits.js";
 import { Cancel, Dispute, KIND, Tx } from "../wire/structures.js";
 
 /** @import { Octets } from "../wire/bytes.js" */

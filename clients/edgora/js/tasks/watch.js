@@ -3,7 +3,7 @@
 import { maxFaulty } from "../keys/certificates.js";
 import { EdgoraError, outcomeUnknown } from "../wire/errors.js";
 import { uploadToExecutor } from "./inputs.js";
-import { monotonicMs, pause } from "../network/transport.js";
+import { pause } from "../network/waits.js";
 
 /** @import { Session, Report } from "../account/session.js" */
 
@@ -59,16 +59,17 @@ export class EndReports {
  * Run `work`, a query about an accepted task, and retry for a while on not_found. The node that accepted the task may
  * be down, and the others may be behind.
  * @template T
+ * @param {Session} session
  * @param {() => Promise<T>} work
  * @param {number} maxWaitMs
  */
-export async function retryNotFound(work, maxWaitMs) {
-  for (const start = monotonicMs(); ; ) {
+export async function retryNotFound(session, work, maxWaitMs) {
+  for (const start = session.waitClockMs(); ; ) {
     try {
       return await work();
     } catch (error) {
       const notFound = error instanceof EdgoraError && error.code === "not_found";
-      if (!notFound || monotonicMs() - start > Math.min(NOT_FOUND_RETRY_MS, maxWaitMs)) throw error;
+      if (!notFound || session.waitClockMs() - start > Math.min(NOT_FOUND_RETRY_MS, maxWaitMs)) throw error;
       await pause(500);
     }
   }
@@ -110,7 +111,7 @@ async function reportRun(session, task, report) {
  * @param {Report} report
  */
 export async function watch(session, task, untilStates, quietMs, maxWaitMs, report) {
-  const start = monotonicMs();
+  const start = session.waitClockMs();
   const endReports = new EndReports(session);
   let lastWhy = "";
   let wake = () => {};
@@ -123,7 +124,7 @@ export async function watch(session, task, untilStates, quietMs, maxWaitMs, repo
   try {
     for (let isQuiet = false; ; isQuiet = !gotEvent) {
       gotEvent = false;
-      const state = await retryNotFound(() => session.get(`/v1/tasks/${task}`), maxWaitMs);
+      const state = await retryNotFound(session, () => session.get(`/v1/tasks/${task}`), maxWaitMs);
       if (isQuiet && state.state === "ASSIGNED" && state.offer.long) {
         await reportRun(session, task, report); // the executor knows better than `why`
       } else if (state.why !== lastWhy) {
@@ -136,14 +137,14 @@ export async function watch(session, task, untilStates, quietMs, maxWaitMs, repo
         continue;
       }
       endReports.recordDenial();
-      if (monotonicMs() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
+      if (session.waitClockMs() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
       await session.leaveIfCutOff(start);
       await uploadToExecutor(session, state, report); // only if a server failed to forward the input
       const nextEvent = new Promise((resolve) => {
         if (gotEvent) resolve(null);
         else wake = () => resolve(null);
       });
-      await Promise.race([pause(quietMs), nextEvent]);
+      await Promise.race([pause(quietMs, session.link.closing.signal), nextEvent]);
       if (!gotEvent) session.preferNext();
     }
   } finally {

@@ -121,7 +121,7 @@ export interface Settings {
   readPicture?: (file: Blob) => Promise<Pixels>;
 }
 
-export interface Options {
+export interface Options extends Bounds {
   /** The kernel's arguments by name. For your own module, a list, or one string of space-separated arguments. */
   args?: Record<string, string | number | bigint> | (string | number)[] | string;
   /** Your own module's environment. It sees no other variables. */
@@ -325,6 +325,11 @@ export interface UE {
   tasks(): Promise<PastTask[]>;
   /** Cancel one task; see `Ticket.cancel`. */
   cancel(task: string): Promise<void>;
+  /**
+   * Cancel unfinished tickets, close the channels, and end all requests. It waits up to two seconds, and returns the tasks
+   * that may still run. `resume` of a later client cancels those of stored tickets.
+   */
+  close(): Promise<string[]>;
   balance(): Promise<Balance>;
   /** Deposit from a wallet, else from the development chain's faucet, and wait until the ledger knows it. */
   deposit(wei?: bigint, wallet?: BrowserWallet): Promise<Balance>;
@@ -411,17 +416,25 @@ export interface Generated {
 
 export interface Channel<Input = InputFile, Output = Answer> {
   /** Many calls may be under way. It rejects with the code "untrusted" once an earlier answer has turned out wrong. */
-  call(file?: Input): Promise<Output>;
+  call(file?: Input, bounds?: Bounds): Promise<Output>;
   /** Hand over to this server. */
   move(server: number): void;
   /** Have f + 1 servers repeat the latest pack, at your cost. If they differ, its server is fined and this rejects. */
   audit(): Promise<void>;
   /** Wait until all answers are certified. It rejects if one is not. */
-  close(): Promise<void>;
+  close(bounds?: Bounds): Promise<void>;
   /** The server that gave the latest answer. */
   readonly server: number | null;
   /** What its certified packs cost, in wei. */
   readonly cost: bigint;
   /** The id of each pack's task. */
   readonly tasks: string[];
+}
+
+/** Bounds on a wait. A ticket is then cancelled in the background. A channel's call that was sent is still paid. */
+export interface Bounds {
+  /** Reject with a `DOMException` named "TimeoutError" so many milliseconds after the call, also while offline. */
+  timeoutMs?: number;
+  /** Reject at once with this signal's reason. */
+  signal?: AbortSignal;
 }

@@ -30,11 +30,6 @@ async function timedRequest(session, answer) {
       setTimeout(() => resolve(new Response(JSON.stringify(body), { status })), ms);
     });
   });
-  mock.method(AbortSignal, "timeout", (ms) => {
-    const limit = new AbortController();
-    setTimeout(() => limit.abort(new DOMException("", "TimeoutError")), ms);
-    return limit.signal;
-  });
   try {
     let isDone = false;
     const result = session.get("/v1/status").catch((error) => error).finally(() => (isDone = true));
@@ -100,7 +95,7 @@ async function postReplacement(earlierExecuted) {
   const executed = earlierExecuted ? ["first"] : [];
   let conflictPending = true; // the first request collides with another process that has this key
   const session = {
-    trust, wallet, address: vectors.address, maxOwedWei: 0n, preferNext() {}, recordAccepted() {}, requireQuorum() {}, nodeTimeMs: () => 1_790_000_000_000,
+    trust, wallet, address: vectors.address, maxOwedWei: 0n, waitClockMs: () => 0, preferNext() {}, recordAccepted() {}, requireQuorum() {}, nodeTimeMs: () => 1_790_000_000_000,
     retryUnavailable: (work) => work().catch((error) => (error.code === "unavailable" ? work() : Promise.reject(error))),
     account: async () => ({ lanes: [{ lane: 0, next_seq: 8 }], height: 7, spent: "0", reserved: "0", voucher: null }),
     askSeveral: async (method, path, accept, { body }) => {

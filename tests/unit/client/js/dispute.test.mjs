@@ -27,6 +27,7 @@ async function deliverForged(onDispute) {
   const requests = [];
   let state = { id: task, state: "DONE", why: "", result: { cipher_digest: task } };
   const session = {
+    waitClockMs: () => performance.now(), link: { closing: new AbortController() },
     trust, wallet, nodes: ["one"], standby: [], leaveIfCutOff() {}, countDistinct: (urls) => urls.size, firstNode: "one", responsive: new Set(), preferNext() {}, learnEpochs() {}, feed: { listen: () => () => {} }, sealedInputs: new Map(), directUploads: new Set(),
     account: async () => ({ lanes: [], height: 7 }),
     get: async () => state,
@@ -69,6 +70,7 @@ test("an input that its source does not forward goes to the next executor, as so
   let state = { id: task, state: "ASSIGNED", executor: 2, why: "", reason: { code: "UNAVAILABLE" }, result: null };
   const key = crypto.getRandomValues(new Uint8Array(32));
   const session = {
+    waitClockMs: () => performance.now(), link: { closing: new AbortController() },
     trust: Object.assign(new Trust(vectors.genesis, vectors.genesis_id), { serverKey: () => wallet.rsaSpki }),
     wallet, nodes: ["one"], standby: [], leaveIfCutOff() {}, countDistinct: (urls) => urls.size, firstNode: "one", responsive: new Set(), preferNext() {}, serverUrl: ({ id }) => `server ${id}`,
     sealedInputs: new Map([[task, { offer: offerOf(offer), envelope, contentKey: key }]]), directUploads: new Set(),

@@ -1,0 +1,56 @@
+// The clock, pauses, and the user's bounds on a wait.
+
+import { refused } from "../wire/errors.js";
+
+/** @import { Bounds } from "../types/index.d.ts" */
+
+const MAX_TIMER_MS = 2 ** 31 - 1; // a longer timer fires at once
+
+export const monotonicMs = () => performance.now();
+
+/** @type {WeakMap<AbortSignal, Set<() => void>>} Node warns of more than ten listeners on a signal, so they share one */
+const listeners = new WeakMap();
+
+/** Call `listener` once `signal` is aborted. Returns a function that unsubscribes. @param {AbortSignal | undefined} signal @param {() => void} listener */
+export function onAbort(signal, listener) {
+  if (signal?.aborted) listener();
+  if (!signal || signal.aborted) return () => {};
+  const all = listeners.get(signal) ?? new Set();
+  if (!listeners.has(signal)) signal.addEventListener("abort", () => all.forEach((each) => each()));
+  listeners.set(signal, all.add(listener));
+  return () => void all.delete(listener);
+}
+
+/** @param {number} ms @param {AbortSignal} [signal] ends the pause early */
+export async function pause(ms, signal) {
+  let timer;
+  let unsubscribe = () => {};
+  await new Promise((resolve) => {
+    timer = setTimeout(resolve, Math.ceil(ms));
+    unsubscribe = onAbort(signal, () => resolve(null));
+  });
+  clearTimeout(timer);
+  unsubscribe();
+}
+
+/**
+ * Run `work`, but reject at once at the timeout or the abort. `work` hears of that by its signal, and ends in the background.
+ * @template T @param {Bounds} bounds @param {(signal: AbortSignal) => Promise<T>} work @returns {Promise<T>}
+ */
+export async function bounded({ timeoutMs = Infinity, signal }, work) {
+  if (typeof timeoutMs !== "number" || !(timeoutMs > 0)) throw refused(`timeoutMs is ${timeoutMs}`, { field: "timeoutMs", fix: "give milliseconds above 0" });
+  signal?.throwIfAborted();
+  const bound = new AbortController();
+  const expire = () => bound.abort(new DOMException(`no result within the timeout of ${timeoutMs} ms`, "TimeoutError"));
+  const timer = timeoutMs > MAX_TIMER_MS ? undefined : setTimeout(expire, timeoutMs);
+  const unsubscribe = onAbort(signal, () => bound.abort(signal?.reason));
+  try {
+    return await new Promise((resolve, reject) => {
+      onAbort(bound.signal, () => reject(bound.signal.reason));
+      work(bound.signal).then(resolve, reject);
+    });
+  } finally {
+    clearTimeout(timer);
+    unsubscribe();
+  }
+}
