@@ -12,6 +12,7 @@ from unittest import mock
 import pytest
 
 from edgora.client import AsyncClient, Program
+from edgora.client.network.steps import Unreachable
 from edgora.gateway.jobs import runner, table
 from edgora.wire.errors import Refused
 from sizes import sized
@@ -256,3 +257,20 @@ def test_a_folder_serves_one_gateway_and_one_key(gateway, platform, tmp_path):
         pass
     with pytest.raises(Refused, match="has the jobs of"), platform.gateway(folder=tmp_path / "kept"):
         pass
+
+
+def test_jobs_wait_through_an_outage_and_can_be_given_up_during_it(gateway, platform):
+    with gateway() as http, ExitStack() as held:
+        held.enter_context(platform.runs_held())
+        given_up = http.post("/v1/run/shout", content=b"x", headers=ASYNC).json()
+        wait_until_ordered(http, given_up)
+        with mock.patch.object(AsyncClient, "_send", return_value=Unreachable("network is unreachable")):
+            assert http.delete(f"/v1/jobs/{given_up['id']}").json()["state"] == "cancelled"
+            held.close()
+            platform.run(asyncio.sleep(61))  # the cached prices are stale now
+            waited = http.post(MATMUL, content=product(2), headers=ASYNC).json()
+            platform.run(asyncio.sleep(sized(45, 300)))
+        assert http.get(f"/v1/jobs/{waited['id']}/result").json()["c"] == [[6.0]]
+        assert "no node answers" in http.get(f"/v1/jobs/{waited['id']}/events").text
+        assert len(tasks(platform, http)) == 2
+        platform.until(lambda: billed(http) == sum(int(task["amount"]) for task in tasks(platform, http)))

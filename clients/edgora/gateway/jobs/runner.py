@@ -22,7 +22,7 @@ from edgora.gateway.problems import Gone, OverLimit, RequestLost, cancelled, end
 from edgora.gateway.settings import GatewaySettings
 from edgora.gateway.spool import Folder
 from edgora.timeouts import within
-from edgora.wire.errors import EdgoraError, NoSpace, TooMany, Unavailable
+from edgora.wire.errors import EdgoraError, NoAnswer, NoSpace, TooMany, Unavailable
 from edgora.wire.rest import Problem
 
 __all__ = ["JobPlan", "Jobs"]
@@ -39,6 +39,8 @@ _KEPT_TASKS = 512
 """Of ended jobs. The SDK learns from them what a program needs, and reads them all for each request."""
 _POLL_S = 2
 _PLATFORM_START_S = 180
+_MAX_OFFLINE_S = 600
+"""As long as the SDK's calls wait."""
 _FIRST_DEPOSIT = 10**16
 """Enough for thousands of photos. The SDK asks the faucet for more when it needs it."""
 
@@ -153,6 +155,8 @@ class Jobs:
         spent = 0
         while True:
             await asyncio.sleep(_POLL_S)
+            with suppress(EdgoraError):  # so that even the first job can tell an outage from a wrong address
+                await self._connect_client()
             await self.client.update_budget()
             if spent != self.budget.spent:
                 spent = self.budget.spent
@@ -172,7 +176,7 @@ class Jobs:
         for job in set(active) - lasting:
             job.interrupt()
         await asyncio.gather(
-            *(job.wait(patience_s) for job in set(active) - lasting),
+            *(self._await_cancellation(job, patience_s) for job in set(active) - lasting),
             *(job.wait(_LAST_ANSWERS_S) for job in lasting if job.output.in_channel.has_begun),
         )
         self._handed_on = {job for job in lasting if job.is_active}
@@ -202,7 +206,7 @@ class Jobs:
                 plan = await self.planners[request.route](request)
             async with self._memory.taken(plan.memory):
                 self.table.begin(job)
-                await self._connect()
+                await self._through_outages(job, self._connect)
                 await _require_intact(request.body, "body")
                 if (
                     job.is_resumed
@@ -210,7 +214,7 @@ class Jobs:
                 ):
                     job.bill.may_sign = False
                 with self.budget.charged_to(job.bill):
-                    await plan.run(self, job.output)
+                    await self._through_outages(job, partial(plan.run, self, job.output))
         except Exception as error:
             if not job.bill.may_sign and isinstance(error, BudgetSpent | OverLimit):
                 return problem_of(
@@ -218,6 +222,20 @@ class Jobs:
                 )
             return job.fail(error, self.problem_of(error))
         return None
+
+    async def _through_outages(self, job: GatewayJob, work: Callable[[], Awaitable[None]]) -> None:
+        """Repeat work that finds no node before it has paid. The SDK's calls wait by themselves, but its queries fail."""
+        clock = asyncio.get_running_loop().time
+        until_s, earlier_tasks = clock() + _MAX_OFFLINE_S, set(job.bill.costs)
+        while True:
+            try:
+                return await work()
+            except NoAnswer:
+                may_have_paid = job.bill.costs.keys() - earlier_tasks or job.output.in_channel.has_begun
+                if may_have_paid or not self._is_connected or clock() >= until_s:
+                    raise
+            job.tell("waiting", "no node answers; it goes on by itself once one does")
+            await asyncio.sleep(_POLL_S)
 
     def _end(self, job: GatewayJob, plan: JobPlan | None) -> None:
         if job.cancelling is not None:
@@ -240,6 +258,13 @@ class Jobs:
             request.body.remove()
         self.client.journal.trim(_KEPT_TASKS, {task for one in self.table.resumable() for task in one.bill.costs})
         self.table.forget_oldest(job)
+
+    async def _await_cancellation(self, job: GatewayJob, patience_s: float) -> None:
+        """Wait for an interrupted job and its own tasks. Closing the client would give them only two seconds."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(patience_s):
+                await job.wait()
+                await asyncio.gather(*(self._cancel_task(task, set()) for task in job.bill.costs))
 
     async def _cancel_tasks(self, job: GatewayJob) -> None:
         """Cancel the job's own tasks by their ids, so that it goes on to learn how each has ended."""
@@ -281,9 +306,12 @@ class Jobs:
                         raise
                     _job.get().tell("waiting", error.detail)
                     await asyncio.sleep(0.5)
-            if not self._is_connected:
-                await self.client.connect()
-                self._is_connected = True
+            await self._connect_client()
+
+    async def _connect_client(self) -> None:
+        if not self._is_connected:
+            await self.client.connect()
+            self._is_connected = True
 
     def _tell(self, update: Tell) -> None:
         if update.sentence and (job := _job.get(None)) is not None:
