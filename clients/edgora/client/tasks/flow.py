@@ -27,6 +27,7 @@ from edgora.client.account.funding import fund, sign_voucher
 from edgora.client.account.holds import hold_money
 from edgora.client.account.orders import Order, Quote
 from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, require_quorum, retry_unavailable
+from edgora.client.account.session import task as task_state
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x, offer_body
 from edgora.client.network.nodes import ask_several, connect, decode_reply
@@ -41,7 +42,7 @@ from edgora.client.tasks.watch import PAST_ASSIGNED, finish, watch
 from edgora.crypto.results import result_secret
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
-from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, Unavailable, Unknown
+from edgora.wire.errors import Conflict, EdgoraError, NotFound, Refused, RuleRefused, Unavailable, Unknown
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import TaskPayload
 from edgora.wire.units import OfferId
@@ -183,6 +184,10 @@ def _submit(
                 session.max_owed_wei += unsigned.offer.max_cost + unsigned.settling
             return ticket
         if session.link.outages != outages and refusal.rule in _AGED_OFFER_RULES:
+            with suppress(NotFound):  # it may have arrived before the outage, and only its answer was lost
+                yield from task_state(session, ticket.task)
+                yield WriteJournal(ticket.task, "accepted", {})
+                return ticket
             return (yield from _submit(session, order, files, agreed, remark, patience_ms, ticket))
         if (use_cache or resumed is not None) and refusal.rule in _STALE_OFFER_RULES:
             session.clear_cache()
