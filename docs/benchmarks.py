@@ -98,6 +98,11 @@ def calls(found: Any) -> Iterator[str]:
     yield table("as tasks | Edgora | Dask", columns(found["rows"][1:], "what edgora dask"))
 
 
+def offload(found: Any) -> Iterator[str]:
+    heads = "mean latency in ms | always here | always away | `offload` | over the best choice | late with `within`, %"
+    yield table(heads, columns(found["offload"], "link here_ms away_ms offload_ms ratio late_percent"))
+
+
 def link(found: Any) -> Iterator[str]:
     yield table("over a slow link | Edgora | plain HTTP", columns(found["link"], "what edgora http"))
 
@@ -203,6 +208,7 @@ TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
         solvers,
         calls,
         link,
+        offload,
         packages,
         data,
         models,

@@ -55,6 +55,8 @@ INTERNAL_MEMBERS = {
         kind: {"__init__"}
         for kind in (edgora.Map, edgora.AsyncMap, edgora.Executor, edgora.Channel, edgora.AsyncChannel)
     },
+    edgora.Offloaded: {"__init__"},
+    edgora.AsyncOffloaded: {"__init__"},
     edgora.ChatStream: {"__init__"},
     edgora.MemoryJournal: {"note"},
     edgora.Program: {"has_files", "given", "stdin_bytes", "plaintext", "fingerprint", "known_needs"},

@@ -27,7 +27,9 @@ def blocks_of(page, language):
 
 
 def run_manual(urls, folder):
-    (folder / "manual.py").write_text("\n".join(blocks_of("docs/channels.md", "python")))
+    (of_readme,) = (block for block in blocks_of("README.md", "python") if "offload" in block)
+    blocks = *blocks_of("docs/channels.md", "python"), "camera = [b'.x']", of_readme, "assert boxes == 1"
+    (folder / "manual.py").write_text("\n".join(blocks))
     env = {**os.environ, "EDGORA_NODE": " ".join(urls), "EDGORA_HOME": str(folder / "home")}
     lines = subprocess.check_output([sys.executable, "manual.py"], cwd=folder, env=env, text=True).splitlines()
     assert lines == "".join(blocks_of("docs/channels.md", "text")).splitlines()

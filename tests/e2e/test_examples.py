@@ -41,10 +41,10 @@ def demo():
                 process.kill()
 
 
-def run(program, folder, **variables):
+def run(program, folder, *arguments, **variables):
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     env = os.environ | variables | {"PATH": path, "EDGORA_HOME": str(folder / "home")}
-    printed = subprocess.check_output([sys.executable, EXAMPLES / program], cwd=folder, env=env, text=True)
+    printed = subprocess.check_output([sys.executable, EXAMPLES / program, *arguments], cwd=folder, env=env, text=True)
     with Image.open(folder / f"{Path(program).stem}.png") as picture:
         picture.verify()
     return printed
@@ -54,7 +54,10 @@ def shown(program):
     return re.search(rf"{program}\n```\n```text\n(.*?)```", (EXAMPLES / "README.md").read_text(), re.DOTALL)[1]
 
 
-def test_a_search_finds_the_best_candidate_and_a_video_outlives_its_server(demo, tmp_path):
+def test_a_camera_commutes_a_search_finds_the_best_candidate_and_a_video_outlives_its_server(demo, tmp_path):
+    assert re.search(
+        r"^Wi-Fi: \d+ of [1-9]\d* frames ran on the server", run("video/commute.py", tmp_path, "10", **demo)
+    )
     searched, tracked = (run(program, tmp_path, **demo) for program in ("grid_search/tune.py", "video/track.py"))
     assert searched == shown("tune.py")
     killed = re.match(r"killed server (\d) before frame 30\n", tracked)[1]

@@ -25,6 +25,9 @@ from edgora.client.maps.kernels import KernelResult
 from edgora.client.maps.progress import MapProgress
 from edgora.client.models.results import Box, Label, Outputs
 from edgora.client.network.steps import Done, Tell
+from edgora.client.offload.asynchronous import AsyncOffloaded
+from edgora.client.offload.blocking import Offloaded
+from edgora.client.offload.calls import Placement
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, Result
@@ -37,6 +40,7 @@ __all__ = [
     "AsyncChannel",
     "AsyncClient",
     "AsyncMap",
+    "AsyncOffloaded",
     "Bill",
     "Box",
     "Budget",
@@ -56,10 +60,12 @@ __all__ = [
     "MapProgress",
     "MemoryJournal",
     "NoResult",
+    "Offloaded",
     "Opaque",
     "Order",
     "Outputs",
     "Phrase",
+    "Placement",
     "Plan",
     "Program",
     "ProgramFailed",

@@ -47,6 +47,8 @@ from edgora.client.network.steps import (
     UnixTime,
     Unreachable,
 )
+from edgora.client.offload.asynchronous import AsyncOffloaded
+from edgora.client.offload.settings import OffloadSettings
 from edgora.client.operations import Items, Operations
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
@@ -72,11 +74,17 @@ P = ParamSpec("P")
 T = TypeVar("T")
 _EVENT_TIMEOUT = httpx2.Timeout(10.0, read=60.0)
 _MAX_QUEUED_EVENTS = 128
-_TYPES = {"ItemsT": Items, "MapT": AsyncMap[Any], "ModelT": "AsyncModel", "ChannelT": AsyncChannel}
+_TYPES = {
+    "ItemsT": Items,
+    "MapT": AsyncMap[Any],
+    "ModelT": "AsyncModel",
+    "ChannelT": AsyncChannel,
+    "OffloadedT": AsyncOffloaded,
+}
 
 
 @dataclass
-class _Asynchronous(Operations[Items, AsyncMap[Any], "AsyncModel", AsyncChannel]):
+class _Asynchronous(Operations[Items, AsyncMap[Any], "AsyncModel", AsyncChannel, AsyncOffloaded]):
     maps: AsyncMaps
 
     async def perform(self, steps: Flow[T]) -> T:
@@ -100,6 +108,9 @@ class _Asynchronous(Operations[Items, AsyncMap[Any], "AsyncModel", AsyncChannel]
 
     def new_channel(self, dispatcher: Callable[[ClientAccess], Dispatcher]) -> AsyncChannel:
         return AsyncChannel(dispatcher(self.client._channel_access()), self.maps.channels)  # noqa: SLF001 - its own client
+
+    def new_offloaded(self, settings: OffloadSettings) -> AsyncOffloaded:
+        return AsyncOffloaded(settings, self.client._channel_access(), self.maps.channels)  # noqa: SLF001 - its own client
 
     def new_model(self, models: "Models[AsyncMap[Any]]", caller: "Caller") -> "AsyncModel":
         from edgora.client.models.asynchronous import AsyncModel
@@ -168,6 +179,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
     generating_models = _client_method(generating_models)
     map = at_once(_Asynchronous.map, _TYPES)
     channel = at_once(_Asynchronous.channel, _TYPES)
+    offload = at_once(_Asynchronous.offload, _TYPES)
 
     if TYPE_CHECKING:  # a wrapper would lose the overloads
 

@@ -13,7 +13,16 @@ from typing import NamedTuple
 
 from edgora.wire.errors import Refused
 
-__all__ = ["Deadline", "asyncio_bound", "blocking_bound", "checked_timeout", "is_bounded", "unbounded", "wait_s"]
+__all__ = [
+    "Deadline",
+    "asyncio_bound",
+    "blocking_bound",
+    "checked_timeout",
+    "is_bounded",
+    "now_s",
+    "unbounded",
+    "wait_s",
+]
 
 
 class Deadline(NamedTuple):
@@ -24,7 +33,7 @@ class Deadline(NamedTuple):
 
     @classmethod
     def after(cls, timeout_s: float | None) -> "Deadline | None":
-        return None if timeout_s is None else cls(_now_s() + timeout_s, timeout_s)
+        return None if timeout_s is None else cls(now_s() + timeout_s, timeout_s)
 
     def error(self) -> TimeoutError:
         return TimeoutError(f"no result within the timeout of {self.timeout_s:g} s")
@@ -84,12 +93,12 @@ def wait_s(wanted_s: float = threading.TIMEOUT_MAX / 2) -> float:
     """Return how long this thread may block. Raises TimeoutError once its deadline has passed."""
     if (deadline := _DEADLINE.get()) is None:
         return wanted_s
-    if (left_s := deadline.at_s - _now_s()) <= 0:
+    if (left_s := deadline.at_s - now_s()) <= 0:
         raise deadline.error()
     return min(wanted_s, left_s)
 
 
-def _now_s() -> float:
+def now_s() -> float:
     try:
         return asyncio.get_running_loop().time()
     except RuntimeError:

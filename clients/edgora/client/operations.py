@@ -6,7 +6,7 @@ operation in the caller's thread, without an event loop (`methods.to_its_end`).
 
 import os
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
 from functools import partial
@@ -43,11 +43,13 @@ from edgora.client.maps.driver import Driver
 from edgora.client.maps.kernels import KernelInput, KernelResult, KernelWork
 from edgora.client.maps.progress import MapProgress
 from edgora.client.maps.single import RunDriver
+from edgora.client.maps.work import Computation
 from edgora.client.methods import documented_by
 from edgora.client.models import require_libraries
 from edgora.client.models.results import Box, Found, Label, ModelSource, Photo
 from edgora.client.network.outages import through_outages
 from edgora.client.network.steps import Flow
+from edgora.client.offload.settings import OffloadSettings
 from edgora.client.programs import plans
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
@@ -75,11 +77,12 @@ ItemsT = TypeVar("ItemsT", bound=Items)
 MapT = TypeVar("MapT")
 ModelT = TypeVar("ModelT")
 ChannelT = TypeVar("ChannelT")
+OffloadedT = TypeVar("OffloadedT")
 
 
 @dataclass
-class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
-    """The type variables are what a client's `map` takes and returns, and what its `model` and `channel` return."""
+class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
+    """The type variables are what a client's `map` takes and returns, and what `model`, `channel` and `offload` return."""
 
     session: Session
     journal: MemoryJournal
@@ -117,6 +120,9 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
 
     @abstractmethod
     def new_channel(self, dispatcher: Callable[[ClientAccess], Dispatcher]) -> ChannelT: ...
+
+    @abstractmethod
+    def new_offloaded(self, settings: OffloadSettings) -> OffloadedT: ...
 
     @documented_by(orders.quote)
     async def quote(self, order: Order, patience_ms: int = 30_000) -> Quote:
@@ -332,6 +338,75 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
         audit: Whether f + 1 servers compute every pack, and not only a sample. Each of them is paid.
         options: Those of `map`, and `outputs` for a model. `verify` and `deadline` are refused.
         """
+        work, budget = self._channel_work(what, max_cost, options, audit=audit)
+        return self.new_channel(
+            partial(Dispatcher, work=work, budget=budget, audits_all=audit, timeout_s=self.timeout_s)
+        )
+
+    def offload(
+        self,
+        function: Callable[..., Any],
+        /,
+        *,
+        within: float | None = None,
+        policy: object = None,
+        max_cost: int | str | None = None,
+        audit: bool = False,
+        compute_w: float | None = None,
+        radio_w: float | None = None,
+        joule_cost: float = 0,
+        **options: Any,
+    ) -> OffloadedT:
+        """Return a function that runs at home or through a `channel`, wherever each call is expected to end first.
+
+        Without a link, a server or money it runs at home. So it does if it changes its arguments or its state.
+        A call may run in both places: as a trial of the server, or because that answer is late. Use it in a `with` block.
+
+        within: The seconds that a call may take. If the server's answer is late, the call starts at home in time.
+        policy: A device policy of the city that decides instead: its name, its settings as a dict, or an object.
+        max_cost: The most to pay for all calls and trials, in wei or as "0.001 ether".
+        audit: As for `channel`.
+        compute_w: The device's power while it computes, in watts, for estimates of energy.
+        radio_w: Its power while it sends or receives.
+        joule_cost: For a policy: what a joule adds to a call's score, to which a call that takes all of `within` adds 1.
+        options: Those of `channel`.
+        """
+
+        def new_work() -> FunctionWork:
+            work, _ = self._channel_work(function, max_cost, options, audit=audit)
+            assert isinstance(work, FunctionWork)
+            work.is_watched = True
+            return work
+
+        with fix_shown():
+            if not callable(function):
+                detail = f"a {type(function).__name__} cannot run at home"
+                raise Refused(detail, field="function", fix="give a function, or use `channel`")
+            if self.timeout_s is not None:
+                raise Refused("a run at home cannot be interrupted", field="timeout", fix="give within= instead")
+            for name, value in {"verify": self.limits.verify, "deadline": self.limits.deadline}.items():
+                if value or options.get(name):
+                    raise Refused(f"a channel cannot keep to {name}", field=name, fix="see audit= and within=")
+            if fixed := options.pop("kwargs", None):
+                function = partial(function, **fixed)
+            options = {name: list(value) if isinstance(value, Iterator) else value for name, value in options.items()}
+            return self.new_offloaded(
+                OffloadSettings(
+                    function=function,
+                    new_work=new_work,
+                    budget=budget_within(max_cost, self.limits),
+                    within=within,
+                    given_policy=policy,
+                    compute_w=compute_w,
+                    radio_w=radio_w,
+                    joule_cost=joule_cost,
+                )
+            )
+
+    def _channel_work(
+        self, what: "Mappable | ModelBase", max_cost: int | str | None, options: Mapping[str, Any], *, audit: bool
+    ) -> tuple[Computation, int | None]:
+        """Return what a channel computes, and its budget. Raises Refused."""
         with fix_shown():
             if not isinstance(audit, bool):
                 raise Refused(f"audit is {audit!r:.60}", field="audit", fix="give True or False")
@@ -345,9 +420,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT]):
             budget = budget_within(own_cost if max_cost is None else max_cost, self.limits)
         if isinstance(work, FunctionWork):
             work.budget, work.is_channel, work.is_audited = budget, True, audit
-        return self.new_channel(
-            partial(Dispatcher, work=work, budget=budget, audits_all=audit, timeout_s=self.timeout_s)
-        )
+        return work, budget
 
     async def chat(
         self,

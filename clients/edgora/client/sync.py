@@ -67,6 +67,8 @@ from edgora.client.network.steps import (
     UnixTime,
     Unreachable,
 )
+from edgora.client.offload.blocking import Offloaded
+from edgora.client.offload.settings import OffloadSettings
 from edgora.client.operations import Items, Operations
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Files, Program
@@ -93,11 +95,11 @@ T = TypeVar("T")
 _PIECE_BYTES = 2**18
 _TURN = threading.RLock()
 """Flows in different threads share a session. They take turns between their steps, as under asyncio."""
-_TYPES = {"ItemsT": Iterable[Any], "MapT": Map[Any], "ModelT": "Model", "ChannelT": Channel}
+_TYPES = {"ItemsT": Iterable[Any], "MapT": Map[Any], "ModelT": "Model", "ChannelT": Channel, "OffloadedT": Offloaded}
 
 
 @dataclass
-class _Blocking(Operations[Iterable[Any], Map[Any], "Model", Channel]):
+class _Blocking(Operations[Iterable[Any], Map[Any], "Model", Channel, Offloaded]):
     maps: Maps
 
     async def perform(self, steps: Flow[T]) -> T:
@@ -126,6 +128,10 @@ class _Blocking(Operations[Iterable[Any], Map[Any], "Model", Channel]):
     def new_channel(self, dispatcher: Callable[[ClientAccess], Dispatcher]) -> Channel:
         http = async_http_client()
         return Channel(dispatcher(self.client._channel_access(http)), http.aclose, self.maps.channels)  # noqa: SLF001 - its own client
+
+    def new_offloaded(self, settings: OffloadSettings) -> Offloaded:
+        http = async_http_client()
+        return Offloaded(settings, self.client._channel_access(http), self.maps.channels, http.aclose)  # noqa: SLF001 - its own client
 
     def new_model(self, models: "Models[Map[Any]]", caller: "Caller") -> "Model":
         from edgora.client.models.blocking import Model
@@ -195,6 +201,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
     generating_models = _client_method(generating_models)
     map = at_once(_Blocking.map, _TYPES)
     channel = at_once(_Blocking.channel, _TYPES)
+    offload = at_once(_Blocking.offload, _TYPES)
 
     if TYPE_CHECKING:  # a wrapper would lose the overloads
 

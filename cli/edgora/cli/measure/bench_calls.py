@@ -20,6 +20,7 @@ _UNUSED_OPTIONS = {
     "limits": {*_SIZES, "turns", "quick"},
     "data": {*_SIZES, "turns"},
     "link": {*_SIZES, "turns"},
+    "offload": {*_SIZES, "turns"},
 }
 
 
@@ -33,9 +34,10 @@ def bench_calls(
     item_seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Time of each of those, in the sandbox.")] = 1.0,
     quick: Annotated[bool, typer.Option("--quick", help="5 calls, 500 items, 0.1 s, and 4 items of 0.1 s.")] = False,
     part: Annotated[
-        Literal["all", "plain", "packages", "link", "crowds", "paired", "limits", "data"],
+        Literal["all", "plain", "packages", "link", "offload", "crowds", "paired", "limits", "data"],
         typer.Option(
             help="Plain Python, numpy and sympy, traffic over a slow link, or all three. "
+            "`offload` is a slow device that decides for each frame. "
             "`crowds` is many calls at once, in three runs. "
             "`paired` alternates with another release every few seconds. "
             "`limits` is what native work is billed, and how users take turns. `data` is large values, and a search."
@@ -74,6 +76,8 @@ def bench_calls(
         return _data(release, quick=quick)
     if release is not None:
         raise Refused("this part measures no other release", field="release", fix="add --part crowds")
+    if part == "offload":
+        return _offload(quick=quick)
     if part == "link":
         link_rows, link_table = _link(quick=quick)
         return CommandResult({"link": link_rows}, link_table)
@@ -132,6 +136,15 @@ def _link(*, quick: bool) -> tuple[list["LinkRow"], "Table"]:
     rows = bench_link(LinkSizes(calls=3, upload_bytes=500_000, outage_s=1) if quick else LinkSizes(), progress)
     cells = [(r.what, *("" if x is None else f"{x:g}" for x in (r.edgora, r.http, r.must, r.goal))) for r in rows]
     return rows, build_table("at 150 ms, 1 Mbit/s up and 5 down", "what | Edgora | plain HTTP | must | goal", cells)
+
+
+def _offload(*, quick: bool) -> CommandResult:
+    from edgora.deploy.benchmarks.work.offload import bench_offload
+
+    rows = bench_offload(progress, quick=quick)
+    cells = [(r.link, r.here_ms, r.away_ms, r.offload_ms, r.ratio, r.late_percent) for r in rows]
+    heads = "link | always here | always away | offload | over the best choice | late with `within`, %"
+    return CommandResult({"offload": rows}, build_table("mean latency in ms", heads, cells))
 
 
 def _crowds(calls: int, release: Path | None, *, quick: bool) -> CommandResult:

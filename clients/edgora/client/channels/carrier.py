@@ -21,7 +21,27 @@ from edgora.wire.market.channels import MAX_CALL_BYTES, CallResult
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import RunLog
 
-__all__ = ["PackCarrier", "PendingCall"]
+__all__ = ["CallTrace", "NotSent", "PackCarrier", "PendingCall"]
+
+
+class NotSent(Exception):
+    """A call was no longer wanted when a pack could take it."""
+
+
+@dataclass(slots=True, eq=False)
+class CallTrace:
+    """What has become of one call, for a caller that may stop waiting and still wants to measure it."""
+
+    is_wanted: bool = True
+    """Once False, the call is neither sent nor repeated. An answer that is under way is still taken."""
+    sent_s: float | None = None
+    was_starting: bool = False
+    """Whether it had to wait for its pack's start."""
+    server: int | None = None
+    server_s: float = 0
+    """How long it ran, by the server's word. Nodes up to 0.5.0 do not say, so their time counts as the link's."""
+    output_bytes: int = 0
+    cost: int = 0
 
 
 @dataclass(slots=True, eq=False)
@@ -37,6 +57,7 @@ class PendingCall:
     is_repeat: bool = False
     comes_first: bool = False
     """Whether it has met a limit, and so needs all of a new pack."""
+    trace: CallTrace | None = None
 
     @property
     def is_done(self) -> bool:
@@ -76,6 +97,9 @@ class PackCarrier:
 
     def send(self, calls: Sequence[PendingCall], unanswered: Iterator[PendingCall]) -> int:
         first, transcript = calls[0], self.pack.transcript
+        if first.trace is not None and not first.trace.is_wanted:
+            first.fail(NotSent())
+            return 0
         has_limits = all(map(operator.le, first.sizing.wanted(first.unit), self.limits))
         try:
             count, encoded = 1, self.form.encode(first.unit, self.limits, self.unix_ms())
@@ -91,10 +115,13 @@ class PackCarrier:
         units = (call.unit for call in chain(unanswered, [first]))
         if self.has_calls and (first.comes_first or not self.sizing.has_fuel(self.pack, units)):
             return 0
-        if len(calls) > 1 and self.has_calls and isinstance(self.form, ResidentFunction):
+        if len(calls) > 1 and self.has_calls and first.trace is None and isinstance(self.form, ResidentFunction):
             count, encoded = self.form.encode_group([call.unit for call in calls], self.unix_ms()) or (1, encoded)
         if not (encoded and has_limits and transcript.fits(len(encoded))):
             return 0
+        if first.trace is not None:
+            first.trace.sent_s = asyncio.get_running_loop().time()
+            first.trace.was_starting = bool(start) or (self.is_starting and not self.has_calls)
         for message in filter(None, (start, encoded)):
             self.pack.call(message)
         self.has_calls = True
@@ -122,6 +149,12 @@ class PackCarrier:
         if len(calls) > 1:
             return self._settle_group(calls, answer)
         (call,), pack = calls, self.pack
+        if (trace := call.trace) is not None:
+            trace.server, trace.server_s, trace.output_bytes = (
+                pack.server,
+                max(0, log.cpu_ms) / 1000,
+                len(answer.output),
+            )
         self.show(call, answer.output)
         if answer.code == ResultCode.OK and not answer.output.startswith(call.shown):
             call.fail(_yields_otherwise(self.form.work))

@@ -10,10 +10,10 @@ from typing import Any, Literal, cast
 from edgora.client.account.budget import BudgetHeld
 from edgora.client.account.session import CACHE_TTL_MS, get_listing
 from edgora.client.channels import audits
-from edgora.client.channels.carrier import PackCarrier, PendingCall
+from edgora.client.channels.carrier import CallTrace, PackCarrier, PendingCall
 from edgora.client.channels.checks import Checks
 from edgora.client.channels.packs import ClientAccess, Packs
-from edgora.client.channels.schedule import PACK_S, Schedule, Slot
+from edgora.client.channels.schedule import PACK_S, PackState, Schedule, Slot
 from edgora.client.channels.sizing import Sizing, sizing_for
 from edgora.client.functions.calls import Outcome
 from edgora.client.keys.trust import Untrusted, hex0x
@@ -85,7 +85,9 @@ class Dispatcher:
                     raise Refused("this consortium's rules have no channels", field="channel", fix=fix)
                 self.is_open = True
 
-    async def call(self, units: Sequence[Unit], on_piece: Callable[[Outcome], None] | None = None) -> Sequence[Any]:
+    async def call(
+        self, units: Sequence[Unit], on_piece: Callable[[Outcome], None] | None = None, trace: CallTrace | None = None
+    ) -> Sequence[Any]:
         """Return the outcome of each unit of one item."""
         if self._opening.locked() or any(unit.planning or unit.kind not in self._sizings for unit in units):
             async with self._opening:  # which keeps the calls in their order
@@ -96,7 +98,9 @@ class Dispatcher:
             self.packs.near = nearer
             self._schedule.move(nearer)
         loop = asyncio.get_running_loop()
-        calls = [PendingCall(unit, self._sizings[unit.kind], loop.create_future(), on_piece) for unit in units]
+        calls = [
+            PendingCall(unit, self._sizings[unit.kind], loop.create_future(), on_piece, trace=trace) for unit in units
+        ]
         self._schedule.add(calls)
         self._dispatch()
         try:
@@ -123,6 +127,15 @@ class Dispatcher:
     def has_failed(self) -> bool:
         return self._schedule.failure is not None
 
+    @property
+    def failure(self) -> Exception | None:
+        return self._schedule.failure
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether a call would be sent at once. Any thread may ask."""
+        return any(slot.state is PackState.CURRENT for slot in list(self._schedule.slots))
+
     def require_open(self) -> None:
         if self.is_closed:
             raise Refused("the channel is closed", field="channel", fix="call it inside its `with` block")
@@ -143,7 +156,7 @@ class Dispatcher:
         if (pack := self.checks.latest) is not None:
             await (audits.audit if pack.kind.is_repeatable else audits.compare)(self.packs, pack)
 
-    async def close(self, *, is_interrupted: bool) -> None:
+    async def close(self, *, is_interrupted: bool, leaves_if_offline: bool = False) -> None:
         """Raises what a check has found and no call has raised."""
         self.is_closed = True
         for call in self._schedule.calls:
@@ -157,7 +170,8 @@ class Dispatcher:
             # The error of a contradiction leaves the block at once. Its audit is paid, and only its end fines the liar.
             is_refuting = self._failure_was_raised and isinstance(self._schedule.failure, Untrusted)
             is_brief = (is_interrupted and not is_refuting) or not self._schedule.has_packs
-            await self._end_packs(self._tasks, is_brief=is_brief)
+            leaves_if_offline |= self.packs.client.session.is_closing and not self._audits_all
+            await self._end_packs(self._tasks, is_brief=is_brief, leaves_if_offline=leaves_if_offline)
         finally:
             self._has_ended = True
             if unchecked := ", ".join(hex0x(_carrier(slot).pack.ticket.task) for slot in self._schedule.slots):
@@ -171,19 +185,20 @@ class Dispatcher:
         if isinstance(lie := self._schedule.failure, Untrusted) and not self._failure_was_raised:
             _log.warning("edgora: %s; %s", lie.detail, lie.fix)  # it may be the cause of the error that ends the block
 
-    async def _end_packs(self, tasks: set[asyncio.Task[None]], *, is_brief: bool = False) -> None:
+    async def _end_packs(
+        self, tasks: set[asyncio.Task[None]], *, is_brief: bool = False, leaves_if_offline: bool = False
+    ) -> None:
         """Have all packs filed, and wait for these tasks.
 
         A `timeout` that suits one call may be shorter than a block. So here it bounds only the silence of all nodes.
-        A client that closes while offline gives up too.
 
         is_brief: Give up without an error, after `PACK_S` or a silence of `CLOSE_S`.
+        leaves_if_offline: Give up without an error once the client is offline.
         """
         self._schedule.flush()
         self._dispatch()
         began_s = _now_s()
         most_s, silence_s = (PACK_S, CLOSE_S) if is_brief else (inf, max(CLOSE_S, self.timeout_s or inf))
-        leaves_if_offline = self.packs.client.session.is_closing and not self._audits_all
         probing = asyncio.ensure_future(self._probe_while_silent()) if leaves_if_offline or silence_s < inf else None
         try:
             while running := [task for task in tasks if not task.done()]:
@@ -361,7 +376,10 @@ class Dispatcher:
     def _note_cost(self, slot: _Slot, fuel: int) -> None:
         ticket = _carrier(slot).pack.ticket
         runs = ticket.offer.runs if self._audits_all else 1
-        self._on_cost(slot.sent[0][0].unit, ticket.task, fuel * ticket.offer.fine_price * runs)
+        call, cost = slot.sent[0][0], fuel * ticket.offer.fine_price * runs
+        self._on_cost(call.unit, ticket.task, cost)
+        if call.trace is not None:
+            call.trace.cost += cost
 
 
 def _carrier(slot: _Slot) -> PackCarrier:

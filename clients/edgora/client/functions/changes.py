@@ -15,7 +15,7 @@ from edgora.client.functions.guest import states
 from edgora.client.functions.reducers import needs_taking_apart, reduce_instance, reduce_known
 from edgora.crypto.files import checksum
 
-__all__ = ["ChangeWatch"]
+__all__ = ["ChangeWatch", "WatchedValue"]
 
 _TIME_SHARE, _PER_POLL_S = 0.01, 30e-6
 """The budget for comparisons grows by this share of the time that passes, and by so much with each poll."""
@@ -43,7 +43,7 @@ class ChangeWatch:
         """Watch all that went with a function. Call this before the user's code runs again."""
         for label, read in captured.variables():
             began_s = perf_counter()
-            variable = _Variable(read)
+            variable = WatchedValue(read)
             self._add(label, variable.has_changed, perf_counter() - began_s)
 
     def add_files(self, files: Iterable[LocalFile]) -> None:
@@ -82,7 +82,7 @@ class ChangeWatch:
             return next((label for label, has_changed in skipped if has_changed()), None)
 
 
-class _Variable:
+class WatchedValue:
     """One variable, with a digest of its first value."""
 
     def __init__(self, read: Callable[[], object]) -> None:

@@ -23,7 +23,7 @@ class _ShapedDirection(Direction):
 
     def __init__(self, bits_per_s: float, delay_s: float) -> None:
         super().__init__()
-        self._bits_per_s, self.delay_s = bits_per_s, delay_s
+        self.bits_per_s, self.delay_s = bits_per_s, delay_s
         self._busy_until_s = 0.0
         self.carried = 0
 
@@ -33,7 +33,7 @@ class _ShapedDirection(Direction):
         now_s = asyncio.get_running_loop().time()
         if now_s > self._busy_until_s + _TIMER_SLACK_S:  # a timer that fires late must not lower the rate
             self._busy_until_s = now_s
-        self._busy_until_s += 8 * len(segment) / self._bits_per_s
+        self._busy_until_s += 8 * len(segment) / self.bits_per_s
         await asyncio.sleep(self._busy_until_s - now_s)
         self.carried += len(segment)
         return segment
@@ -69,6 +69,12 @@ class ShapedLink:
             request.url = request.url.copy_with(host="127.0.0.1", port=self._relays[request.url.port or 0].port)
 
         return async_http_client(event_hooks={"request": [reroute]}, timeout=None)
+
+    def tune(self, round_trip_s: float, up_bits_per_s: float, down_bits_per_s: float) -> None:
+        """Change the link from now on. At a rate of 0 it carries nothing."""
+        for direction, rate in (self.up, up_bits_per_s), (self.down, down_bits_per_s):
+            direction.bits_per_s = rate or direction.bits_per_s
+            direction.set_faults(cut=not rate, delay_s=round_trip_s / 2)
 
     async def outage(self, seconds: float) -> None:
         """Carry nothing for so long. Connections stay open, as TCP's do in a tunnel."""

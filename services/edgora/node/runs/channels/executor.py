@@ -271,10 +271,13 @@ class OpenPack(RunControl):
                 self._changed.clear()
                 await self._changed.wait()
                 continue
-            result = await self._timed(run)
+            busy_ms, result = self._busy_ms, await self._timed(run)
             if result.code not in ANSWER_CODES:
                 return result
-            self.sign_answer(transcript.answer_digests[-1], run.record(result), result.log)
+            log = result.log
+            if self._given.is_resident and result.code is ResultCode.OK:  # so that its user can tell link from server
+                log = structs.replace(log, cpu_ms=max(1, self._busy_ms - busy_ms))
+            self.sign_answer(transcript.answer_digests[-1], run.record(result), log)
         return None
 
     async def _timed(self, run: PackRun) -> RunResult:

@@ -1,0 +1,106 @@
+"""The server's side of an offloaded function: a channel that is reopened as needed, within one budget."""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Any
+
+from edgora.client.account.budget import Spending
+from edgora.client.channels.carrier import CallTrace, NotSent
+from edgora.client.channels.dispatch import Dispatcher
+from edgora.client.channels.packs import ClientAccess
+from edgora.client.functions.calls import Outcome
+from edgora.client.keys.trust import Untrusted
+from edgora.client.maps.calls import Call, FunctionWork
+from edgora.wire.errors import EdgoraError
+
+__all__ = ["Remote"]
+
+_log = logging.getLogger("edgora.offload")
+_FIRST_PAUSE_S, _MAX_PAUSE_S = 2.0, 30.0
+
+
+class Remote:
+    """Its coroutines run on one event loop. Any thread may read its attributes."""
+
+    def __init__(self, client: ClientAccess, budget: int | None, notify: Callable[[str, str], None]) -> None:
+        self._client, self._notify = client, notify
+        self.spending = Spending(budget)
+        self.trouble = ""
+        """Why the latest call has failed."""
+        self.retry_at_s = 0.0
+        self._pause_s = _FIRST_PAUSE_S
+        self._channel: Dispatcher | None = None
+        self._lie: Untrusted | None = None
+        self._is_lie_raised = False
+        self._calls: set[asyncio.Task[Any]] = set()
+        self._closing: set[asyncio.Task[None]] = set()
+
+    def is_open_for(self, work: FunctionWork) -> bool:
+        return (channel := self._channel) is not None and channel.work is work and channel.is_ready
+
+    def raise_if_untrusted(self) -> None:
+        failure = self._channel and self._channel.failure
+        if lie := self._lie or (failure if isinstance(failure, Untrusted) else None):
+            self._is_lie_raised = True
+            raise lie
+
+    async def call(self, work: FunctionWork, call: Call, trace: CallTrace) -> Outcome | None:
+        """Return the server's answer, or None if there is none."""
+        if task := asyncio.current_task():
+            self._calls.add(task)
+            task.add_done_callback(self._calls.discard)
+        try:
+            outcome = await self._answer(self._channel_for(work), call, trace)
+        except NotSent:
+            return None
+        except Untrusted as lie:
+            self._lie = lie
+            return None
+        except EdgoraError as error:
+            self.trouble, self.retry_at_s = error.detail, asyncio.get_running_loop().time() + self._pause_s
+            self._pause_s = min(2 * self._pause_s, _MAX_PAUSE_S)
+            self._notify(error.field or "", error.detail)
+            return None
+        self._pause_s = _FIRST_PAUSE_S
+        return outcome
+
+    async def close(self, *, is_interrupted: bool) -> None:
+        """Wait until the answers are certified, unless the client is offline. Raises Untrusted if no call has."""
+        for task in self._calls:
+            task.cancel()
+        await asyncio.gather(*self._calls, return_exceptions=True)
+        self._retire(is_interrupted=is_interrupted and not self._is_lie_raised)
+        await asyncio.gather(*self._closing)
+        if not (is_interrupted or self._is_lie_raised):
+            self.raise_if_untrusted()
+
+    async def _answer(self, channel: Dispatcher, call: Call, trace: CallTrace) -> Outcome:
+        if not channel.is_open:
+            await channel.open(call)
+        (outcome,) = await channel.call(list(channel.work.units(0, call)), trace=trace)
+        if not isinstance(outcome, Outcome):  # it has met a limit
+            raise outcome
+        return outcome
+
+    def _channel_for(self, work: FunctionWork) -> Dispatcher:
+        if self._channel is None or self._channel.work is not work or self._channel.has_failed:
+            self._retire(is_interrupted=False)
+            self._channel = Dispatcher(self._client, work, self.spending.limit, audits_all=work.is_audited)
+            self._channel.packs.spending = self.spending
+        return self._channel
+
+    def _retire(self, *, is_interrupted: bool) -> None:
+        """Close the channel in the background."""
+        channel, self._channel = self._channel, None
+        if channel is not None:
+            self._closing.add(task := asyncio.ensure_future(self._close(channel, is_interrupted=is_interrupted)))
+            task.add_done_callback(self._closing.discard)
+
+    async def _close(self, channel: Dispatcher, *, is_interrupted: bool) -> None:
+        try:
+            await channel.close(is_interrupted=is_interrupted, leaves_if_offline=True)
+        except Untrusted as lie:
+            self._lie = lie
+        except EdgoraError as error:
+            _log.warning("edgora: the last answers of %s were not checked: %s", channel.work.name, error.detail)

@@ -1,0 +1,53 @@
+"""The arguments of `Client.offload`, checked."""
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from importlib import import_module
+from importlib.util import find_spec
+from numbers import Real
+from typing import Any, Literal
+
+from edgora.client.maps.calls import FunctionWork
+from edgora.client.offload.estimates import Forecast
+from edgora.wire.errors import Refused
+from edgora.wire.extras import install_command
+
+__all__ = ["OffloadSettings"]
+
+
+@dataclass(kw_only=True)
+class OffloadSettings:
+    """Raises Refused."""
+
+    function: Callable[..., Any]
+    new_work: Callable[[], FunctionWork]
+    """Captures the function as it is now."""
+    budget: int | None
+    within: float | None
+    given_policy: object
+    compute_w: float | None
+    radio_w: float | None
+    joule_cost: float
+    policy: Callable[[Forecast, float], Literal["here", "edge"]] | None = field(init=False, default=None)
+
+    def __post_init__(self) -> None:
+        for name in ("within", "compute_w", "radio_w", "joule_cost"):
+            value = getattr(self, name)
+            is_number = isinstance(value, Real) and not isinstance(value, bool) and math.isfinite(value)
+            if not (value is None or (is_number and (value > 0 or (value == 0 and name == "joule_cost")))):
+                raise Refused(f"{name} cannot be {value!r:.60}", field=name, fix="give a number above 0")
+        for name in ("compute_w", "radio_w"):
+            if getattr(self, name) is None and (self.compute_w or self.radio_w or self.joule_cost):
+                raise Refused(f"an estimate of energy needs {name}", field=name, fix="state that power in watts")
+        if self.given_policy is not None:
+            if find_spec("numpy") is None:
+                raise Refused("a policy of the city needs numpy", field="policy", fix=install_command("lab"))
+            # By its name, because the client itself works without the city and its libraries.
+            self.policy = import_module("edgora.city.real_device").RealDevice(self).decide
+        elif self.joule_cost:
+            raise Refused("the default policy weighs only time", field="joule_cost", fix='add policy="greedy"')
+
+    @property
+    def tries_server(self) -> bool:
+        return self.given_policy != "here"

@@ -1,0 +1,265 @@
+"""`offload` on real servers in virtual time, with a device whose runs at home take a set time."""
+
+import asyncio
+import functools
+import subprocess
+import sys
+import threading
+from types import SimpleNamespace
+from unittest import mock
+
+import numpy as np
+import pytest
+
+from edgora import AsyncOffloaded, Refused, Untrusted
+from edgora.city.choices import Decision
+from edgora.deploy.simulated.device_link import DeviceLink
+from edgora.deploy.virtual.device_env import DeviceAgent, DeviceEnv
+from edgora.node.runs.channels.executor import OpenPack
+from edgora.wire.market.events import ResultFiled
+from python_runtime import INSTALL_S, python_offered
+from virtual import Virtual
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+HOME_S, FRAME = 2.0, bytes(30_000)
+WEAK_BITS_S = 64e3
+OFFSET = {"by": 0}
+
+
+def size(frame):
+    return len(frame) + OFFSET["by"]
+
+
+@pytest.fixture(scope="module")
+def platform():
+    with python_offered(), Virtual() as running:
+        yield running
+
+
+def on_a_phone(test):
+    """Run a test with a link and a client. The virtual clock does not see a run at home, so that waits `HOME_S`."""
+
+    async def slowly(_, run):
+        await asyncio.sleep(HOME_S)
+        return run()
+
+    async def use(platform, **given):
+        async with platform.simulated.user(wrap=(link := DeviceLink(0.02, 2e7, 2e7))) as edge:
+            await test(SimpleNamespace(link=link, edge=edge, servers=platform.simulated), **given)
+
+    @functools.wraps(test)
+    def run(phone, **given):
+        with mock.patch.object(AsyncOffloaded, "_compute", slowly):
+            phone.run(use(phone, **given))
+
+    return run
+
+
+@pytest.fixture
+def phone(platform):
+    return platform
+
+
+async def until_it_runs(place, fast, *arguments):
+    """Return the first result from that place."""
+    for _ in range(40):
+        result = await fast(*arguments)
+        if fast.decisions[-1].place == place:
+            return result
+    raise AssertionError(fast.decisions)
+
+
+@on_a_phone
+async def test_calls_follow_the_link_and_none_is_late(phone, caplog):
+    async def places(count):
+        assert [await fast(FRAME) for _ in range(count)] == [30_000] * count
+        return {decision.place for decision in list(fast.decisions)[-count:]}
+
+    link = phone.link
+    async with phone.edge.offload(size, within=2 * HOME_S, compute_w=3, radio_w=1) as fast:
+        await until_it_runs("edge", fast, FRAME)
+        last = fast.decisions[-1]
+        assert (last.here_s, last.server) == (pytest.approx(HOME_S, rel=0.2), 0)
+        assert last.cost > 0 < last.edge_s < HOME_S
+        link.up_bits_s, sent = WEAK_BITS_S, link.carried["up"]
+        assert await places(12) == {"here"}
+        assert link.carried["up"] - sent < 6 * len(FRAME)
+        link.up_bits_s = 2e7
+        await until_it_runs("edge", fast, FRAME)
+        link.cut(40, "reset")
+        assert await places(15) == {"here"}
+        in_tunnel, sent = list(fast.decisions)[-15:], link.carried["up"]
+        await asyncio.sleep(40)
+        assert link.carried["up"] - sent < len(FRAME)
+        assert {decision.server for decision in in_tunnel} == {None}
+        assert in_tunnel[-1].estimated_joules == pytest.approx(3 * HOME_S, rel=0.2)
+        await until_it_runs("edge", fast, FRAME)
+    assert max(decision.seconds for decision in fast.decisions) <= 2 * HOME_S
+    assert fast.cost >= sum(decision.cost for decision in fast.decisions)
+    assert caplog.text.count("no node answers") == 1
+
+
+@pytest.mark.parametrize("lack", ["link", "money"])
+@on_a_phone
+async def test_without_a_link_or_money_from_the_start_it_runs_at_home_with_one_notice(phone, caplog, lack):
+    phone.link.cut(1_000 * (lack == "link"), "reset")
+    async with phone.edge.offload(size, max_cost=1 if lack == "money" else None) as fast:
+        assert [await fast(b"ab") for _ in range(12)] == [2] * 12
+    assert (caplog.text.count("size runs at home"), fast.cost) == (1, 0)
+
+
+@on_a_phone
+async def test_a_changed_variable_or_file_is_sent_anew_within_one_budget(phone, monkeypatch, tmp_path):
+    def total(frame):
+        with open("more.txt") as file:
+            return size(frame) + int(file.read())
+
+    monkeypatch.chdir(tmp_path)
+    (path := tmp_path / "more.txt").write_text("10")
+    before = len(phone.servers.events(ResultFiled))
+    async with phone.edge.offload(total, files=["more.txt"], max_cost="0.1 ether") as fast:
+        assert await until_it_runs("edge", fast, b"a") == 11
+        monkeypatch.setitem(OFFSET, "by", 100)
+        assert await fast(b"a") == await until_it_runs("edge", fast, b"a") == 111
+        path.write_text("20")
+        assert await fast(b"a") == await until_it_runs("edge", fast, b"a") == 121
+    filed = [await phone.edge.task(each.offer_id) for each in phone.servers.events(ResultFiled)[before:]]
+    assert fast.cost >= sum(int(task.cost or 0) for task in filed) > 0
+
+
+@pytest.mark.parametrize("what", ["argument", "state"])
+@on_a_phone
+async def test_a_function_that_changes_something_only_now_and_then_stays_at_home_from_then_on(phone, what):
+    def note(items, what):
+        if what:
+            (items if what == "argument" else state).append(1)
+
+    items, state = [], []
+    async with phone.edge.offload(note) as fast:
+        for _ in range(5):
+            await until_it_runs("edge", fast, items, "")
+        await fast(items, what)
+        await fast(items, "")
+        assert items + state == [1]
+        assert "it changes" in fast.decisions[-1].reason
+
+
+@on_a_phone
+async def test_its_own_exception_and_a_servers_lie_are_raised(phone, monkeypatch):
+    def inverse(x):
+        return 1 / x
+
+    def sign_another(pack, earlier, answer, log):
+        sign(pack, earlier, type(answer)(answer.code, answer.fuel + 1, answer.output), log)
+        pack.close()
+
+    fast, sign = phone.edge.offload(inverse), OpenPack.sign_answer
+    await until_it_runs("edge", fast, 2)
+    with pytest.raises(ZeroDivisionError):
+        await fast(0)
+    with monkeypatch.context() as lying:
+        lying.setattr(OpenPack, "sign_answer", sign_another)
+        await until_it_runs("edge", fast, 2)
+    await asyncio.sleep(20)
+    with pytest.raises(Untrusted):
+        await fast(2)
+
+
+def trained_agent():
+    """Fits each action's cost to its features, from random choices in the city."""
+    env, draw, rows, costs = (
+        DeviceEnv("headsets", {"platform": "ideal", "city.seconds": 3}, [1.0]),
+        np.random.default_rng(0),
+        {},
+        {},
+    )
+    (observation, info), is_over = env.reset(seed=0), False
+    while not is_over:
+        rows[info["task"]] = observation[action := draw.integers(len(observation))]
+        observation, _, is_over, _, info = env.step(action)
+        costs.update(info["costs"])
+    seen = np.array([rows[task][[0, 1, 9]] for task in costs])
+    weights = np.linalg.lstsq(seen, np.array(list(costs.values())), rcond=None)[0]
+    return DeviceAgent(lambda view: (view[:, [0, 1, 9]] @ weights).argmin(), [1.0])
+
+
+@pytest.mark.parametrize("make", [trained_agent, lambda: "greedy"], ids=["trained", "greedy"])
+@on_a_phone
+async def test_a_policy_of_the_city_follows_the_link(phone, make):
+    async with phone.edge.offload(size, policy=make()) as fast:
+        await until_it_runs("edge", fast, FRAME)
+        phone.link.up_bits_s = WEAK_BITS_S
+        for _ in range(8):
+            await fast(FRAME)
+        assert [each.place for each in fast.decisions if each.reason.startswith("the policy")][-2:] == ["here"] * 2
+
+
+@on_a_phone
+async def test_a_policy_that_a_real_device_cannot_follow_is_refused_by_name(phone):
+    wrong = {
+        "sets the clock": lambda view: Decision("here", speed=view.speed / 2),
+        "sets the power": lambda _: Decision("edge", power_w=0.1),
+        "sets the bid": lambda _: Decision("edge", bid=1),
+        "share of 0.5": lambda _: ("edge", 0.5),
+        "does not fit": DeviceAgent(lambda view: view.reshape(130).argmin()).decide,
+    }
+    async with phone.edge.offload(size, policy=(policy := SimpleNamespace(decide=lambda _: "edge"))) as fast:
+        for words, policy.decide in wrong.items():
+            with pytest.raises(Refused, match=f"the policy SimpleNamespace .*{words}"):
+                await until_it_runs("edge", fast, FRAME)
+    for field, value in ("policy", "cloud"), ("within", 0), ("compute_w", "2 W"), ("verify", True), ("outputs", ["a"]):
+        with pytest.raises(Refused) as refusal:
+            phone.edge.offload(size, **{field: value})
+        assert refusal.value.field == field
+
+
+@on_a_phone
+async def test_a_stream_skips_to_its_newest_frame(phone):
+    async def camera():
+        for number in range(100):
+            taken.append(number)
+            yield number
+            await asyncio.sleep(0.1)
+
+    taken, handled = [], 0
+    async with phone.edge.offload(abs, policy="here") as fast:
+        async for frame in fast.newest(camera()):
+            assert frame == taken[-1]
+            handled += await fast(1)
+    assert handled == 100 - fast.dropped <= 7
+    assert not phone.link.requests
+
+
+def test_the_blocking_client_offloads_and_skips_frames(platform):
+    def camera():
+        yield 0
+        has_begun.wait()
+        yield from range(1, 10)
+        has_ended.set()
+        raise OSError("unplugged")
+
+    has_begun, has_ended = threading.Event(), threading.Event()
+    with platform.client() as edge, edge.offload(size, policy="edge") as fast:
+        frames = fast.newest(camera())
+        assert next(frames) == 0
+        has_begun.set()
+        has_ended.wait()
+        assert (next(frames), fast.dropped) == (9, 8)
+        with pytest.raises(OSError, match="unplugged"):
+            next(frames)
+        while not any(decision.cost for decision in fast.decisions):
+            assert fast(FRAME) == 30_000
+            platform.sleep(0.5)
+
+
+def test_the_default_policy_needs_no_numpy():
+    program = """
+import sys, httpx2, asyncio, edgora
+sys.modules["numpy"] = None
+async def main():
+    http = httpx2.AsyncClient(transport=httpx2.MockTransport(lambda _: httpx2.Response(503)))
+    async with edgora.AsyncClient("http://node.test", http=http) as edge, edge.offload(abs) as fast:
+        print(await fast(-3))
+asyncio.run(main())
+"""
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "3\n"
