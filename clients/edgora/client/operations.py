@@ -10,7 +10,7 @@ from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Iterat
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, TypeVar, cast
 
 from edgora.client.account import orders
 from edgora.client.account.orders import Order, Quote
@@ -379,7 +379,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
             return work
 
         with fix_shown():
-            if not callable(function):
+            if not callable(cast("object", function)):
                 detail = f"a {type(function).__name__} cannot run at home"
                 raise Refused(detail, field="function", fix="give a function, or use `channel`")
             if self.timeout_s is not None:

@@ -1,5 +1,6 @@
 """Decides where a call of an offloaded function runs, and runs it. Both clients share this, as they do `operations`."""
 
+import asyncio
 import inspect
 import logging
 from abc import ABC, abstractmethod
@@ -137,6 +138,8 @@ class OffloadedBase(ABC):
                 elif self._may_try_server(size, forecast):
                     placement.reason += "; the server is tried too"
                     self._send(version, call, trace, placement)
+                    # The channel's loop gets a turn, or a quick run at home would end before the trial has left.
+                    await self._wait(self._start(asyncio.sleep(0)), _WAKE_S)
             if outcome is None:
                 trace.is_wanted &= placement.place == "here"  # a trial may leave until the run at home has ended
                 placement.place, home_began_s = "here", now_s()

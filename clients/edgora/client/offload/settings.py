@@ -34,8 +34,8 @@ class OffloadSettings:
     def __post_init__(self) -> None:
         for name in ("within", "compute_w", "radio_w", "joule_cost"):
             value = getattr(self, name)
-            is_number = isinstance(value, Real) and not isinstance(value, bool) and math.isfinite(value)
-            if not (value is None or (is_number and (value > 0 or (value == 0 and name == "joule_cost")))):
+            number = float(value) if type(value) is not bool and isinstance(value, Real) else math.nan
+            if not (value is None or 0 < number < math.inf or (number == 0 and name == "joule_cost")):
                 raise Refused(f"{name} cannot be {value!r:.60}", field=name, fix="give a number above 0")
         for name in ("compute_w", "radio_w"):
             if getattr(self, name) is None and (self.compute_w or self.radio_w or self.joule_cost):
