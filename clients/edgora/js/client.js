@@ -229,10 +229,13 @@ class UE {
 
   async close() {
     const ends = [...[...this.#working].map((ticket) => ticket.cancel()), ...[...this.#channels].map((channel) => channel.close())];
+    let lie;
+    for (const end of ends) end.catch((error) => { if (error?.code === "untrusted") lie = error; });
     await bounded({ timeoutMs: CLOSE_MS }, () => Promise.allSettled(ends)).catch(() => {});
     const left = [...this.#working, ...this.#channels].flatMap((each) => each.unfinishedTasks);
     this.session.link.closing.abort(new DOMException("the client is closed", "AbortError"));
     if (left.length) this.report("uncancelled", `these tasks may still run and be paid: ${left.join(", ")}`);
+    if (lie) throw lie;
     return left;
   }
 

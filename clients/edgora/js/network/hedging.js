@@ -35,7 +35,7 @@ export async function race({ link, witnesses, signal }, servers, request, enough
   let started = 0;
   let missing = enough;
   let hedges = 0; // how many extra requests may run because answers are late
-  const countFlowing = () => [...inFlight.keys()].filter((each) => each.isFlowing && each.expected <= HUGE_BYTES).length;
+  const countFlowing = () => [...inFlight.keys()].filter((each) => each.isFlowing && !each.isSlow && each.expected <= HUGE_BYTES).length;
   const end = (/** @type {Transfer} */ transfer, /** @type {Reply | Unreachable | null} */ reply) => {
     answers.set(/** @type {number} */ (inFlight.get(transfer)), reply);
     inFlight.delete(transfer);
@@ -45,7 +45,8 @@ export async function race({ link, witnesses, signal }, servers, request, enough
     const large = [...inFlight.keys()].filter((each) => each.isLargeReply);
     if (large.length <= missing || !large.includes(newest)) return;
     hedges = 0;
-    end(large.find((each) => !each.isFlowing || each.expected > Math.max(HUGE_BYTES, 2 * newest.expected)) ?? newest, null);
+    end(large.find((each) => !each.isFlowing || each.isSlow || each.expected > Math.max(HUGE_BYTES, 2 * newest.expected)) ?? newest, null);
+    if (large.some((each) => each.isSlow)) link.downRate = 0; // if the link itself has slowed, the next copy is left alone
   };
   const endAfterGrace = async () => {
     const tookMs = monotonicMs() - beganMs;

@@ -11,6 +11,9 @@ const LARGE_REPLY_BYTES = 32_000;
 const MAX_ROUND_TRIP_MS = 2_000;
 const MAX_EXTRA_MS = 15_000; // the most that a transfer's size or age adds to its timeout
 const GAP_MS = 500;
+const SLOWDOWN = 4;
+const BULK_PATH = /\/delivery|\/result|\/chunks\/|\/modules\/|\/kernels\//;
+const MAX_STRETCH = 4; // the bytes of any other reply add at most this many timeouts, or a node could drag it out for ever
 
 export class Link {
   upRate = 0;
@@ -100,6 +103,12 @@ export class Transfer {
     return this.replyBeganMs !== null && monotonicMs() - this.movedMs <= (GAP_MS + this.link.delayMs(this.server)) * (this.#sharers + 1);
   }
 
+  /** Whether its reply is far slower than the link was. */
+  get isSlow() {
+    const ms = monotonicMs() - (this.replyBeganMs ?? Infinity) - GAP_MS - this.link.delayMs(this.server);
+    return SLOWDOWN * this.#sharers * this.received < this.link.downRate * ms;
+  }
+
   /** How much longer it may stand still. The more a repeat would waste, the longer that is. */
   get leftMs() {
     const extraMs = Math.min(Math.max(this.size / 1_000, this.movedMs - this.beganMs), MAX_EXTRA_MS);
@@ -131,7 +140,8 @@ export class Transfer {
   receive(count) {
     this.received += count;
     this.expected = Math.max(this.expected, this.received);
-    this.#move(count);
+    const { method, path, timeoutMs } = this.request;
+    if ((method === "GET" && BULK_PATH.test(path)) || this.received <= MAX_STRETCH * timeoutMs * MIN_RATE) this.#move(count);
     this.onProgress();
   }
 
