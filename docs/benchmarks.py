@@ -99,8 +99,10 @@ def calls(found: Any) -> Iterator[str]:
 
 
 def offload(found: Any) -> Iterator[str]:
-    heads = "mean latency in ms | always here | always away | `offload` | over the best choice | late with `within`, %"
-    yield table(heads, columns(found["offload"], "link here_ms away_ms offload_ms ratio late_percent"))
+    heads = (
+        "mean latency in ms | always here | always away | `offload` | over the best choice | with `within` | late, %"
+    )
+    yield table(heads, columns(found["offload"], "link here_ms away_ms offload_ms ratio within_ms late_percent"))
 
 
 def link(found: Any) -> Iterator[str]:

@@ -16,7 +16,7 @@ from edgora.city.choices import Decision
 from edgora.deploy.simulated.device_link import DeviceLink
 from edgora.deploy.virtual.device_env import DeviceAgent, DeviceEnv
 from edgora.node.runs.channels.executor import OpenPack
-from edgora.wire.market.events import ResultFiled
+from edgora.wire.market.events import ResultFiled, TaskOpened
 from python_runtime import INSTALL_S, python_offered
 from virtual import Virtual
 
@@ -165,6 +165,25 @@ async def test_its_own_exception_and_a_servers_lie_are_raised(phone, monkeypatch
         await fast(2)
 
 
+@on_a_phone
+async def test_a_variable_that_changes_with_each_call_opens_few_packs_and_a_late_load_is_no_change(phone, monkeypatch):
+    def loading(frame):
+        nonlocal model
+        model = model or [1]
+        return size(frame) + model[0]
+
+    monkeypatch.setitem(globals(), "HOME_S", 0.05)
+    model, before = None, len(phone.servers.events(TaskOpened))
+    async with phone.edge.offload(loading) as fast:
+        for number in range(20):
+            monkeypatch.setitem(OFFSET, "by", number)
+            assert await fast(b"") == number + 1
+            await asyncio.sleep(2)
+        assert len(phone.servers.events(TaskOpened)) - before <= 4
+        monkeypatch.setitem(globals(), "HOME_S", 2)
+        assert await until_it_runs("edge", fast, b"") == 20
+
+
 def trained_agent():
     """Fits each action's cost to its features, from random choices in the city."""
     env, draw, rows, costs = (
@@ -247,9 +266,12 @@ def test_the_blocking_client_offloads_and_skips_frames(platform):
         assert (next(frames), fast.dropped) == (9, 8)
         with pytest.raises(OSError, match="unplugged"):
             next(frames)
-        while not any(decision.cost for decision in fast.decisions):
-            assert fast(FRAME) == 30_000
-            platform.sleep(0.5)
+        # Its wait for an answer is in real time, which a busy machine could use up.
+        with mock.patch.object(fast, "_patience_s", return_value=60):
+            for _ in range(40):
+                assert fast(FRAME) == 30_000
+                platform.sleep(0.5)
+    assert "edge" in {decision.place for decision in fast.decisions}
 
 
 def test_the_default_policy_needs_no_numpy():

@@ -142,8 +142,8 @@ def _offload(*, quick: bool) -> CommandResult:
     from edgora.deploy.benchmarks.work.offload import bench_offload
 
     rows = bench_offload(progress, quick=quick)
-    cells = [(r.link, r.here_ms, r.away_ms, r.offload_ms, r.ratio, r.late_percent) for r in rows]
-    heads = "link | always here | always away | offload | over the best choice | late with `within`, %"
+    cells = [(r.link, r.here_ms, r.away_ms, r.offload_ms, r.ratio, r.within_ms, r.late_percent) for r in rows]
+    heads = "link | always here | always away | offload | over the best choice | with `within` | late, %"
     return CommandResult({"offload": rows}, build_table("mean latency in ms", heads, cells))
 
 

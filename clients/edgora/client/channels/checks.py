@@ -73,6 +73,11 @@ class Checks:
                 detail = f"auditors have not confirmed the answers of server {server} in task {hex0x(task)}"
                 self._fail(Untrusted(detail, field="result", fix="do not rely on them; they cost nothing"))
 
+    async def wait_for_audits(self) -> None:
+        """Wait until each certified pack stands, or has lost its audit."""
+        if self._watching:
+            await asyncio.wait(self._watching)
+
     async def close(self) -> None:
         for watch in self._watching:
             watch.cancel()

@@ -39,8 +39,8 @@ _HOME_TRIAL_SHARE = 0.02
 """The share of their time that calls on the server give up for trials at home."""
 _HOME_MARGIN, _WAKE_S = 1.2, 0.01
 """With `within`, a run at home gets this much more than the longest of the recent ones."""
-_SERVERS_ERRORS = (ImportError, OSError, MemoryError, Refused)
-"""These may come from what a server lacks. The function's own would be raised again at home."""
+_OPENING_BACKOFF, _MAX_UNUSED_OPENINGS = 4, 6
+"""After each pack that was opened in vain, the next waits four times as long, up to about an hour."""
 
 
 @dataclass(slots=True)
@@ -69,6 +69,8 @@ class _Version(NamedTuple):
 
     work: FunctionWork
     watch: ChangeWatch
+    unset: frozenset[str]
+    """The labels of its variables that were None. To load a model into one is no change of state."""
 
 
 class OffloadedBase(ABC):
@@ -90,7 +92,7 @@ class OffloadedBase(ABC):
         self._under_way: set[CallTrace] = set()
         self._last_trial_s = -_HOPELESS_PAUSE_S
         self._calls_since_trial, self._home_credit_s = 0, 0.0
-        self._is_trial_due = True
+        self._is_trial_due, self._unused_openings = True, 0
         self._open_channels = open_channels
         open_channels.add(self)
 
@@ -143,7 +145,7 @@ class OffloadedBase(ABC):
             if outcome is None:
                 trace.is_wanted &= placement.place == "here"  # a trial may leave until the run at home has ended
                 placement.place, home_began_s = "here", now_s()
-                outcome = await self._compute(partial(self._run_at_home, version, args, kwargs))
+                outcome = await self._compute(partial(self._run_at_home, version if call else None, args, kwargs))
                 if call is not None and outcome.error is None:
                     self._estimates.home_s.add(size, now_s() - home_began_s)
                 _add_energy(placement, self._settings.compute_w, now_s() - home_began_s)
@@ -160,7 +162,8 @@ class OffloadedBase(ABC):
         work, watch = self._settings.new_work(), ChangeWatch()
         watch.add_variables(work.function.captured)
         watch.add_paths(path for _, path in work.function.files)
-        return _Version(work, watch)
+        unset = frozenset(label for label, read in work.function.captured.variables() if read() is None)
+        return _Version(work, watch, unset)
 
     def _encode(self, args: tuple[Any, ...], kwargs: Mapping[str, Any], placement: Placement) -> Call | None:
         """Return the call as a server takes it, or None with the reason in `placement`."""
@@ -177,15 +180,17 @@ class OffloadedBase(ABC):
             self._notify("arguments", error.detail)
             return None
 
-    def _run_at_home(self, version: _Version, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Outcome:
+    def _run_at_home(self, version: _Version | None, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Outcome:
         given = args, kwargs
-        arguments = None if self._stays_home else WatchedValue(lambda: given)
+        arguments = version and WatchedValue(lambda: given)
         try:
             outcome = Outcome(self._settings.function(*args, **kwargs))
         except Exception as error:
             outcome = Outcome(None, error)
-        if arguments and (changed := "its arguments" if arguments.has_changed() else version.watch.catch_up()):
-            self._stay_home(f"it changes {changed}")
+        if arguments and arguments.has_changed():
+            self._stay_home("it changes its arguments")
+        elif version and (changed := version.watch.catch_up()) and changed not in version.unset:
+            self._stay_home(f"{changed} has changed while it ran")
         return outcome
 
     def _stay_home(self, reason: str) -> None:
@@ -222,12 +227,15 @@ class OffloadedBase(ABC):
             return "here", obstacle
         if forecast is None or not self._estimates.home_s.has(size):
             return "here", "its times are not measured yet"
-        if (policy := self._settings.policy) is not None:
-            return policy(forecast, now_s()), "the policy says so"
-        if forecast.home_s <= forecast.away_s:
+        policy = self._settings.policy
+        if policy is not None and policy(forecast, now_s()) == "here":
+            return "here", "the policy says so"
+        if policy is None and forecast.home_s <= forecast.away_s:
             return "here", "it is expected to end first here"
         if forecast.away_s > self._patience_s(forecast):
             return "here", "`within` leaves no time to wait for the server"
+        if policy is not None:
+            return "edge", "the policy says so"
         if self._home_credit_s >= forecast.home_s:
             self._home_credit_s = 0
             return "here", "the time at home is measured again"
@@ -246,6 +254,9 @@ class OffloadedBase(ABC):
         home_s = self._estimates.home_s.usual(size)
         if self._under_way or self._obstacle() or not self._settings.tries_server:
             return False
+        may_open = now_s() - self._last_trial_s >= _OPENING_BACKOFF**self._unused_openings - 1
+        if not (may_open or self._remote.is_open_for(self._version.work)):
+            return False
         least_s = _LEAST_AWAY_S + (forecast.server_s if forecast else 0)
         is_hopeless = self._settings.policy is None and home_s is not None and home_s <= least_s
         has_paused = now_s() - self._last_trial_s >= (_HOPELESS_PAUSE_S if is_hopeless else _TRIAL_PAUSE_S)
@@ -259,7 +270,10 @@ class OffloadedBase(ABC):
             try:
                 outcome = await self._remote.call(version.work, call, trace)
                 self._learn(size_of(call.arguments), trace, outcome, placement)
-                if not was_open and version is self._version and self._remote.retry_at_s < began_s:
+                if was_open:
+                    self._unused_openings = 0
+                elif self._remote.retry_at_s < began_s:
+                    self._unused_openings = min(self._unused_openings + 1, _MAX_UNUSED_OPENINGS)
                     self._is_trial_due |= outcome is None  # only now is there a pack to measure
                     if trace.sent_s is not None:
                         self._estimates.opening_s = now_s() - began_s - trace.server_s
@@ -283,8 +297,6 @@ class OffloadedBase(ABC):
             self._stay_home("it changes its arguments or its state")
         elif isinstance(outcome.value, Opaque):
             self._stay_home("its result comes back only as an Opaque")
-        elif isinstance(outcome.error, _SERVERS_ERRORS):
-            self._notify("server", f"on a server it raises {type(outcome.error).__name__}")
         elif outcome.error is None:
             self._estimates.add_answer(size, trace.output_bytes, server_s, None if trace.was_starting else transfer_s)
             # A slow answer may be an outlier, or may have met a gap, so it is checked at once.
@@ -299,8 +311,6 @@ class OffloadedBase(ABC):
             placement.reason = "the server's answer is late"
         elif (outcome := answer.result()) is None or self._stays_home:
             placement.reason, outcome = self._stays_home or self._remote.trouble, None
-        elif isinstance(outcome.error, _SERVERS_ERRORS):
-            placement.reason, outcome = f"on the server it raised {type(outcome.error).__name__}", None
         return outcome
 
 

@@ -12,12 +12,14 @@ from edgora.client.channels.packs import ClientAccess
 from edgora.client.functions.calls import Outcome
 from edgora.client.keys.trust import Untrusted
 from edgora.client.maps.calls import Call, FunctionWork
-from edgora.wire.errors import EdgoraError
+from edgora.wire.errors import EdgoraError, Refused
 
 __all__ = ["Remote"]
 
 _log = logging.getLogger("edgora.offload")
 _FIRST_PAUSE_S, _MAX_PAUSE_S = 2.0, 30.0
+_SERVERS_ERRORS = (ImportError, OSError, MemoryError, Refused)
+"""These may come from what a server lacks. The function's own would be raised again at home."""
 
 
 class Remote:
@@ -34,7 +36,8 @@ class Remote:
         self._lie: Untrusted | None = None
         self._is_lie_raised = False
         self._calls: set[asyncio.Task[Any]] = set()
-        self._closing: set[asyncio.Task[None]] = set()
+        self._retired: dict[Dispatcher, asyncio.Task[None]] = {}
+        """Earlier channels, each with the task that waits for its last checks."""
 
     def is_open_for(self, work: FunctionWork) -> bool:
         return (channel := self._channel) is not None and channel.work is work and channel.is_ready
@@ -70,10 +73,17 @@ class Remote:
         for task in self._calls:
             task.cancel()
         await asyncio.gather(*self._calls, return_exceptions=True)
-        self._retire(is_interrupted=is_interrupted and not self._is_lie_raised)
-        await asyncio.gather(*self._closing)
-        if not (is_interrupted or self._is_lie_raised):
-            self.raise_if_untrusted()
+        channels, self._channel = [*self._retired, *filter(None, [self._channel])], None
+        for task in self._retired.values():
+            task.cancel()
+        await asyncio.gather(*self._retired.values(), return_exceptions=True)
+        self._retired.clear()
+        is_brief = is_interrupted and not self._is_lie_raised  # the audit of a lie must end, to fine its server
+        await asyncio.gather(*(self._close(channel, is_interrupted=is_brief) for channel in channels))
+        if self._lie is not None and not self._is_lie_raised:
+            if not is_interrupted:
+                self.raise_if_untrusted()
+            _log.warning("edgora: %s; %s", self._lie.detail, self._lie.fix)
 
     async def _answer(self, channel: Dispatcher, call: Call, trace: CallTrace) -> Outcome:
         if not channel.is_open:
@@ -81,26 +91,35 @@ class Remote:
         (outcome,) = await channel.call(list(channel.work.units(0, call)), trace=trace)
         if not isinstance(outcome, Outcome):  # it has met a limit
             raise outcome
+        if isinstance(outcome.error, _SERVERS_ERRORS):
+            raise Refused(f"on a server it raises {type(outcome.error).__name__}", field="function")
         return outcome
 
     def _channel_for(self, work: FunctionWork) -> Dispatcher:
         if self._channel is None or self._channel.work is not work or self._channel.has_failed:
-            self._retire(is_interrupted=False)
+            if self._channel is not None:
+                self._retired[self._channel] = asyncio.ensure_future(self._retire(self._channel))
             self._channel = Dispatcher(self._client, work, self.spending.limit, audits_all=work.is_audited)
             self._channel.packs.spending = self.spending
         return self._channel
 
-    def _retire(self, *, is_interrupted: bool) -> None:
-        """Close the channel in the background."""
-        channel, self._channel = self._channel, None
-        if channel is not None:
-            self._closing.add(task := asyncio.ensure_future(self._close(channel, is_interrupted=is_interrupted)))
-            task.add_done_callback(self._closing.discard)
+    async def _retire(self, channel: Dispatcher) -> None:
+        try:
+            await channel.flush()
+            await channel.checks.wait_for_audits()
+        except EdgoraError as error:
+            self._note_failure(channel, error)
+        await self._close(channel, is_interrupted=False)
+        del self._retired[channel]
 
     async def _close(self, channel: Dispatcher, *, is_interrupted: bool) -> None:
         try:
             await channel.close(is_interrupted=is_interrupted, leaves_if_offline=True)
-        except Untrusted as lie:
-            self._lie = lie
         except EdgoraError as error:
+            self._note_failure(channel, error)
+
+    def _note_failure(self, channel: Dispatcher, error: EdgoraError) -> None:
+        if isinstance(error, Untrusted):
+            self._lie = error
+        else:
             _log.warning("edgora: the last answers of %s were not checked: %s", channel.work.name, error.detail)

@@ -47,6 +47,7 @@ class OffloadRow(msgspec.Struct):
     offload_ms: int
     ratio: float
     """On a steady link, over the better of the two means. On a commute, over the best choice in hindsight."""
+    within_ms: int
     late_percent: float
 
 
@@ -122,6 +123,6 @@ def _row(name: str, films: dict[str, list[_Frame]], within: float, *, is_steady:
 
     best = min(here, away) if is_steady else fmean(best_on(frame.link) for frame in films["offload"])
     late = 100 * fmean(frame.seconds > within for frame in films["within"])
-    return OffloadRow(
-        name, round(1000 * here), round(1000 * away), round(1000 * offload), round(offload / best, 2), round(late, 1)
-    )
+    with_bound = fmean(frame.seconds for frame in films["within"])
+    here_ms, away_ms, offload_ms, within_ms = (round(1000 * mean) for mean in (here, away, offload, with_bound))
+    return OffloadRow(name, here_ms, away_ms, offload_ms, round(offload / best, 2), within_ms, round(late, 1))
