@@ -38,7 +38,7 @@ async def film(urls: Sequence[str], legs: Sequence[Leg]) -> list[tuple[float, Pl
     """Return when each frame was taken, and where it ran."""
     asyncio.get_running_loop().set_default_executor(SlowDevice())
     times: list[float] = []
-    async with commuter(urls, legs) as edge, edge.offload(detect, within=1.0) as detect_fast:
+    async with commuter(urls, legs) as edge, edge.offload(detect, within=2.0) as detect_fast:
         began = time.monotonic()
         while (now := time.monotonic() - began) < sum(leg.seconds for leg in legs):
             times.append(now)

@@ -45,8 +45,8 @@ export async function race({ link, witnesses, signal }, servers, request, enough
     const large = [...inFlight.keys()].filter((each) => each.isLargeReply);
     if (large.length <= missing || !large.includes(newest)) return;
     hedges = 0;
-    end(large.find((each) => !each.isFlowing || each.isSlow || each.expected > Math.max(HUGE_BYTES, 2 * newest.expected)) ?? newest, null);
-    if (large.some((each) => each.isSlow)) link.downRate = 0; // if the link itself has slowed, the next copy is left alone
+    end(large.find((each) => !each.isFlowing || each.expected > Math.max(each.isSlow ? 0 : HUGE_BYTES, 2 * newest.expected)) ?? newest, null);
+    if (large.some((each) => each.isSlow)) link.downRate = 0; // the link itself may have slowed, so ask no further node
   };
   const endAfterGrace = async () => {
     const tookMs = monotonicMs() - beganMs;
