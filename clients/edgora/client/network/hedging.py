@@ -130,7 +130,9 @@ class RaceSchedule:
         return self._race.enough - good
 
     def _start(self, index: int, request: Http) -> int:
-        self.transfers[index] = Transfer(self._link, request, self._now_ms)
+        self.transfers[index] = Transfer(
+            self._link, request, self._now_ms, is_hedged=index < len(self._race.requests) - 1
+        )
         return index
 
     def _end(self, index: int, answer: Reply | Unreachable | None) -> None:

@@ -24,7 +24,7 @@ _MAX_EXTRA_MS = 15_000
 """The most that a transfer's size or age adds to its timeout."""
 _RELIABLE_SAMPLE_MS = 1_000
 _BULK_PATHS = ("/delivery", "/result", "/chunks/")
-"""Their replies may have any size. They are hedged, so a node that drags one out can be compared with another."""
+"""Their replies may have any size. So may that of a hedged GET, which can be compared with another node's."""
 _MAX_STRETCH = 4
 """The bytes of any other reply add at most this many timeouts, or a node could hold the client by never ending it."""
 _STORED_BYTES_PER_MS = 1_000
@@ -95,7 +95,7 @@ class Link:
 class Transfer:
     """One request with its reply. Whoever sends it calls `begin_reply` and `receive`."""
 
-    def __init__(self, link: Link, request: Http, now_ms: int) -> None:
+    def __init__(self, link: Link, request: Http, now_ms: int, *, is_hedged: bool = False) -> None:
         self._link, self.request, self.began_ms = link, request, now_ms
         self.server = request.url.rpartition("/v1/")[0]
         self.size = len(request.body or b"")
@@ -104,7 +104,7 @@ class Transfer:
         self.reply_began_ms: int | None = None
         self.received = self.expected = 0
         self.is_over = self.is_length_guessed = False
-        self._is_bulk = request.method == "GET" and any(part in request.url for part in _BULK_PATHS)
+        self._is_bulk = request.method == "GET" and (is_hedged or any(part in request.url for part in _BULK_PATHS))
         self._sent = 0
         self._is_sent_known = False
         link.transfers.add(self)

@@ -56,6 +56,7 @@ export async function race({ link, witnesses, signal }, servers, request, enough
   };
   const start = async (/** @type {number} */ index) => {
     const transfer = new Transfer(link, servers[index], request);
+    transfer.mayBeLarge = index < servers.length - 1;
     inFlight.set(transfer, index);
     transfer.onProgress = () => dropSecondCopy(transfer);
     endIfStalled(transfer, witnesses);

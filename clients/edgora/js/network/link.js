@@ -77,6 +77,7 @@ export class Transfer {
   /** @type {number | null} */ replyBeganMs = null;
   received = 0;
   expected = 0;
+  mayBeLarge = false; // set by a race that can compare it with another node's reply
   ending = new AbortController();
   onProgress = () => {};
   #sent = 0;
@@ -141,7 +142,7 @@ export class Transfer {
     this.received += count;
     this.expected = Math.max(this.expected, this.received);
     const { method, path, timeoutMs } = this.request;
-    if ((method === "GET" && BULK_PATH.test(path)) || this.received <= MAX_STRETCH * timeoutMs * MIN_RATE) this.#move(count);
+    if ((method === "GET" && (this.mayBeLarge || BULK_PATH.test(path))) || this.received <= MAX_STRETCH * timeoutMs * MIN_RATE) this.#move(count);
     this.onProgress();
   }
 
