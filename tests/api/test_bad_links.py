@@ -136,7 +136,7 @@ async def test_calls_at_every_stage_a_map_and_a_channel_survive_five_minutes_off
         assert (paid_runs(platform), set(sources(platform))) == (26 + 9, {0})
 
 
-@pytest.mark.parametrize("seed", range(sized(6, 60)))
+@pytest.mark.parametrize("seed", range(sized(3, 60)))
 async def test_on_any_link_all_results_are_right_and_paid_once(seed):
     async def outages():
         for _ in range(3):

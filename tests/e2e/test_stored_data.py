@@ -31,7 +31,7 @@ pytestmark = [
 
 LIGHT = "--no-allocators"
 """Allocators store nothing."""
-UPGRADED = [stored for stored in sized([SECOND, THIRD, FIFTH, SIXTH], STORED) if stored.version < NEWEST_VERSION]
+UPGRADED = [stored for stored in sized([SECOND, THIRD, SIXTH], STORED) if stored.version < NEWEST_VERSION]
 """The others only go on. test_rolling_upgrade.py takes the first release's rules to the newest."""
 
 

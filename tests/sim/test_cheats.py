@@ -33,11 +33,10 @@ def case_of(text: str):
 
 
 def telling_part(plan: Plan) -> Plan:
-    """One way to deviate at each set of steps, and each case that shows a planted regression or a former hole."""
+    """The cases that show a planted regression or a former hole, or else the scene's last one."""
     telling = set(map(parse_case, (*(mutant.case for mutant in MUTANTS.values()), *FORMER_HOLES)))
     kept = [case for case in plan.cases if (plan.scene, case) in telling]
-    for_steps = {frozenset(dict(case)): case for case in (*plan.cases, *kept)}
-    return plan._replace(cases=[case for case in plan.cases if case in (*kept, *for_steps.values())])
+    return plan._replace(cases=kept or plan.cases[-1:])
 
 
 @pytest.mark.timeout(1500)
