@@ -23,6 +23,7 @@ test("a kernel and a program answer, and auditors find the same", async () => {
   await Promise.all([edges.close(), copy.close()]);
   await assert.rejects(edges.call(pictures[0]), /closed/);
   await assert.rejects(ue.channel("sobel", { verify: true }), { field: "verify" });
+  await assert.rejects(edges.call(undefined, { timeout: 3 }), { field: "timeout" });
 });
 
 test("the budget is never passed", async () => {

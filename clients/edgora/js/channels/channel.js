@@ -4,7 +4,7 @@ import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
 import { pack as packed } from "../wire/msgpack.js";
 import { RESULT_CODES } from "../wire/structures.js";
 import { newSigner } from "../keys/wallet.js";
-import { bounded } from "../network/waits.js";
+import { bounded, onlyBounds } from "../network/waits.js";
 import { tooDear } from "../account/orders.js";
 import { membersOrAll } from "../account/readers.js";
 import { advertisers, median, rulesOf } from "../account/sellers.js";
@@ -58,8 +58,8 @@ export class Channel {
   }
 
   /** @param {any} [file] @param {Bounds} [bounds] */
-  call(file, bounds = {}) {
-    return bounded(bounds, (signal) => this.#call(file, signal));
+  async call(file, bounds = {}) {
+    return bounded(onlyBounds(bounds), (signal) => this.#call(file, signal));
   }
 
   /** @param {any} file @param {AbortSignal} signal */
@@ -182,8 +182,8 @@ export class Channel {
   }
 
   /** @param {Bounds} [bounds] */
-  close(bounds = {}) {
-    return bounded(bounds, () => this.#close());
+  async close(bounds = {}) {
+    return bounded(onlyBounds(bounds), () => this.#close());
   }
 
   async #close() {

@@ -33,6 +33,13 @@ export async function pause(ms, signal) {
   unsubscribe();
 }
 
+/** Refuse any other option, such as a misspelt timeout. @param {Bounds} bounds */
+export function onlyBounds(bounds) {
+  const field = Object.keys(bounds).find((name) => name !== "timeoutMs" && name !== "signal");
+  if (field) throw refused(`there is no option ${field}`, { field, fix: "there are timeoutMs and signal" });
+  return bounds;
+}
+
 /**
  * Run `work`, but reject at once at the timeout or the abort. `work` hears of that by its signal, and ends in the background.
  * @template T @param {Bounds} bounds @param {(signal: AbortSignal) => Promise<T>} work @returns {Promise<T>}
