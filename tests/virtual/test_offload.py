@@ -241,7 +241,7 @@ async def test_a_stream_skips_to_its_newest_frame(phone):
             await asyncio.sleep(0.1)
 
     taken, handled = [], 0
-    async with phone.edge.offload(abs, policy="here") as fast:
+    async with phone.edge.offload(abs, policy={"model": "here"}) as fast:
         async for frame in fast.newest(camera()):
             assert frame == taken[-1]
             handled += await fast(1)

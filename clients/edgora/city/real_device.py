@@ -6,7 +6,7 @@ from typing import Literal, NoReturn
 
 import numpy as np
 
-from edgora.city.choices import DEVICE_POLICIES, Decision, DeviceView
+from edgora.city.choices import DEVICE_POLICIES, Decision, DeviceView, Here
 from edgora.city.city import Site
 from edgora.city.models import make_model
 from edgora.city.settings import DeviceSettings
@@ -35,6 +35,7 @@ class RealDevice:
             self._policy = given() if isinstance(given, type) else given
         if not callable(getattr(self._policy, "decide", None)):
             self._refuse("has no method decide", "give a policy as in docs/city.md; wrap an agent in DeviceAgent")
+        self.may_offload = type(self._policy) is not Here
         self._numbers, self._rng = count(), np.random.default_rng()
         self._began_s: float | None = None
         if type(self._policy) in DEVICE_POLICIES.built_in.values():  # an own one may learn from what it sees

@@ -185,7 +185,7 @@ class OffloadedBase(ABC):
         arguments = version and WatchedValue(lambda: given)
         try:
             outcome = Outcome(self._settings.function(*args, **kwargs))
-        except Exception as error:
+        except Exception as error:  # the function's own; it is raised once the decision is recorded
             outcome = Outcome(None, error)
         if arguments and arguments.has_changed():
             self._stay_home("it changes its arguments")

@@ -30,6 +30,7 @@ class OffloadSettings:
     radio_w: float | None
     joule_cost: float
     policy: Callable[[Forecast, float], Literal["here", "edge"]] | None = field(init=False, default=None)
+    tries_server: bool = field(init=False, default=True)
 
     def __post_init__(self) -> None:
         for name in ("within", "compute_w", "radio_w", "joule_cost"):
@@ -44,10 +45,7 @@ class OffloadSettings:
             if find_spec("numpy") is None:
                 raise Refused("a policy of the city needs numpy", field="policy", fix=install_command("lab"))
             # By its name, because the client itself works without the city and its libraries.
-            self.policy = import_module("edgora.city.real_device").RealDevice(self).decide
+            device = import_module("edgora.city.real_device").RealDevice(self)
+            self.policy, self.tries_server = device.decide, device.may_offload
         elif self.joule_cost:
             raise Refused("the default policy weighs only time", field="joule_cost", fix='add policy="greedy"')
-
-    @property
-    def tries_server(self) -> bool:
-        return self.given_policy != "here"
