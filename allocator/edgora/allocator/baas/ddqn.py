@@ -23,6 +23,7 @@ during warm-up.
 
 The network sees users and servers in the order of the options `users` and `servers` (`view`), as Q-learning does.
 With `reward=server`, each server's part of Q, V / M + q_m + h_m, has its own target, from that server's reward.
+With `weights=shared`, all servers get their heads from the same weights (`shared_weights`).
 """
 
 from collections.abc import Sequence
@@ -34,7 +35,8 @@ import numpy as np
 
 from edgora.allocator.baas import training
 from edgora.allocator.baas.model import IDLE, LEVELS, Choice, Params, Slots
-from edgora.allocator.baas.policies import FlatPolicy, flat_features, flat_input_size, greedy_heads
+from edgora.allocator.baas.policies import FlatPolicy, greedy_heads, network_heads, network_inputs, network_sizes
+from edgora.allocator.baas.shared_weights import split_gradient
 from edgora.allocator.baas.solvers import epsilon_greedy
 from edgora.allocator.baas.training import Learner, Memory, PaperOptions, Step
 from edgora.allocator.formats.arrays import Count, Discount, Floats, Floats32, Ints, Positive, Share
@@ -64,18 +66,20 @@ class Arguments(PaperOptions, frozen=True):
     """Polyak averaging: the fraction by which the target network moves towards the online network per update."""
     memory: Count = 100_000
     """Capacity of the replay buffer, in transitions."""
+    weights: Literal["flat", "shared"] = "flat"
+    """With `shared`, the servers share the network's weights and each explores by itself, as in Q-learning."""
 
 
-def network(params: Params, hidden: Sequence[int], rng: np.random.Generator) -> Weights:
+def network(params: Params, hidden: Sequence[int], rng: np.random.Generator, *, shared: bool = False) -> Weights:
     """Return random initial weights. The network's outputs are V, then q (U,M), then h (M, levels)."""
-    outputs = 1 + params.U * params.M + params.M * len(LEVELS)
-    return initial_weights(rng, flat_input_size(params), *hidden, outputs)
+    inputs, outputs = network_sizes(params, shared=shared)
+    return initial_weights(rng, inputs, *hidden, outputs)
 
 
 def policy_header(algo: str, params: Params, options: Arguments) -> dict[str, object]:
     """Return the header of the policy file, from which `FlatPolicy` learns how to use the weights."""
     trained_for = {name: getattr(params, name) for name in ("U", "M", "profile", "obs", "idle")}
-    view = {"users": options.users, "servers": options.servers}
+    view = {"users": options.users, "servers": options.servers, "weights": options.weights}
     return {"form": "flat", "algo": algo, "ablation": algo.partition("dqn-")[2], **trained_for, **view}
 
 
@@ -86,7 +90,10 @@ class DeepQ(Learner):
         self._is_double = self.algo.startswith("ddqn")
         self._ablation = self.algo.partition("dqn-")[2]  # "no-alloc", "no-select" or ""
         self.header = policy_header(self.algo, params, options)
-        self._network = TrainableNetwork(network(params, options.hidden, self.rng), options.polyak)
+        self._is_shared = options.weights == "shared"
+        self._network = TrainableNetwork(
+            network(params, options.hidden, self.rng, shared=self._is_shared), options.polyak
+        )
         self._memory = Memory(
             params, min(options.memory, options.slots + options.copies), by_server=options.reward == "server"
         )
@@ -100,7 +107,7 @@ class DeepQ(Learner):
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
         policy = FlatPolicy(self.policy_arrays(), self.header, int(rng.integers(2**63)))
-        return epsilon_greedy(slots, policy.decide(slots), rng, epsilon)
+        return epsilon_greedy(slots, policy.decide(slots), rng, epsilon, by_server=self._is_shared)
 
     def learn(self, step: Step) -> None:
         options = self.options
@@ -113,14 +120,14 @@ class DeepQ(Learner):
             return
         for _ in range(step.updates_due(options.updates_per_slot or (1.0 if options.copies == 1 else 0.1))):
             batch = self._memory.transitions(self.rng, options.batch).seen(options.view)
-            next_features = flat_features(batch.after)
-            target_heads = self._network.target(next_features)
-            selector_heads = self._network(next_features) if self._is_double else target_heads
+            next_features = network_inputs(batch.after, shared=self._is_shared)
+            target_heads = network_heads(self._network.target, next_features)
+            selector_heads = network_heads(self._network, next_features) if self._is_double else target_heads
             assign, level = greedy_heads(selector_heads, batch.after, self._ablation, self.rng)
             next_value = self._q_values(target_heads, *self._chosen_heads(assign, level))
             target = self._scale_rewards(batch.reward) + options.gamma * next_value
-            features = flat_features(batch.slots)
-            heads = self._network(features)
+            features = network_inputs(batch.slots, shared=self._is_shared)
+            heads = network_heads(self._network, features)
             index, weight = self._chosen_heads(batch.assign, np.searchsorted(LEVELS, batch.power))
             predicted = self._q_values(heads, index, weight)
             error = predicted - target
@@ -129,7 +136,10 @@ class DeepQ(Learner):
                 loss_gradient *= predicted * (1.0 - predicted)  # the derivative of the sigmoid
             cells = index + heads.shape[1] * np.arange(len(heads))[:, None]
             head_gradient = np.bincount(cells.ravel(), (loss_gradient * weight).ravel(), heads.size)
-            self._network.adam_step(features, head_gradient.reshape(heads.shape).astype(np.float32), options.rate)
+            gradient = head_gradient.reshape(heads.shape).astype(np.float32)
+            if self._is_shared:
+                gradient = split_gradient(gradient, self.params.M)
+            self._network.adam_step(features.reshape(len(gradient), -1), gradient, options.rate)
             self.log_values(loss=np.square(error))
             self.updates += 1
 

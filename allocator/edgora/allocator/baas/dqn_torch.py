@@ -14,7 +14,8 @@ The best users are then an assignment problem, and each server's best level is a
     ddqn    y = r + gamma Q'(s', argmax_a Q(s', a))
 
 The ablation `no-alloc` requests 60 MHash/s for every server, and `no-select` plays a random matching. The network
-sees users and servers in the order of `options.view`, so its heads belong to places in that order.
+sees users and servers in the order of `options.view`, so its heads belong to places in that order. With
+`weights=shared` it reads one row for each server, and gives that server's heads.
 
 `baas.ddqn` is the same algorithm in numpy, and draws the same random numbers from a seed.
 """
@@ -31,7 +32,7 @@ from torch import nn
 from edgora.allocator.baas.ddqn import Arguments, policy_header
 from edgora.allocator.baas.instance import Batch, Instance, Stream
 from edgora.allocator.baas.model import IDLE, LEVELS, Choice, Params, Slots, read_params, split
-from edgora.allocator.baas.policies import flat_features, flat_input_size, greedy_heads
+from edgora.allocator.baas.policies import greedy_heads, network_inputs, network_sizes
 from edgora.allocator.baas.solvers import epsilon_greedy
 from edgora.allocator.baas.training import Memory, implied_settings
 from edgora.allocator.formats.arrays import Ints, Settings
@@ -65,15 +66,24 @@ class QNetwork(nn.Module):  # type: ignore[misc]  # torch is optional, so its ty
 
     def __init__(self, params: Params, options: Options, rng: np.random.Generator) -> None:
         super().__init__()
-        widths = (flat_input_size(params), *options.hidden)
+        self.inputs, head_count = network_sizes(params, shared=options.weights == "shared")
+        widths = (self.inputs, *options.hidden)
         layers = []
         for inputs, outputs in pairwise(widths):
             layers += [linear(inputs, outputs, rng), nn.ReLU()]
         self.body = nn.Sequential(*layers)
-        self.heads = linear(widths[-1], 1 + params.U * params.M + params.M * len(LEVELS), rng)
+        self.heads = linear(widths[-1], head_count, rng)
 
     def forward(self, states: torch.Tensor) -> torch.Tensor:
-        return self.heads(self.body(states))
+        return join_heads(self.heads(self.body(states)))
+
+
+def join_heads(outputs: torch.Tensor) -> torch.Tensor:
+    """Join the servers' rows of heads (batch, M, 1 + U + 5). A flat network's heads are joined already."""
+    if outputs.dim() == 2:
+        return outputs
+    V, q, h = outputs.tensor_split([1, -len(LEVELS)], dim=2)
+    return torch.cat((V.mean(dim=1), q.transpose(1, 2).flatten(1), h.flatten(1)), dim=1)
 
 
 def read_options(algo: str, settings: Settings) -> tuple[Params, Options]:
@@ -87,7 +97,7 @@ def train(request: Request) -> Trained:
     algo, seed, device = request.algo, request.seed, torch.device(request.device)
     is_double, ablation = algo.startswith("ddqn"), algo.partition("dqn-")[2]
     params, options = read_options(algo, request.settings)
-    U, M = params.U, params.M
+    U, M, is_shared = params.U, params.M, options.weights == "shared"
     copies = min(options.copies, options.slots)
     updates_per_slot = options.updates_per_slot or (1.0 if options.copies == 1 else 0.1)
     schedule = LinearSchedule(options.epsilon, options.epsilon_last, options.epsilon_share * options.slots)
@@ -104,7 +114,7 @@ def train(request: Request) -> Trained:
     warm = np.array([0.0, 0.0, np.inf, -np.inf])  # count, sum, minimum and maximum of the rewards during warm-up
 
     def observe(slots: Slots) -> torch.Tensor:
-        return torch.from_numpy(flat_features(slots)).to(device)
+        return torch.from_numpy(network_inputs(slots, shared=is_shared)).to(device)
 
     def q_value(heads: torch.Tensor, assign: Ints, level: Ints) -> torch.Tensor:
         """Return Q(s, a) (batch, 1), or with `reward=server` each server's part of it (batch, M).
@@ -148,7 +158,7 @@ def train(request: Request) -> Trained:
             heads = q_network(observe(seen.slots)).cpu().numpy()
         assign, level = greedy_heads(heads, slots, ablation, np.random.default_rng(explore_rng.integers(2**63)))
         best = seen.from_places(Choice(assign, np.asarray(LEVELS)[level]))
-        choice = epsilon_greedy(slots, best, explore_rng, epsilon)
+        choice = epsilon_greedy(slots, best, explore_rng, epsilon, by_server=is_shared)
         result = envs.step(choice)
         memory.remember(slots, result, choice.request, envs.next_slots)
         state.log_values(reward=result.reward, epsilon=epsilon)
@@ -188,7 +198,7 @@ def train(request: Request) -> Trained:
             state.updates += 1
 
     if loop.is_complete:
-        loop.finish(policy_arrays(q_network, "net", flat_input_size(params)), policy_header(algo, params, options))
+        loop.finish(policy_arrays(q_network, "net", q_network.inputs), policy_header(algo, params, options))
     return run.trained()
 
 
@@ -202,7 +212,7 @@ class Policy:
     def _build(self, algo: str, settings: Settings) -> QNetwork:
         self._ablation = algo.partition("dqn-")[2]
         self._params, options = read_options(algo, {**implied_settings(algo), **settings})
-        self._view = options.view
+        self._view, self._is_shared = options.view, options.weights == "shared"
         return QNetwork(self._params, options, self._rng)
 
     def propose(self, instance: Instance, budget_s: float) -> dict[str, object]:  # noqa: ARG002  # it answers at once
@@ -211,7 +221,7 @@ class Policy:
         if trained != asked:
             raise Refused(f"was trained for {trained}, not for {asked}", field="policy")
         seen = self._view.see(slots)
-        heads = self._network(torch.from_numpy(flat_features(seen.slots))).numpy()
+        heads = self._network(torch.from_numpy(network_inputs(seen.slots, shared=self._is_shared))).numpy()
         assign, level = greedy_heads(heads, slots, self._ablation, self._rng, idle=self._params.idle)
         choice = seen.from_places(Choice(assign, np.asarray(LEVELS)[level]))
         return {"assign": choice.assign[0], "request": choice.request[0]}

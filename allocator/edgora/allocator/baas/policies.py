@@ -21,7 +21,17 @@ import numpy as np
 from numpy.typing import NDArray
 
 from edgora.allocator.baas.model import IDLE, LEVELS, P_MEAN, Choice, Params, Slots, split
-from edgora.allocator.baas.solvers import Exact, Genetic, Greedy, Random, match_pairs, random_matching, split_power
+from edgora.allocator.baas.shared_weights import join_heads, row_size, server_rows
+from edgora.allocator.baas.solvers import (
+    Constant,
+    Exact,
+    Genetic,
+    Greedy,
+    Random,
+    match_pairs,
+    random_matching,
+    split_power,
+)
 from edgora.allocator.baas.view import View
 from edgora.allocator.formats.arrays import CountOrZero, Floats, Floats32, Ints, NotNegative, Share
 from edgora.allocator.learn.network import Arrays, Perceptron, read
@@ -36,6 +46,7 @@ __all__ = [
     "SOLVERS",
     "STATES",
     "WEIGHTS",
+    "ConstantSolver",
     "ExactSolver",
     "FlatPolicy",
     "GaSolver",
@@ -54,6 +65,9 @@ __all__ = [
     "from_first_format",
     "greedy_heads",
     "load_policy",
+    "network_heads",
+    "network_inputs",
+    "network_sizes",
     "pair_features",
     "require_full_obs",
     "table_choice",
@@ -114,6 +128,22 @@ def flat_features(slots: Slots) -> Floats32:
         if slots.rate is not None:
             parts.append(np.log(slots.rate / 50.0).reshape(slots.copies, -1) / 2.0)
     return np.concatenate(parts, axis=1, dtype=np.float32)
+
+
+def network_sizes(params: Params, *, shared: bool) -> tuple[int, int]:
+    """Return the numbers of inputs and outputs of the paper's Q-network, flat or with shared weights."""
+    heads = params.U + len(LEVELS)
+    return (row_size(params), 1 + heads) if shared else (flat_input_size(params), 1 + params.M * heads)
+
+
+def network_inputs(slots: Slots, *, shared: bool) -> Floats32:
+    """Return what that network reads: a row for each copy, or with shared weights for each copy and server."""
+    return server_rows(flat_features(slots), slots.params) if shared else flat_features(slots)
+
+
+def network_heads(network: Perceptron, inputs: Floats32) -> Floats32:
+    """Return the heads for `network_inputs`, as `greedy_heads` takes them."""
+    return join_heads(network(inputs)) if inputs.ndim == 3 else network(inputs)
 
 
 class LearnedPolicy(Protocol):
@@ -221,7 +251,8 @@ class FlatPolicy:
         self.takes_one_ue = (U, self._trained_for[2]) == (1, "paper")
         """Whether it has the shape of a work round: one UE, and no radio links."""
         self.servers = M
-        if self.network.outputs != 1 + U * M + M * len(LEVELS):
+        self._is_shared = {"flat": False, "shared": True}[header.get("weights", "flat")]
+        if self.network.outputs != 1 + (1 if self._is_shared else M) * (U + len(LEVELS)):
             raise ValueError(f"{self.network.outputs} outputs do not fit U={U} M={M}")
         self._rng = np.random.default_rng(seed)
 
@@ -245,7 +276,7 @@ class FlatPolicy:
             trained = "U={} M={} profile={} obs={}".format(*self._trained_for)
             detail = f"{self.name} was trained for {trained}: a flat network fits no other"
             raise Refused(detail, field="policy", fix="train it with the instance's settings, and set `file`")
-        return self.network(flat_features(slots))
+        return network_heads(self.network, network_inputs(slots, shared=self._is_shared))
 
 
 def greedy_heads(
@@ -362,6 +393,11 @@ class RandomSolver(Solver, frozen=True):
         return Random(seed)
 
 
+class ConstantSolver(Solver, frozen=True):
+    def policy(self, seed: int) -> Policy:  # noqa: ARG002  # it draws nothing
+        return Constant()
+
+
 class GreedySolver(Solver, frozen=True):
     def policy(self, seed: int) -> Policy:  # noqa: ARG002  # it draws nothing
         return Greedy()
@@ -434,6 +470,7 @@ def _learned_solver(algo: str) -> type[Solver]:
 
 SOLVERS: dict[str, type[Solver]] = {
     "random": RandomSolver,
+    "constant": ConstantSolver,
     "greedy": GreedySolver,
     "ga": GaSolver,
     "exact": ExactSolver,

@@ -11,6 +11,7 @@ priced    the same, with a bonus for tasks that finish early
 bound     an upper bound on the reward of a slot, whatever happened in earlier slots
 greedy    the servers choose one after another
 ga        the paper's genetic algorithm
+constant  the same action in every slot: what a learner must beat to have learned anything
 random    the baseline: a policy is rated from 0 (`random`) to 1 (`bound`)
 
 Array shapes use B for copies of the environment, U for UEs and M for servers. P_MIN and P_MAX are the limits of a
@@ -24,10 +25,23 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.optimize import linear_sum_assignment
 
-from edgora.allocator.baas.model import IDLE, LEVELS, P_MAX, P_MIN, Choice, Slots, mining_value, play_slot, worth
+from edgora.allocator.baas.model import (
+    IDLE,
+    LEVELS,
+    P_MAX,
+    P_MEAN,
+    P_MIN,
+    Choice,
+    Slots,
+    mining_value,
+    play_slot,
+    worth,
+)
+from edgora.allocator.baas.view import View
 from edgora.allocator.formats.arrays import Floats, Ints
 
 __all__ = [
+    "Constant",
     "Exact",
     "Genetic",
     "Greedy",
@@ -135,6 +149,15 @@ class Greedy:
         return Choice(assign, np.clip(params.H * Y / Y.sum(axis=1, keepdims=True), P_MIN, P_MAX))
 
 
+class Constant:
+    """Always takes the same action in a learner's sorted view: the k-th server serves the k-th UE, at 60 MHash/s."""
+
+    def decide(self, slots: Slots) -> Choice:
+        places = np.tile(np.arange(slots.params.M), (slots.copies, 1))
+        choice = Choice(np.where(places < slots.params.U, places, IDLE), np.full(places.shape, P_MEAN))
+        return View("sorted", "sorted").see(slots).from_places(choice)
+
+
 class Random:
     """Chooses a uniformly random matching of size min(U, M), and a random hash power level for each server."""
 
@@ -154,9 +177,11 @@ def random_matching(rng: np.random.Generator, copies: int, U: int, M: int) -> In
     return assign
 
 
-def epsilon_greedy(slots: Slots, choice: Choice, rng: np.random.Generator, epsilon: float) -> Choice:
-    """Epsilon-greedy exploration: replace each copy's choice with a random one with probability `epsilon`."""
-    explores = (rng.random(slots.copies) < epsilon)[:, None]
+def epsilon_greedy(
+    slots: Slots, choice: Choice, rng: np.random.Generator, epsilon: float, *, by_server: bool = False
+) -> Choice:
+    """Replace each copy's choice, or with `by_server` each server's, with a random one with probability `epsilon`."""
+    explores = rng.random((slots.copies, slots.params.M if by_server else 1)) < epsilon
     random = Random(int(rng.integers(2**63))).decide(slots)
     return Choice(np.where(explores, random.assign, choice.assign), np.where(explores, random.request, choice.request))
 

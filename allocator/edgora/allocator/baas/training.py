@@ -83,7 +83,7 @@ def implied_settings(algo: str) -> Settings:
         return {"idle": True}
     if algo == "qlearning":
         return {"idle": True, "users": "sorted", "servers": "drawn", "reward": "server", "picks": "fifths"}
-    return {"idle": True, "users": "drawn", "servers": "drawn", "reward": "total"}
+    return {"idle": True, "users": "drawn", "servers": "drawn", "reward": "total", "weights": "flat"}
 
 
 class Step(NamedTuple):

@@ -59,19 +59,18 @@ class _Options(StepOptions, frozen=True):
         return association.associate(model, at.assoc, at.phi, shares, self, rng=rng, over=search.should_stop)
 
     def start(self, model: Model) -> Decision:
-        """Return the start: the greedy association, equal resource shares, and the users' optimal CPU frequencies.
+        """Return the start: the greedy association, with equal resource shares and the users at full speed.
 
         The offloaded share is 1/2, clipped to its range.
         """
         inst = model.instance
         half = float(np.clip(0.5, inst.phi_min, inst.phi_max))
-        decision = model.equal_shares(model.gucaa(), half, cpu_split(model, self.gamma))
-        return replace(decision, fu=model.best_fu)
+        return model.equal_shares(model.gucaa(), half, cpu_split(model, self.gamma))
 
     def placed(self, model: Model, step: AssociationResult, p: Floats) -> Decision:
         """Convert the result of an association step into a decision with equal resource shares."""
         decision = model.equal_shares(step.assoc, 0.0, cpu_split(model, self.gamma))  # phi is replaced next
-        return replace(decision, phi=step.phi, p=p, fu=model.best_fu)
+        return replace(decision, phi=step.phi, p=p)
 
 
 @dataclass(slots=True)
@@ -122,7 +121,7 @@ class _Log:
 
 
 class Aauco(_Options, frozen=True):
-    """Run only the first association step of DAUR, with equal resource shares and full power (dpe.md 3)."""
+    """Run only the first association step of DAUR, with equal resource shares, full power and full speed (dpe.md 3)."""
 
     def solve(self, model: Model, search: Search) -> Found:
         start = self.start(model)
@@ -162,12 +161,12 @@ class Daur(_Options, frozen=True):
             for kind in kinds:
                 if kind == "association":
                     step = self.associate(model, current, current.p, search, rng)
-                    current = self.placed(model, step, current.p)
+                    current = replace(self.placed(model, step, current.p), fu=current.fu)
                     log.record_association(step, outer, current)
                 else:
                     result = fractional.allocate(
                         model,
-                        current,
+                        replace(current, fu=model.best_fu),
                         solver=self.solver,
                         tolerance=self.accuracy,
                         rounds=self.fp_iters,

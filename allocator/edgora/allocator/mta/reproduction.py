@@ -15,13 +15,19 @@ from edgora.allocator import solve
 from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.mta import Instance, draw, nested
 from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines, spread
-from edgora.allocator.reproduce.verdict import grade, is_ahead, judge, lead, listed
+from edgora.allocator.reproduce.verdict import Finding, all_of, assess, exceeds, is_ahead, lead, listed, unless_short
 
-__all__ = ["fig2", "fig3", "fig4"]
+__all__ = ["TRAINED_ITEMS", "fig2", "fig3", "fig4"]
 
+TRAINED_ITEMS = ("fig2", "fig3", "fig4")
+_PAPER_EPISODES = 500
 _SEED_COUNT = 24
-_PARAMETERS: Mapping[str, Settings] = {"Table I": {}, "authors' program": {"rate": 0.9, "discount": 0.01}}
-"""The learner's parameters as the paper prints them, and as the authors' program passes them."""
+_PARAMETERS: Mapping[str, Settings] = {
+    "authors' program": {"rate": 0.9, "discount": 0.01},
+    "Table I": {},
+    "Algorithm 3": {"epsilon": 0.1},
+}
+"""The learner's parameters. The most likely are first: those of the program that drew the paper's figures."""
 
 Method = tuple[str, Settings]
 """A solver and its options."""
@@ -70,15 +76,19 @@ class Panel(NamedTuple):
 def fig2(setting: Setting, note: Note) -> Reproduction:
     """Total reward over the number of servers (a), and of tasks (b)."""
     seeds = setting.seeds(_SEED_COUNT)
+    episodes = setting.steps(_PAPER_EPISODES, full=500, quick=60)
+    methods = _with_episodes(episodes)
     servers = (10, 20) if setting.quick else (5, 10, 20, 40, 60)
     tasks = (50, 100) if setting.quick else (50, 75, 100, 200)
     largest_n = [draw(seed, {"n": servers[-1], "m": 50}) for seed in seeds]
     largest_m = [draw(seed, {"n": 20, "m": tasks[-1]}) for seed in seeds]
-    a = _sweep("servers", servers, lambda n: [nested(inst, int(n), 50) for inst in largest_n], _METHODS, note)
-    b = _sweep("tasks", tasks, lambda m: [nested(inst, 20, int(m)) for inst in largest_m], _METHODS, note)
+    a = _sweep("servers", servers, lambda n: [nested(inst, int(n), 50) for inst in largest_n], methods, note)
+    b = _sweep("tasks", tasks, lambda m: [nested(inst, 20, int(m)) for inst in largest_m], methods, note)
     sizes = [(panel, x) for panel in (a, b) for x in panel.points]
     clear: dict[tuple[str, str], dict[str, int]] = {}  # the points at which the learner is ahead of each baseline
     higher: dict[tuple[str, str], dict[str, int]] = {}  # and those at which its mean is higher
+    findings: dict[str, dict[str, Finding]] = {}
+    wins: dict[tuple[tuple[str, str], str], Finding] = {}
     margins = {}
     printed = []
     for reading, parameters in product(_METHODS, _PARAMETERS):
@@ -87,34 +97,33 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
         for name, paper in _BASELINES.items():
             pairs = [(panel.utilities(reading, learner, x), panel.utilities(reading, name, x)) for panel, x in sizes]
             clear[case][name] = sum(is_ahead(*pair) for pair in pairs)
+            wins[case, name] = unless_short(all_of(exceeds(*pair) for pair in pairs), episodes, _PAPER_EPISODES)
             higher[case][name] = sum(sum(own) > sum(other) for own, other in pairs)
             margins[case, name] = f"{lead(b.utilities(reading, learner, 50), b.utilities(reading, name, 50)).text} %"
             printed.append(Comparison(f"{learner}, against {name}; {reading}", paper, margins[case, name]))
+        findings[f"{parameters}, {reading}"] = {
+            f"it beats {name} at every size": wins[case, name] for name in ("greedy", "random")
+        }
     count = len(sizes)
     program, table = (_CHECKED, "authors' program"), (_CHECKED, "Table I")
-    beats = {name: all(wins[name] == count for wins in clear.values()) for name in _BASELINES}
-    parts = {"greedy": beats["greedy"], "random": beats["random"] and beats["random, best of 500"]}
-    best_cases = [case for case, wins in higher.items() if wins["greedy"] == wins["random"] == count]
-    reason = f"under some reading it does not always beat {listed(name for name in parts if not parts[name])}"
-    if best_cases == [program]:
-        reason = (
-            "it fails with the paper's parameters; with those of the authors' program it earns more on average at every "
-            "size, if all methods check capacity and random allocation draws one plan"
-        )
+    explorer = (_CHECKED, "Algorithm 3")
+    findings["the best of 500 random plans"] = {"it beats random at every size": wins[program, "random, best of 500"]}
     own = b.utilities(_CHECKED, "Q-learning, authors' program", 50)
     short = -lead(own, b.utilities(_CHECKED, "priced", 50)).mean
-    unchecked = max(min(clear[_UNCHECKED, parameters][name] for name in parts) for parameters in _PARAMETERS)
+    unchecked = max(
+        min(clear[_UNCHECKED, parameters][name] for name in ("greedy", "random")) for parameters in _PARAMETERS
+    )
     return _report(
         (a, b),
         title="Total reward by the number of servers and of tasks",
         claim="Q-learning always earns more than greedy and random allocation.",
-        verdict=grade([[holds] for holds in parts.values()], "" if all(parts.values()) else reason),
+        **assess(findings),
         how=f"All methods solve the same {len(seeds)} random instances at each point, with 50 tasks or with 20 servers. "
-        "A learner runs 500 episodes. The table is for 20 servers and 50 tasks. The paper's margins are those of the "
+        f"A learner runs {episodes} episodes. The table is for 20 servers and 50 tasks. The paper's margins are those of the "
         "authors' notebook.",
         paragraph=(
             "Each method assigns tasks to servers, and is valued by what the servers earn from the tasks that fit. The "
-            "paper's Table I and the authors' program give the learner different parameters, so we try both. With the "
+            "paper's Table I, its Algorithm 3 and the authors' program give the learner different parameters, so we try all. With the "
             "program's, and if every method checks the servers' capacity, Q-learning earns "
             f"{margins[program, 'greedy']} against greedy and {margins[program, 'random']} against the paper's single "
             f"random plan, with 20 servers and 50 tasks. Of the {count} points, its mean is above greedy's at "
@@ -122,8 +131,10 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
             f"{higher[program]['random']}, clearly at {clear[program]['random']}. With equal samples, random allocation "
             "keeps the best of 500 plans as the learner does, and the learner is clearly ahead of it at "
             f"{clear[program]['random, best of 500']} points. With Table I it is clearly ahead of greedy at "
-            f"{clear[table]['greedy']} points, and of the random plan at {clear[table]['random']}. If the methods check "
-            "capacity only as far as the paper describes, neither learner is clearly ahead of both at more than "
+            f"{clear[table]['greedy']} points, and of the random plan at {clear[table]['random']}. With Algorithm 3's epsilon "
+            f"it earns {margins[explorer, 'greedy']} against greedy, and {margins[explorer, 'random, best of 500']} against "
+            "the best of 500 random plans. If the methods check "
+            "capacity only as far as the paper describes, no learner is clearly ahead of both at more than "
             f"{unchecked} points. With 20 servers and 50 tasks, the "
             f"learner with the program's parameters earns {short:.0f} % less than our solver `priced`. The paper's curves "
             "are flat, while ours rise with servers and tasks. The authors' program slices its input repeatedly, so "
@@ -136,22 +147,26 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
 def fig3(setting: Setting, note: Note) -> Reproduction:
     """Total reward over prices (a), and over data sizes (b), raised by 0..100 %."""
     seeds = setting.seeds(_SEED_COUNT)
-    scales = (1.0, 2.0) if setting.quick else (1.0, 1.25, 1.5, 1.75, 2.0)
-    methods = {_CHECKED: {name: method for name, method in _METHODS[_CHECKED].items() if name not in _BASELINES}}
+    scales = (1.0, 2.0) if setting.quick else (1.0, 1.5, 2.0)
+    checked = _with_episodes(setting.steps(_PAPER_EPISODES, full=500, quick=60))[_CHECKED]
+    methods = {_CHECKED: {name: method for name, method in checked.items() if name not in _BASELINES}}
     a = _sweep("factor on prices", scales, lambda x: [draw(s, {"price_scale": x}) for s in seeds], methods, note)
     b = _sweep("factor on data sizes", scales, lambda x: [draw(s, {"size_scale": x}) for s in seeds], methods, note)
     learners = [f"Q-learning, {parameters}" for parameters in _PARAMETERS]
     rises = {
-        f"no clear rise with the {panel.label}": all(
-            is_ahead(panel.utilities(_CHECKED, name, 2.0), panel.utilities(_CHECKED, name, 1.0)) for name in learners
-        )
-        for panel in (a, b)
+        parameters: {
+            f"it rises with the {panel.label}": exceeds(
+                panel.utilities(_CHECKED, name, 2.0), panel.utilities(_CHECKED, name, 1.0)
+            )
+            for panel in (a, b)
+        }
+        for parameters, name in zip(_PARAMETERS, learners, strict=True)
     }
     return _report(
         (a, b),
         title="Total reward by prices and by data sizes",
         claim="Higher prices and larger tasks both raise the total reward.",
-        verdict=judge(rises),
+        **assess(rises),
         how=f"Every point scales the same {len(seeds)} random instances of 20 servers and 50 tasks. The paper's factors "
         "are those of the authors' notebook.",
         paragraph=(
@@ -173,6 +188,8 @@ _SWEEPS: Mapping[str, tuple[str, Settings]] = {
     "discount": ("discount", {}),
     "discount, at a learning rate of 0.9": ("discount", {"rate": 0.9}),
     "chance to exploit": ("epsilon", {}),
+    "learning rate, with Algorithm 3's epsilon": ("rate", {"epsilon": 0.1}),
+    "discount, with Algorithm 3's epsilon": ("discount", {"epsilon": 0.1}),
 }
 """The panels of fig4: the swept option, and those that differ from the paper's Table I."""
 
@@ -180,7 +197,7 @@ _SWEEPS: Mapping[str, tuple[str, Settings]] = {
 def fig4(setting: Setting, note: Note) -> Reproduction:
     """Total reward of each episode, over learning rates, discounts and exploit probabilities."""
     seeds = setting.seeds(_SEED_COUNT)
-    episodes = 60 if setting.quick else 500
+    episodes = setting.steps(_PAPER_EPISODES, full=500, quick=60)
     instances = [draw(seed, {"n": 20, "m": 20}) for seed in seeds]
     values = (0.1, 0.5, 0.9)
     rows: Rows = []
@@ -195,20 +212,38 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         for k in range(0, episodes, 5):
             mean = spread([curve[k] for curve in curves])
             rows.append((panel, value, k + 1, mean.mean, mean.half))
-    helps = {panel: all(is_ahead(by[panel, 0.9], by[panel, 0.1]) for by in (late, whole)) for panel in _SWEEPS}
+    helps = {
+        panel: unless_short(
+            all_of(exceeds(by[panel, 0.9], by[panel, 0.1]) for by in (late, whole)), episodes, _PAPER_EPISODES
+        )
+        for panel in _SWEEPS
+    }
     overall = {panel: lead(whole[panel, 0.9], whole[panel, 0.1]) for panel in _SWEEPS}
     gains = {panel: lead(late[panel, 0.9], late[panel, 0.1]) for panel in _SWEEPS}
-    rate, discount, fast_discount, exploit = (f"{gain.mean:+.0f} %" for gain in gains.values())
-    said = ("a small one converges poorly", "larger is better", "larger is better", "not shown")
+    rate, discount, fast_discount, exploit, *_ = (f"{gain.mean:+.0f} %" for gain in gains.values())
+    said = (
+        "a small one converges poorly",
+        "larger is better",
+        "larger is better",
+        "not shown",
+        "a small one converges poorly",
+        "larger is better",
+    )
+    by_rate, by_discount = "a larger learning rate helps", "a larger discount helps"
     return Reproduction(
         title="How the learner's parameters affect its convergence",
         claim="Q-learning converges better with a larger learning rate, and with a larger discount factor.",
-        verdict=judge(
+        **assess(
             {
-                "a larger learning rate does not help": helps["learning rate"],
-                "a larger discount does not clearly raise the reward": all(
-                    helps[panel] for panel in _SWEEPS if "discount" in panel
-                ),
+                "Table I, with the parameters that the figure names": {
+                    by_rate: helps["learning rate"],
+                    by_discount: helps["discount"],
+                },
+                "a learning rate of 0.9": {by_discount: helps["discount, at a learning rate of 0.9"]},
+                "Algorithm 3": {
+                    by_rate: helps["learning rate, with Algorithm 3's epsilon"],
+                    by_discount: helps["discount, with Algorithm 3's epsilon"],
+                },
             }
         ),
         how=f"The paper's learner runs {episodes} episodes on the same {len(seeds)} random instances of 20 servers and 20 "
@@ -221,7 +256,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
             f"rate of 0.01, and by {fast_discount} at a rate of 0.9. For the chance to exploit, that is to take the best "
             f"known action, it changes by {exploit}. The paper also speaks of the speed of convergence. We do not count "
             "episodes until convergence, but take the mean reward over all episodes, which is higher for a learner that "
-            f"gets there sooner. In the same order, it changes by {listed(f'{gain.mean:+.0f}' for gain in overall.values())} %. "
+            f"gets there sooner. In the order of the panels, it changes by {listed(f'{gain.mean:+.0f}' for gain in overall.values())} %. "
             "The authors' program passes these three parameters in the wrong "
             "order, so the curves that the paper labels with the discount vary the chance to exploit."
         ),
@@ -240,6 +275,17 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
 
 
 # ---- sweeps ----------------------------------------------------------------------------------------------------------
+
+
+def _with_episodes(episodes: int) -> dict[str, dict[str, Method]]:
+    """Return the methods by reading, with learners that run so many episodes."""
+    return {
+        reading: {
+            name: (solver, {**options, "episodes": episodes} if name.startswith("Q-learning") else options)
+            for name, (solver, options) in by_name.items()
+        }
+        for reading, by_name in _METHODS.items()
+    }
 
 
 def _sweep(

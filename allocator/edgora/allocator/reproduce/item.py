@@ -71,14 +71,31 @@ class Setting:
     library: str | None = None
     """The library that trains the papers' deep learners: numpy or torch. None means torch if it is installed."""
     device: str = "cpu"
+    seed_count: int | None = None
+    """The number of seeds at each point. None means the item's own number."""
+    length: float | None = None
+    """The length of each training, as a multiple of the paper's. None means the item's own length."""
+
+    def __post_init__(self) -> None:
+        if self.seed_count is not None and self.seed_count < 2:
+            raise Refused(f"seeds is {self.seed_count}, too few for an interval", field="seeds", fix="give 2 or more")
+        if self.length is not None and not 0.01 <= self.length <= 100.0:
+            fix = "give a multiple of the paper's length, within 0.01..100"
+            raise Refused(f"length is {self.length:g}", field="length", fix=fix)
+
+    def steps(self, paper: int, full: int, quick: int) -> int:
+        """Return the length of a training: `length` times the paper's, or else that of a full or a quick run."""
+        if self.length is not None:
+            return round(self.length * paper)
+        return quick if self.quick else full
 
     def deep_library(self) -> Library:
         """Return the library that trains the papers' deep learners, imported. Raises Refused."""
         return choose_library("reproduce", {"library": self.library, "device": self.device}, has_torch_program=True)[0]
 
     def seeds(self, full: int, quick: int = 2) -> range:
-        """Return the instance seeds, counting from 0: `quick` seeds in a quick run, else `full` seeds."""
-        return range(quick if self.quick else full)
+        """Return the instance seeds, counting from 0: `seed_count` of them, or else `quick` or `full`."""
+        return range(self.seed_count or (quick if self.quick else full))
 
 
 class Comparison(msgspec.Struct, frozen=True):
@@ -107,7 +124,11 @@ class Reproduction:
     claim: str = ""
     """What the paper says that this item shows, in one short sentence."""
     verdict: str = ""
-    """Whether we reproduce the claim: "yes", "no" or "in part", and then the reason in a few words."""
+    """Whether we reproduce the claim: "yes", "no", "in part" or "undecided", and then the reason in a few words."""
+    reading: str = ""
+    """The paper's most likely reading, which the verdict is about. Empty if only one was tried."""
+    survives: str = ""
+    """Whether the other readings get the same verdict."""
 
 
 Reproducer = Callable[[Setting, Note], Reproduction]
@@ -131,6 +152,8 @@ class Document(msgspec.Struct, frozen=True, kw_only=True):
     files: Sequence[str] = ()
     claim: str = ""
     verdict: str = ""
+    reading: str = ""
+    survives: str = ""
 
 
 def all_items() -> list[str]:
@@ -170,6 +193,8 @@ def reproduce(item: str, out: Path, setting: Setting, note: Note) -> Document:
         printed=result.printed,
         claim=result.claim,
         verdict=result.verdict,
+        reading=result.reading,
+        survives=result.survives,
         rows=len(result.rows),
         cpu_s=round(cpu_s, 2),
         wall_s=round(wall_s, 2),
@@ -187,6 +212,9 @@ def reproduce_all(
 
     `note` is called in the worker's process.
     """
+    if setting.length is not None and not any(map(_trains, items)):
+        detail = f"length is {setting.length:g}, but nothing trains in {', '.join(items)}"
+        raise Refused(detail, field="length", fix="leave it out")
     make_folder(out)
     documents = {}
     for item, result in workers.run(partial(_reproduce_on_worker, setting, note), items):
@@ -196,6 +224,12 @@ def reproduce_all(
         for name, data in files.items():
             (out / name).write_bytes(data)
     return [documents[item] for item in items]
+
+
+def _trains(item: str) -> bool:
+    """Whether the item trains a learner. A paper's `reproduction` module lists those that do in `TRAINED_ITEMS`."""
+    paper, _, name = item.partition(".")
+    return name in getattr(papers.load_part(paper, "reproduction", "item"), "TRAINED_ITEMS", ())
 
 
 def _reproduce_on_worker(setting: Setting, note: Note, item: str) -> tuple[Document, Mapping[str, bytes]]:

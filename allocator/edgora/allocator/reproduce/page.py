@@ -31,11 +31,12 @@ We reproduce [five papers](papers.md):
   energy against latency.
 - **tcr**: users offload work for the best trust-cost ratio (TCR). Its algorithm is DASHF, with the same baselines as dpe.
 
-The table says what each figure claims, and whether we reproduce it. "Yes" means that all parts of a claim hold, "in part" that some do,
-and "no" that none does. A part holds only if it holds under every reading of the paper that we try, so "no" need not mean that the paper is wrong.
+A verdict is about the paper's most likely reading, which each section names. "Yes" means that all parts of a claim hold, "in part" that some
+hold and some fail, and "no" that some fail and none holds. "Undecided" means that none fails, but that we have too few seeds, or that a learner is
+behind after less training than the paper's.
 
-| figure | the paper's claim | do we reproduce it? |
-|---|---|---|
+| figure | the paper's claim | do we reproduce it? | does that survive other readings? |
+|---|---|---|---|
 {index}
 
 An algorithm and its baselines get the same inputs, and the same choice wherever the paper is silent. Each section says which readings
@@ -50,6 +51,7 @@ such a platform does, not what the paper's network would. Their times are wall t
 ```sh
 edgora reproduce tcr.fig6 --out DIR            # measures one figure; name a paper, or all, for more
 edgora reproduce tcr.fig6 --out DIR --quick    # takes seconds, with too few seeds for a verdict
+edgora reproduce privacy.fig5 --out DIR --seeds 20 --length 1   # more seeds, and trainings as long as the paper's
 edgora reproduce tcr.fig6 --out DIR --live     # measures it on real tasks
 python -m edgora.allocator.reproduce.page      # writes this page from {results}
 ```
@@ -70,7 +72,7 @@ def page(results: Path) -> str:
         live = msgspec.json.decode(live_path.read_bytes(), type=LiveFigure) if live_path.exists() else None
         # A result of an earlier release has neither claim nor verdict.
         cells = (f"[{item}](#{_anchor(result)})", result.claim or result.title, result.verdict or "not judged")
-        index.append(f"| {' | '.join(cells)} |")
+        index.append(f"| {' | '.join(cells)} | {result.survives or 'we tried no other'} |")
         sections.append(_section(result, live))
     if missing:
         sections.append(f"Not among the committed results: {', '.join(missing)}.\n")
@@ -93,6 +95,7 @@ def _section(document: Document, live: LiveFigure | None) -> str:
         f"## {_heading(document)}",
         "",
         *([f"**Claim:** {document.claim} **Reproduced:** {document.verdict}.", ""] if document.claim else []),
+        *([f"**Most likely reading:** {document.reading}.", ""] if document.reading else []),
         f"![{document.title}]({stem}.png)",
         "",
         document.paragraph,

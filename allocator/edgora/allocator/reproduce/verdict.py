@@ -1,12 +1,91 @@
 """Turns measurements into a verdict on a paper's claim, by the same rule for every paper."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from typing import TypedDict
 
 import numpy as np
 
 from edgora.allocator.reproduce.item import Spread, spread
 
-__all__ = ["grade", "is_ahead", "judge", "large_matrix_growth", "lead", "listed"]
+__all__ = [
+    "Assessment",
+    "Finding",
+    "all_of",
+    "assess",
+    "exceeds",
+    "grade",
+    "is_ahead",
+    "judge",
+    "large_matrix_growth",
+    "lead",
+    "listed",
+    "unless_short",
+]
+
+Finding = bool | None
+"""Whether a statement holds. None means that the run cannot tell."""
+
+_TIE = 0.001
+"""A lead that is surely below this share of the rival's value, and may be none, is a tie."""
+
+
+class Assessment(TypedDict):
+    """The fields of a `Reproduction` that judge its claim."""
+
+    verdict: str
+    reading: str
+    survives: str
+
+
+def exceeds(values: Sequence[float], others: Sequence[float]) -> Finding:
+    """Whether `values` exceed `others`, by the 95 % interval of their differences, paired by seed."""
+    if len(values) < 2:
+        return None
+    gap = spread(np.subtract(values, others).tolist())
+    level = abs(float(np.mean(others)))
+    if gap.mean - gap.half > 1e-9 * level:  # equal sums differ by rounding
+        return True
+    return False if gap.mean + gap.half <= _TIE * level else None
+
+
+def all_of(findings: Iterable[Finding]) -> Finding:
+    """Whether all statements hold. One that fails decides, whatever is open."""
+    found = set(findings)
+    return False if False in found else None if None in found else True
+
+
+def unless_short(finding: Finding, trained: int, paper: int) -> Finding:
+    """Leave a learner's failure open if it has trained less than the paper's did."""
+    return None if not finding and trained < paper else finding
+
+
+def assess(readings: Mapping[str, Mapping[str, Finding]]) -> Assessment:
+    """Judge a claim under the first reading, the paper's most likely one, and say whether the others agree.
+
+    A reading maps each part of the claim, such as "DAUR is first", to its finding. A later reading need only have the
+    parts that it affects.
+    """
+    (reading, parts), *others = readings.items()
+    word = _word(parts)
+    failed = [part for part, holds in parts.items() if holds is not None and not holds]
+    unknown = [part for part, holds in parts.items() if holds is None]
+    reasons = [f"we do not find that {', or that '.join(failed)}"] if failed else []
+    reasons += [f"our budget cannot tell whether {', or whether '.join(unknown)}"] if unknown else []
+    differing: dict[str, list[str]] = {}
+    for name, changes in others:
+        if (other := _word({**parts, **changes})) != word:
+            differing.setdefault(other, []).append(f"*{name}*")
+    survives = "; ".join(f'it is "{other}" under {listed(names)}' for other, names in differing.items())
+    if others and not differing:
+        survives = "it is the same under " + (f"*{others[0][0]}*" if len(others) == 1 else f"the {len(others)} others")
+    return Assessment(verdict=f"{word}: {'; '.join(reasons)}" if reasons else word, reading=reading, survives=survives)
+
+
+def _word(parts: Mapping[str, Finding]) -> str:
+    whole = all_of(parts.values())
+    if whole is None:
+        return "undecided"
+    return "yes" if whole else "in part" if any(parts.values()) else "no"
 
 
 def lead(values: Sequence[float], others: Sequence[float], digits: str = ".1f") -> Spread:
@@ -24,7 +103,7 @@ def is_ahead(values: Sequence[float], others: Sequence[float]) -> bool:
 def grade(parts: Iterable[Iterable[bool]], reason: str = "") -> str:
     """Return "yes" if every part of a claim holds, "no" if none does, and otherwise "in part". Append the reason.
 
-    Each part is given by its outcome under every reading, and holds only if all of these do.
+    Each part is given by its checks, and holds if all pass. For noisy measurements or several readings, use `assess`.
     """
     holds = [all(readings) for readings in parts]
     word = "yes" if all(holds) else "in part" if any(holds) else "no"
@@ -34,7 +113,7 @@ def grade(parts: Iterable[Iterable[bool]], reason: str = "") -> str:
 def judge(parts: Mapping[str, bool]) -> str:
     """Like `grade`, with the parts that fail as the reason.
 
-    Each key says what it means that its part fails, such as "DAUR is not first". Its value covers all readings.
+    Each key says what it means that its part fails, such as "DAUR is not first".
     """
     return grade(([holds] for holds in parts.values()), "; ".join(text for text, holds in parts.items() if not holds))
 

@@ -52,6 +52,13 @@ def reproduce(
     *,
     library: LibraryName = None,
     device: Device = None,
+    seeds: Annotated[
+        int | None, typer.Option("--seeds", metavar="N", help="Number of seeds at each point. Default: as published.")
+    ] = None,
+    length: Annotated[
+        float | None,
+        typer.Option("--length", metavar="X", help="Train for X times the paper's length. Default: as published."),
+    ] = None,
 ) -> CommandResult:
     """Reproduce a table or figure of a paper.
 
@@ -65,8 +72,10 @@ def reproduce(
     if live:
         if on != "here":
             raise Refused(f"--on is {on}, and --live runs on this machine", field="on", fix="leave out --on or --live")
-        return _reproduce_live(names, out, Setting(quick=quick))
-    setting = Setting(quick=quick, library=library, device=device or "cpu")
+        if length is not None:
+            raise Refused(f"--length is {length:g}, and --live trains nothing", field="length", fix="leave it out")
+        return _reproduce_live(names, out, Setting(quick=quick, seed_count=seeds))
+    setting = Setting(quick=quick, library=library, device=device or "cpu", seed_count=seeds, length=length)
     if (library or device) and on == "here":
         setting.deep_library()  # refuses now, not minutes later at the first item that trains
     with open_workers(on) as pool:
@@ -74,6 +83,13 @@ def reproduce(
     parts: list[str | Table] = []
     for document in documents:
         parts += ["", f"{document.item}: {document.title} ({document.cpu_s:g} s CPU)", document.how, document.paragraph]
+        judged = {
+            "claim": document.claim,
+            "most likely reading": document.reading,
+            "reproduced": document.verdict,
+            "other readings": document.survives,
+        }
+        parts += [f"{name}: {text}" for name, text in judged.items() if text]
         if document.printed:  # the numbers printed in the paper, each next to ours
             figures = [(figure.what, figure.paper, figure.ours) for figure in document.printed]
             parts.append(build_table("printed figures", " | the paper | here", figures))

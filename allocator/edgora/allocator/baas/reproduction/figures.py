@@ -1,7 +1,7 @@
 """Reproduces the figures and tables of the BaaS paper by the method of baas.md 10, which `trial` implements.
 
 The paper's utility curves have no numbers, so we compare their trends and their order. `random` and `exact`, each
-slot's optimum, show the range in which a scheme can lie.
+slot's optimum, show the range in which a scheme can lie. `constant` shows what it earns without learning.
 
 Symbols: U (or N) users, M servers, work per Mbit xi, block size b. A slot is a step of time. A `Comparison` holds a
 quantity, the paper's value, and ours.
@@ -15,9 +15,18 @@ import numpy as np
 from matplotlib.figure import Figure
 
 from edgora.allocator.baas.model import Params, read_params
-from edgora.allocator.baas.reproduction.trial import COPIES, READINGS, SMALL_GA, Outcome, Protocol, difference, sign
+from edgora.allocator.baas.reproduction.trial import (
+    COPIES,
+    PAPER_STEPS,
+    READINGS,
+    SMALL_GA,
+    Outcome,
+    Protocol,
+    difference,
+    sign,
+)
 from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Setting, Spread, plot_lines, spread
-from edgora.allocator.reproduce.verdict import grade
+from edgora.allocator.reproduce.verdict import Finding, all_of, assess, exceeds, grade, unless_short
 from edgora.contracts import gas_table
 from edgora.gas.paper_trading import measure_paper_trading
 
@@ -27,7 +36,7 @@ PAPER_NAMES = {"ga": "GA", "qlearning": "Q-learning", "dqn": "DQN", "ddqn": "dou
 """Maps the solver name of each of the paper's schemes to its name in the paper."""
 _LEARNERS = {scheme: name for scheme, name in PAPER_NAMES.items() if scheme != "ga"}
 _RIVALS = {"dqn": "DQN", "qlearning": "Q-learning", "ga": "the genetic algorithm"}
-_ALL_SCHEMES = ("random", *PAPER_NAMES, "exact")
+_ALL_SCHEMES = ("random", "constant", *PAPER_NAMES, "exact")
 _LEVELS = {1: "higher than", 0: "level with", -1: "lower than"}
 _SPEEDS = {1: "sooner than", 0: "as soon as", -1: "later than"}
 _LATENCIES = {1: "above that of", 0: "level with that of", -1: "below that of"}
@@ -87,6 +96,18 @@ class _Sweep:
         own = self.values("ddqn", column, *points)
         return {name: difference(own, self.values(rival, column, *points)) for rival, name in rivals.items()}
 
+    def rises(self, column: str, first: float, last: float) -> Finding:
+        """Whether double DQN's value rises from one point to another."""
+        return exceeds(self.values("ddqn", column, last), self.values("ddqn", column, first))
+
+    def beats(self, rivals: Iterable[str], column: str = "utility", *points: float) -> Finding:
+        """Whether double DQN has more utility than each rival, or less of another column."""
+        own = self.values("ddqn", column, *points)
+        others = [self.values(rival, column, *points) for rival in rivals]
+        found = all_of(exceeds(own, other) if column == "utility" else exceeds(other, own) for other in others)
+        # More training makes no scheme quicker.
+        return found if column == "cpu_s" else unless_short(found, self.protocol.steps, PAPER_STEPS)
+
     def plot(self, xlabel: str, ylabel: str, **panels: str) -> Any:
         """Plot one panel for each keyword, which maps a column to the panel's title."""
         points: Points = []
@@ -112,39 +133,21 @@ def _wins(leads: Iterable[Spread]) -> list[bool]:
     return [sign(lead) > 0 for lead in leads]
 
 
-def _extent(wins: Sequence[bool], always: str, mostly_not: str, never: str) -> str:
-    """Choose the phrase that says how many comparisons were won."""
-    if all(wins):
-        return always
-    if 2 * sum(wins) >= len(wins):
-        return f"{always} in only some comparisons"
-    return mostly_not if any(wins) else never
-
-
-def _earnings(leads: Mapping[str, Spread]) -> str:
-    """Say whether double DQN earns the most in a sweep."""
-    return (
-        "double DQN earns the most"
-        if all(_wins(leads.values()))
-        else "double DQN does not earn the most in our short training"
-    )
-
-
 def _listed(words: Sequence[str]) -> str:
     return " and ".join(filter(None, (", ".join(words[:-1]), words[-1])))
 
 
 def _lead_rows(leads: Mapping[str, Spread], what: str, paper: str = "above 0") -> list[Comparison]:
-    return [Comparison(f"{what}: double DQN minus {name}", paper, lead.text) for name, lead in leads.items()]
+    return [
+        Comparison(
+            f"{what}: double DQN minus {name}", "not tried" if name == _WITH_CONSTANT["constant"] else paper, lead.text
+        )
+        for name, lead in leads.items()
+    ]
 
 
 def _trend(change: Spread) -> str:
     return _TRENDS[sign(change)]
-
-
-def _rise(plain: Spread, other: Spread, condition: str) -> str:
-    """Say how a value changes under two readings. `condition` names the second."""
-    return f"rises only {condition}" if sign(plain) <= 0 < sign(other) else _trend(min(plain, other, key=sign))
 
 
 def _final_utility(outcome: Outcome) -> float:
@@ -172,14 +175,10 @@ _READING_PHRASES = {
     "sorted": "With the users sorted by demand",
     "as they come": "With the users as they come",
     "reward by server": "With sorted users and a reward for each server",
+    "shared weights": "With sorted users and networks whose weights the servers share, as they share the table",
 }
-_READING_CONDITIONS = {
-    "sorted": "users are sorted",
-    "as they come": "users are unsorted",
-    "reward by server": "each server has its own reward",
-}
-_SMALL_SCORE = 0.025
-"""Scores that differ by less are called about level. This chooses words, and no verdict."""
+_LIKELIEST = "one flat network, users sorted by demand, the slot's utility as the reward"
+_WITH_CONSTANT = {**_RIVALS, "constant": "the constant policy"}
 _SWEEP_LIMITS = (
     "The learners see the users sorted by demand; we try no other reading of that here. The genetic algorithm evaluates "
     "3,050 actions in each slot, where a learner tries one."
@@ -193,8 +192,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     floor = float(np.mean([outcome.utility for outcome in protocol.outcomes("random", _paper())]))
     rows, printed, sentences = [], [], []
     rivals = ("dqn", "qlearning")
-    sooner: list[bool] = []
-    higher: list[bool] = []
+    findings: dict[str, dict[str, Finding]] = {}
     for reading, schemes in _long_outcomes(protocol, "fig4", note).items():
         steps, ends = {}, {}
         for scheme, outcomes in schemes.items():
@@ -209,19 +207,20 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
             )
         speed = {_LEARNERS[rival]: difference(steps[rival], steps["ddqn"]) for rival in rivals}
         level = {_LEARNERS[rival]: difference(ends["ddqn"], ends[rival]) for rival in rivals}
-        sooner += [sign(lead) > 0 for lead in speed.values()]
-        higher += [sign(lead) > 0 for lead in level.values()]
+        parts = {
+            "it converges sooner than both": all_of(exceeds(steps[rival], steps["ddqn"]) for rival in rivals),
+            "it ends higher than both": all_of(exceeds(ends["ddqn"], ends[rival]) for rival in rivals),
+        }
+        findings[reading if findings else _LIKELIEST] = {
+            part: unless_short(holds, protocol.steps, PAPER_STEPS) for part, holds in parts.items()
+        }
         sentences.append(
             f"{_READING_PHRASES[reading]}, double DQN converges {_standing(speed, _SPEEDS)}. It ends {_standing(level)}."
         )
     return Reproduction(
         title="Convergence: utility over the steps of training",
         claim="Double DQN converges sooner than DQN and Q-learning, and ends higher.",
-        verdict=grade(
-            [sooner, higher],
-            f"with our encoding of actions, double DQN {_extent(sooner, 'converges sooner', 'mostly converges no sooner', 'converges no sooner')}, "
-            f"and {_extent(higher, 'ends higher', 'mostly ends no higher', 'ends no higher')}",
-        ),
+        **assess(findings),
         how=f"20 users and 10 servers. {protocol.describe(_LEARNERS)} {protocol.method()}",
         columns=("reading", "scheme", "step", "utility", "half_width_95"),
         rows=rows,
@@ -241,30 +240,38 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
 def training(setting: Setting, note: Note) -> Reproduction:
     """The order of the schemes after as much training as the paper's: 100,000 samples."""
     protocol = Protocol.of(setting, long=True)
-    genetic = {scheme: protocol.outcomes(scheme, _paper()) for scheme in ("ga", SMALL_GA)}
+    untrained = {scheme: protocol.outcomes(scheme, _paper()) for scheme in ("ga", SMALL_GA, "constant")}
     rows, printed, sentences = [], [], []
     leads: dict[str, dict[str, Spread]] = {}
+    findings: dict[str, dict[str, Finding]] = {}
     for reading, learners in _long_outcomes(protocol, "training", note).items():
-        scores = {scheme: [outcome.score for outcome in each] for scheme, each in (learners | genetic).items()}
+        scores = {scheme: [outcome.score for outcome in each] for scheme, each in (learners | untrained).items()}
         rows += [(reading, scheme, seed, score) for scheme, each in scores.items() for seed, score in enumerate(each)]
-        leads[reading] = {name: difference(scores["ddqn"], scores[rival], 3) for rival, name in _RIVALS.items()}
+        leads[reading] = {name: difference(scores["ddqn"], scores[rival], 3) for rival, name in _WITH_CONSTANT.items()}
+        beats = {
+            rival: unless_short(exceeds(scores["ddqn"], scores[rival]), protocol.steps, PAPER_STEPS) for rival in scores
+        }
+        findings[reading if findings else _LIKELIEST] = {
+            f"it beats {name}": beats[rival] for rival, name in _RIVALS.items()
+        }
+        findings.setdefault("a small genetic algorithm", {f"it beats {_RIVALS['ga']}": beats[SMALL_GA]})
         printed += _lead_rows(leads[reading], f"score, {reading}")
         own, table = (np.mean(scores[scheme]) for scheme in ("ddqn", "qlearning"))
         sentences.append(
             f"{_READING_PHRASES[reading]}, double DQN scores {own:.2f} and Q-learning {table:.2f}. "
             f"Double DQN is then {_standing(leads[reading])}."
         )
-    wins = {name: _wins(each[name] for each in leads.values()) for name in _RIVALS.values()}
     widest = max(abs(each["DQN"].mean) for each in leads.values())
-    large, small = (spread([outcome.score for outcome in each]).text for each in genetic.values())
+    large, small, constant = (spread([outcome.score for outcome in each]).text for each in untrained.values())
     return Reproduction(
-        title="The order of the schemes after the paper's 100,000 samples",
+        title=f"The order of the schemes after {protocol.steps * COPIES:,} samples",
         claim="Double DQN earns more than DQN, Q-learning and a genetic algorithm.",
-        verdict=grade(wins.values(), f"with our encoding of actions, it {_training_reason(wins, widest)}"),
+        **assess(findings),
         how=f"20 users and 10 servers. {protocol.describe(_LEARNERS)}",
         columns=("reading", "scheme", "seed", "score"),
         rows=rows,
-        paragraph=f"A score of 0 is random play, and no policy can exceed 1. {' '.join(sentences)} "
+        paragraph=f"A score of 0 is random play, and no policy can exceed 1. A constant policy, which always "
+        f"serves the first ten of the sorted users at 60 MHash/s each, scores {constant}. {' '.join(sentences)} "
         f"The two networks never differ by more than {widest:.2f}. The genetic algorithm "
         f"scores {large} when it may evaluate the true utility of 3,050 actions in each slot, and {small} with 20 "
         f"(`{SMALL_GA}`). The paper gives no budget for it. Nor does it say how its network and its table encode an "
@@ -272,19 +279,6 @@ def training(setting: Setting, note: Note) -> Reproduction:
         figure=_plot_scores(rows),
         printed=printed,
     )
-
-
-def _training_reason(wins: Mapping[str, Sequence[bool]], widest: float) -> str:
-    """Say whom double DQN beats. `wins` has its outcome under each reading, and `widest` its largest gap to DQN."""
-    phrases = {}
-    for name, won in wins.items():
-        rival = "a genetic algorithm with our large budget" if name == _RIVALS["ga"] else name
-        only = [_READING_CONDITIONS[reading] for reading, is_won in zip(READINGS, won, strict=True) if is_won]
-        condition = "" if all(won) else f" only if {' or '.join(only)}"
-        phrases[name] = f"beats {rival}{condition}" if only else f"does not beat {rival}"
-    if widest < _SMALL_SCORE and not all(wins["DQN"]):
-        phrases["DQN"] = f"is within {widest:.2f} of DQN"
-    return _listed(list(phrases.values()))
 
 
 def _plot_scores(rows: Sequence[tuple[str, str, int, float]]) -> Figure:
@@ -312,13 +306,19 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     sweep = _users_sweep("fig5", (5, 10, 30) if setting.quick else (5, 10, 20, 30), setting, note)
     few, many = sweep.change("utility", 5, 10), sweep.change("utility", 10, 30)
     all_pay = sweep.change("utility_if_all_pay", 5, 30)
-    leads = sweep.leads(_RIVALS, "utility", 30)
+    leads = sweep.leads(_WITH_CONSTANT, "utility", 30)
     return Reproduction(
         title="Utility over the number of users",
         claim="Utility rises with the number of users, and double DQN earns the most.",
-        verdict=grade(
-            [_wins([few]), _wins([many, sweep.change("utility_if_all_pay", 10, 30)]), _wins(leads.values())],
-            f"utility {_trend(few)} up to 10 users and {_trend(many)} from there on; {_earnings(leads)}",
+        **assess(
+            {
+                reading: {
+                    "utility rises up to 10 users": sweep.rises(column, 5, 10),
+                    "it rises from there on": sweep.rises(column, 10, 30),
+                    "double DQN earns the most": sweep.beats(_RIVALS, "utility", 30),
+                }
+                for column, reading in _PAYERS.items()
+            }
         ),
         how=f"10 servers. {_SWEEP_LIMITS} {sweep.protocol.describe(_LEARNERS)}",
         columns=SchemeResult._fields,
@@ -328,7 +328,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         f"task. From 10 to 30 users it {_trend(many)}, as the servers can pick smaller tasks. The paper's equation 11 "
         f"can also mean that all users pay, served or not. That changes nothing up to 10 users, and over the whole "
         f"range utility then {_trend(all_pay)}. At 30 "
-        f"users, double DQN is {_standing(leads)}. These trainings are short; `baas.training` has the paper's length.",
+        f"users, double DQN is {_standing(leads)}.",
         figure=sweep.plot("users U", _AXES["utility"], **_PAYERS),
         printed=[
             Comparison("change of utility from 5 to 10 users, token", "above 0", few.text),
@@ -344,13 +344,18 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     demands = (0.6, 1.6) if setting.quick else (0.6, 1.1, 1.6)
     sweep = _Sweep.run("fig6", {xi: _paper(xi_lo=xi, xi_hi=xi) for xi in demands}, _ALL_SCHEMES, setting, note)
     served, all_pay = (sweep.change(column, 0.6, 1.6) for column in _PAYERS)
-    leads = sweep.leads(_RIVALS)
+    leads = sweep.leads(_WITH_CONSTANT)
     return Reproduction(
         title="Utility over the demand of tasks",
         claim="Utility rises with the demand of tasks, and double DQN earns the most.",
-        verdict=grade(
-            [_wins([served, all_pay]), _wins(leads.values())],
-            f"utility {_rise(served, all_pay, 'if unserved users pay too')}, and {_earnings(leads)}",
+        **assess(
+            {
+                reading: {
+                    "utility rises": sweep.rises(column, 0.6, 1.6),
+                    "double DQN earns the most": sweep.beats(_RIVALS),
+                }
+                for column, reading in _PAYERS.items()
+            }
         ),
         how=f"20 users and 10 servers. {_SWEEP_LIMITS} {sweep.protocol.describe(_LEARNERS)}",
         columns=SchemeResult._fields,
@@ -370,7 +375,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
 
 def fig7(setting: Setting, note: Note) -> Reproduction:
     """Fig. 7: utility against the block size, for the full schemes and their ablations."""
-    schemes = ("ddqn", "ddqn-no-alloc", "ddqn-no-select", "dqn", "dqn-no-alloc", "dqn-no-select", "exact")
+    schemes = ("ddqn", "ddqn-no-alloc", "ddqn-no-select", "dqn", "dqn-no-alloc", "dqn-no-select", "constant", "exact")
     points = {b: _paper(b_lo=0.5 * b, b_hi=1.5 * b) for b in (1.0, 10.0)}
     sweep = _Sweep.run("fig7", points, schemes, setting, note)
     with_fees, without = (sweep.change(column, *points) for column in ("utility", "utility_without_fees"))
@@ -388,10 +393,15 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="Utility over the size of blocks, and the ablations",
         claim="Utility rises with the block size, and choosing both users and hash power earns the most.",
-        verdict=grade(
-            [_wins([with_fees, without]), [selects], [allocates]],
-            f"utility {_rise(without, with_fees, 'with a fee that we add')}; in our short training, double DQN "
-            f"{selection} from choosing users, and {allocation} from choosing hash power",
+        **assess(
+            {
+                "larger blocks earn more, as the text says": {
+                    "utility rises": sweep.rises("utility", 1.0, 10.0),
+                    "choosing users gains": sweep.beats(["ddqn-no-select"]),
+                    "choosing hash power gains": sweep.beats(["ddqn-no-alloc"]),
+                },
+                "equation 6 as printed": {"utility rises": sweep.rises("utility_without_fees", 1.0, 10.0)},
+            }
         ),
         how="20 users and 10 servers. Each block has between half and one and a half times the mean size. The learners "
         "see the users sorted by demand; we try no other reading of that here. "
@@ -441,8 +451,6 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     # If latency is free, `exact` serves the largest tasks.
     largest = [np.mean([each.ecl for each in sweep.protocol.outcomes("exact", _paper(U=U, k_T=0))]) for U in users]
     latency, cpu = (sweep.leads(_RIVALS, column, 20, 30) for column in ("ecl", "cpu_s"))
-    learners = {name: lead for name, lead in latency.items() if name != _RIVALS["ga"]}
-    faster = [name for name, lead in cpu.items() if sign(lead) > 0]
     has_latency = {1: "a higher latency than", 0: "the same latency as", -1: "a lower latency than"}
     printed = [
         Comparison(
@@ -459,10 +467,13 @@ def table2(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="Latency and running time of the schemes (Table II)",
         claim="Double DQN has the lowest latency and the shortest running time.",
-        verdict=grade(
-            [[sign(lead) < 0 for lead in leads.values()] for leads in (latency, cpu)],
-            f"in our short training, its latency is {_standing(learners, _LATENCIES)}"
-            + (f", and {_listed(faster)} runs faster" if faster else ""),
+        **assess(
+            {
+                _LIKELIEST: {
+                    "it has the lowest latency": sweep.beats(_RIVALS, "ecl", 20, 30),
+                    "it runs fastest": sweep.beats(_RIVALS, "cpu_s", 20, 30),
+                }
+            }
         ),
         how=f"10 servers. A running time is the CPU time for {sweep.protocol.steps * COPIES:,} slots: of training for a "
         "learner, and for the genetic algorithm of deciding, extrapolated from the slots that it played. "

@@ -22,15 +22,18 @@ from edgora.allocator.learn.libraries import Library
 from edgora.allocator.learn.problem import Progress, never_stop
 from edgora.allocator.reproduce.item import Setting, Spread, spread
 
-__all__ = ["COPIES", "READINGS", "SMALL_GA", "Outcome", "Protocol", "difference", "run", "sign"]
+__all__ = ["COPIES", "PAPER_STEPS", "READINGS", "SMALL_GA", "Outcome", "Protocol", "difference", "run", "sign"]
 
 COPIES = 50
+PAPER_STEPS = 2_000
+"""The steps that give the paper's 100,000 samples."""
 READINGS: Mapping[str, Mapping[str, str]] = {
     "sorted": {"users": "sorted", "reward": "total"},
     "as they come": {"users": "drawn", "reward": "total"},
     "reward by server": {"users": "sorted", "reward": "server"},
+    "shared weights": {"users": "sorted", "reward": "total", "weights": "shared"},
 }
-"""The settings that all learners get under each reading of the paper."""
+"""The settings that all learners get under each reading of the paper. The most likely is first."""
 SMALL_GA = "ga-20"
 """The genetic algorithm with 20 evaluations in a slot."""
 
@@ -41,7 +44,7 @@ _LOG_POINTS = 80
 _LAYOUTS = 4
 """The number of evaluation seeds for each training seed."""
 _TUNING_SEED = 15
-"""It has the last layouts of `SCORE_SEEDS`, which no result uses."""
+"""No result uses this seed or its layouts."""
 _TUNING_PARAMS = Params(profile="paper", idle=False, k_T=1.0)
 
 
@@ -76,14 +79,22 @@ class Protocol:
     @classmethod
     def of(cls, setting: Setting, *, long: bool = False) -> "Protocol":
         """Return the protocol of a sweep, or with `long` the one with the paper's 100,000 samples."""
-        if setting.quick:
-            return cls(steps=12, seeds=2, slots=3, tunes=False, library=setting.deep_library())
-        return cls(steps=2_000 if long else 300, seeds=5, slots=40, tunes=True, library=setting.deep_library())
+        steps = setting.steps(PAPER_STEPS, full=PAPER_STEPS if long else 300, quick=9)
+        return cls(
+            steps,
+            len(setting.seeds(5)),
+            slots=2 if setting.quick else 40,
+            tunes=not setting.quick,
+            library=setting.deep_library(),
+        )
 
     def outcomes(self, scheme: str, params: Params, reading: str = "sorted") -> list[Outcome]:
         """Return the scheme's outcome for each seed."""
         rate = self.rate(scheme) if scheme in LEARNERS else 0.0
-        return [run(self, scheme, params, reading, rate, seed) for seed in range(self.seeds)]
+        if scheme == "qlearning" and reading == "shared weights":  # the table is always shared
+            reading = "sorted"
+        seeds = [seed for seed in range(self.seeds + 1) if seed != _TUNING_SEED][: self.seeds]
+        return [run(self, scheme, params, reading, rate, seed) for seed in seeds]
 
     def rate(self, scheme: str) -> float:
         """Return the learning rate that tuning chooses. An ablation takes that of its full scheme."""
@@ -121,7 +132,7 @@ def run(protocol: Protocol, scheme: str, params: Params, reading: str, rate: flo
     else:
         policy = (GaSolver(population=4, generations=4) if scheme == SMALL_GA else SOLVERS[scheme]()).policy(seed)
     training_s = time.process_time() - began
-    layouts = SCORE_SEEDS[_LAYOUTS * seed : _LAYOUTS * (seed + 1)]
+    layouts = range(SCORE_SEEDS.start + _LAYOUTS * seed, SCORE_SEEDS.start + _LAYOUTS * (seed + 1))
     rollout = play(params, policy, layouts, protocol.slots, trace=True)
     trace = rollout.trace or {}
     utility, revenue, mining, ecl = (

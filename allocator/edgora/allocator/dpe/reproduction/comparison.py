@@ -17,8 +17,10 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from edgora.allocator.conic.program import Step
-from edgora.allocator.dpe import Model, draw, fractional
+from edgora.allocator.dpe import Model, fractional
 from edgora.allocator.dpe.association import relaxation
+from edgora.allocator.dpe.model import DrawSettings
+from edgora.allocator.dpe.reproduction.constants import FITTED_ON, INFERRED, candidates, network
 from edgora.allocator.dpe.reproduction.methods import (
     COLUMNS,
     LABELS,
@@ -45,22 +47,26 @@ from edgora.allocator.reproduce.item import (
     plot_lines,
     spread,
 )
-from edgora.allocator.reproduce.verdict import grade, is_ahead, judge, lead, listed
+from edgora.allocator.reproduce.verdict import Finding, all_of, assess, exceeds, lead, listed
 
 __all__ = ["fig5", "fig6", "fig7"]
 
 
-_SHARES: Mapping[str, Mapping[str, object]] = {"share free": {}, "all offload everything": {"phi_min": 1.0}}
-"""The two readings of the offloaded share, as draw settings."""
+_VARIANTS: Mapping[str, Mapping[str, object]] = {
+    "share free": {},
+    "all offload everything": {"phi_min": 1.0},
+    "kappa 1e-29": {"kappa_u": 1e-29, "kappa_s": 1e-29, "c": 1e-6},
+}
+"""The readings of the offloaded share and of the lost constants, as draw settings. The most likely is first."""
 
 
 def _dpes(networks: Sequence[Mapping[str, Run]], name: str) -> list[float]:
     return [runs[name].dpe for runs in networks]
 
 
-def _is_first(networks: Sequence[Mapping[str, Run]]) -> bool:
+def _is_first(networks: Sequence[Mapping[str, Run]]) -> Finding:
     """Whether DAUR is ahead of each of its baselines."""
-    return all(is_ahead(_dpes(networks, "daur"), _dpes(networks, name)) for name in PAPER if name != "daur")
+    return all_of(exceeds(_dpes(networks, "daur"), _dpes(networks, name)) for name in PAPER if name != "daur")
 
 
 def fig5(setting: Setting, note: Note) -> Reproduction:
@@ -71,7 +77,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     traced = setting.seeds(5, quick=1)
     counts: dict[str, list[int]] = {"association": [], "resource": []}  # iterations until within 1 %, by network
     for seed in traced:
-        for part, name, steps in zip("ab", counts, solver_traces(draw(seed).model), strict=True):
+        for part, name, steps in zip("ab", counts, solver_traces(network(seed)), strict=True):
             counts[name].append(convergence_index([step.primal for step in steps]))
             for k, step in enumerate(steps):
                 table.append((f"fig5{part}", k, name, seed, step.primal, None, None))
@@ -83,10 +89,10 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     seeds = setting.seeds(20)
     readings: dict[str, list[dict[str, Run]]] = {}
     gaps: dict[str, list[float]] = {}  # DAUR's server part below each optimum, in percent
-    for share, changes in _SHARES.items():
+    for share, changes in _VARIANTS.items():
         note(f"dpe.fig5 (c): {share}")
         for seed in seeds:
-            model = draw(seed, changes).model
+            model = network(seed, changes)
             optima = {} if changes else {"optimum": run_optimum(model), "even": run("exact", model, even_loads=1)}
             for gamma, split in SPLITS.items():
                 runs = compare_papers(model, gamma) | optima
@@ -97,7 +103,9 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     default = next(iter(readings.values()))
     printed = [
         Comparison(
-            LABELS[m], f"{PAPER[m]:.2f}" if m in PAPER else "not given", spread(_dpes(default, m)).text_with_range
+            LABELS[m] + (", used in the fit" if m in FITTED_ON else ""),
+            f"{PAPER[m]:.2f}" if m in PAPER else "not given",
+            spread(_dpes(default, m)).text_with_range,
         )
         for m in METHODS
     ]
@@ -110,21 +118,28 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         ours = f"{', '.join(LABELS[name] for name in order)}; {ahead.text} %"
         printed.append(Comparison(f"order, and DAUR's lead: {label}", "DAUR, GUCRO, AAUCO, RUCAA, GUCAA; +3.6 %", ours))
     points += [("DPE, Mbit per unit cost", "printed", (name, value, 0.0)) for name, value in PAPER.items()]
-    first = sum(map(_is_first, readings.values()))
-    second = sum(is_ahead(_dpes(networks, "gucro"), _dpes(networks, "aauco")) for networks in readings.values())
-    is_swapped = all(is_ahead(_dpes(networks, "aauco"), _dpes(networks, "gucro")) for networks in readings.values())
-    parts = [[first == len(readings)], [second == len(readings)], [max(converged) <= 8]]
-    runner_up = "AAUCO is second" if is_swapped else "GUCRO is not always second"
-    reason = (
-        ("DAUR is best" if first == len(readings) else "DAUR is not always best")
-        + ("" if second == len(readings) else f", but {runner_up}")
-        + ("" if max(converged) <= 8 else f"; with our solver a step needs up to {max(converged)} iterations")
+    printed += [
+        Comparison(f"the fit: GUCRO with kappa {kappa:g} and c {c:.2g}", f"{PAPER['gucro']:.2f}", f"{gucro:.2f}")
+        for kappa, c, gucro in candidates(len(traced))
+    ]
+    findings = {
+        label: {
+            "both steps converge within 8 iterations": max(converged) <= 8,
+            "DAUR is best": _is_first(networks),
+            "GUCRO is second": all_of(
+                exceeds(_dpes(networks, "gucro"), _dpes(networks, name)) for name in ("aauco", "gucaa", "rucaa")
+            ),
+        }
+        for label, networks in readings.items()
+    }
+    first, second = (
+        sum(bool(parts[part]) for parts in findings.values()) for part in ("DAUR is best", "GUCRO is second")
     )
     gap = {key: f"{np.mean(values):.1f} %" for key, values in gaps.items()}
     return Reproduction(
         title="Convergence, and the five methods compared",
         claim="Both steps of DAUR converge within 8 iterations. DAUR is the best of five methods, and GUCRO is second.",
-        verdict=grade(parts, reason),
+        **assess(findings),
         how=f"The methods solve the same {len(seeds)} random networks of 10 users and 2 servers. The paper has one "
         "network. Brackets give the range over our networks. The iterations are those of the solver Clarabel on "
         f"the first {len(traced)} networks, and the plots show network 0.",
@@ -136,8 +151,11 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
             "only the first step and GUCRO only the second. RUCAA and GUCAA optimise nothing. The steps come within "
             f"1 % of their result after at most {listed(converged)} iterations. Our copy of the paper does not show how a server "
             "splits its clock between data and blocks, or how much the baselines offload. So we try two answers to "
-            f"each, always the same for all methods. DAUR is clearly first under {first} of these {len(readings)} "
-            f"readings, and GUCRO beats AAUCO under {second}. With the clock split in half, the servers' part of DPE is "
+            "each, always the same for all methods. It has also lost the capacitance kappa and the preference c. We infer "
+            f"{INFERRED['kappa_u']:g} and {INFERRED['c']:g} from the printed DPE of GUCAA and GUCRO, so only the other "
+            "values test our model. We also try the constants of `edgora draw`. "
+            f"DAUR is clearly first under {first} of these {len(readings)} "
+            f"readings, and GUCRO second under {second}. With the clock split in half, the servers' part of DPE is "
             f"{gap['half optimum']} below the optimum under DAUR, and with the other split {gap['gamma0 optimum']}. Our "
             "DAUR must load the servers evenly. Against the best plan that does so too, the gaps are "
             f"{gap['half even']} and {gap['gamma0 even']}."
@@ -164,17 +182,19 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     for seed in setting.seeds(20):
         note(f"dpe.fig6: network {seed}")
-        model = draw(seed).model
+        model = network(seed)
         runs = compare(model)
         optima.append(runs["optimum"].dpe)
         association, resources = runs["daur"].steps[:2]
         curves["daur"].append(progress_curve(model, resources, association["cpu_s"], association["dpe"]))
-        curves["gucro"].append(progress_curve(model, runs["gucro"].found.info))
+        curves["gucro"].append(progress_curve(model, runs["gucro"].found.info, start_dpe=runs["gucaa"].dpe))
         for name in ("rucaa", "gucaa", "aauco"):  # these methods yield a single point
             curves[name].append(np.array([[runs[name].cpu_s, runs[name].dpe]]))
         for name, series in curves.items():
             for k, (cpu_s, dpe) in enumerate(series[-1].tolist(), 1):
-                table.append(("fig6", k, name, seed, dpe, dpe - model.user_part, cpu_s))
+                # Only a resource step changes the users' clocks.
+                user_part = model.user_part if k > 1 else runs["gucaa"].dpe - runs["gucaa"].server_part
+                table.append(("fig6", k, name, seed, dpe, dpe - user_part, cpu_s))
 
     # A curve has one row (CPU seconds, DPE) per point, so curve[-1, 1] is its final DPE.
     means = {name: mean_curve(series) for name, series in curves.items()}
@@ -196,11 +216,16 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="DPE against running time",
         claim="DAUR passes all baselines within a second, and its resource step brings most of its gain.",
-        verdict=judge(
+        **assess(
             {
-                "DAUR is not first": all(is_ahead(final["daur"], final[name]) for name in final if name != "daur"),
-                f"DAUR takes {daur[-1, 0]:.1f} s": daur[-1, 0] < 1.0,
-                "the association step brings most of the gain": gain > aauco - means["gucaa"][0, 1],
+                SPLITS["half"]: {
+                    "DAUR is first": all_of(exceeds(final["daur"], final[name]) for name in final if name != "daur"),
+                    "it takes less than a second": bool(daur[-1, 0] < 1.0),
+                    "the resource step brings most of the gain": exceeds(
+                        np.subtract(final["daur"], final["aauco"]).tolist(),
+                        np.subtract(final["aauco"], final["gucaa"]).tolist(),
+                    ),
+                }
             }
         ),
         how=f"{len(optima)} random networks of 10 users and 2 servers, with the clock split in half. The curves show "
@@ -210,9 +235,8 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
         paragraph=(
             f"DAUR starts from the plan of GUCAA, whose DPE is {means['gucaa'][0, 1]:.2f}. Its association step, which "
             f"also chooses how much each user offloads, takes {1e3 * aauco_s:.0f} ms and reaches {aauco:.2f}. Its "
-            f"resource step then adds {gain:.2f}, where the paper's adds 4.6. Our equal shares run every device at full "
-            "power and speed, which is already close to the best. The paper's equal shares may differ, so this does "
-            "not refute its result."
+            f"resource step then adds {gain:.2f}, where the paper's adds 4.6. That step also slows the users' "
+            "clocks to save energy. Its gain depends on the capacitance, which we fitted to the same step in GUCRO."
         ),
         figure=plot_lines(points, "CPU time, ms", "DPE, Mbit per unit cost"),
         printed=(
@@ -271,26 +295,31 @@ def _scaled(name: str, unit: float, values: Sequence[float]) -> dict[str, dict[s
 
 
 SWEEPS = (
-    Sweep("a", "bandwidth, MHz", _scaled("B", 1e6, (1, 2, 4, 6, 8, 10)), {"1": "83.35", "10": "87.87"}),
-    Sweep("b", "server clock, GHz", _scaled("fs_max", 1e9, (2, 5, 10, 15, 20)), {"2": "78.99", "20": "87.87"}),
-    Sweep("c", "user clock, GHz", _scaled("fu_max", 1e9, (0.1, 0.25, 0.5, 0.75, 1)), {"0.1": "26.29", "1": "87.87"}),
-    Sweep("d", "power, W", _scaled("p_max", 1.0, (0.02, 0.05, 0.1, 0.15, 0.2)), {"0.02": "85.52", "0.2": "87.87"}),
+    Sweep("a", "bandwidth, MHz", _scaled("B", 1e6, (1, 2, 5, 10)), {"1": "83.35", "10": "87.87"}),
+    Sweep("b", "server clock, GHz", _scaled("fs_max", 1e9, (2, 5, 10, 20)), {"2": "78.99", "20": "87.87"}),
+    Sweep("c", "user clock, GHz", _scaled("fu_max", 1e9, (0.1, 0.25, 0.5, 1)), {"0.1": "26.29", "1": "87.87"}),
+    Sweep("d", "power, W", _scaled("p_max", 1.0, (0.02, 0.05, 0.1, 0.2)), {"0.02": "85.52", "0.2": "87.87"}),
     Sweep(
         "e",
         "weight of delay",
-        {f"{k / 10:g}": {"w_t": k / 10, "w_e": 1 - k / 10} for k in range(1, 10)},
+        {f"{k / 10:g}": {"w_t": k / 10, "w_e": 1 - k / 10} for k in range(1, 10, 2)},
         # Our copy has lost the weights. The text calls 203.99 delay-centric, but it fits ours only with them swapped.
-        {"0.2": "203.99, but called delay-centric", "0.5": "87.87", "0.6": "81.38, but called energy-centric"},
+        {"0.1": "203.99, but called delay-centric", "0.5": "87.87", "0.9": "81.38, but called energy-centric"},
     ),
     Sweep(
         "f",
         "preference",
-        {"low": {"c": 0.2e-6}, "medium": {"c": 0.5e-6}, "high": {"c": 1e-6}, "mixed": {"c_mixed": True}},
+        {
+            "low": {"c": 0.2 * INFERRED["c"]},
+            "medium": {"c": 0.5 * INFERRED["c"]},
+            "high": {},
+            "mixed": {"c_mixed": True},
+        },
         {"low": "17.29", "medium": "43.03", "high": "87.87", "mixed": "52.42"},
     ),
 )
 
-QUICK_TICKS = {"a": ("1", "10"), "b": ("2", "20"), "c": ("0.1", "1"), "d": ("0.02", "0.2"), "e": ("0.2", "0.5")}
+QUICK_TICKS = {"a": ("1", "10"), "b": ("2", "20"), "c": ("0.1", "1"), "d": ("0.02", "0.2"), "e": ("0.1", "0.5")}
 """The tick labels that a quick run computes, by panel."""
 
 
@@ -301,14 +330,20 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     printed: list[Comparison] = []
     points: Points = []
     daur: dict[str, list[float]] = {}  # DAUR's mean DPE at each tick, by panel
-    firsts: dict[str, list[bool]] = {gamma: [] for gamma in SPLITS}  # whether DAUR is first, at each point
+    firsts: dict[str, list[Finding]] = {gamma: [] for gamma in SPLITS}  # whether DAUR is first, at each point
+    solved: dict[DrawSettings, dict[str, list[dict[str, Run]]]] = {}  # by split; all panels share the default point
     for part, label, changes, paper in SWEEPS:
         panel = f"({part}) {label}"
         for tick in QUICK_TICKS.get(part, ("low", "high")) if setting.quick else changes:
             note(f"dpe.fig7 {panel} {tick}")
-            models = [draw(seed, changes[tick]).model for seed in seeds]
-            networks = [compare(model) for model in models]
-            for gamma, results in (("half", networks), ("gamma0", [compare_papers(m, "gamma0") for m in models])):
+            models = [network(seed, changes[tick]) for seed in seeds]
+            if (point := models[0].instance.params) not in solved:
+                solved[point] = {
+                    "half": [compare(m) for m in models],
+                    "gamma0": [compare_papers(m, "gamma0") for m in models],
+                }
+            networks = solved[point]["half"]
+            for gamma, results in solved[point].items():
                 firsts[gamma].append(_is_first(results))
                 for seed, runs in zip(seeds, results, strict=True):
                     table += rows(f"fig7{part} {gamma}", tick, seed, runs)
@@ -321,17 +356,24 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     # The weights (e) are judged apart, as our copy has lost them. The preference "mixed" has no place in an order.
     ordered = {part: daur[part] for part in "abcd"} | {"f": daur["f"][:3]}
     by_weight = "falls" if daur["e"][-1] < daur["e"][0] else "rises"
-    trends = sum(all(a < b for a, b in pairwise(values)) for values in ordered.values())
+    # A resource that is no longer scarce leaves DPE level, within DAUR's own tolerance.
+    trends = sum(
+        values[0] < values[-1] and all(a < b * 1.0001 for a, b in pairwise(values)) for values in ordered.values()
+    )
     count = len(firsts["half"])
-    half, other = (sum(firsts[gamma]) for gamma in SPLITS)
+    half, other = (firsts[gamma].count(True) for gamma in SPLITS)
     return Reproduction(
         title="DPE against the resources, the weights and the preference",
         claim="DPE rises with every resource and with the weight of delay, and DAUR is the best method at every point.",
-        verdict=judge(
+        **assess(
             {
-                "DPE does not rise with every resource": trends == len(ordered),
-                "DPE falls as delay gains weight, with our guess at the lost weights": by_weight == "rises",
-                "DAUR is not clearly first at every point": half == other == count,
+                SPLITS["half"]: {
+                    "DPE rises with every resource": trends == len(ordered),
+                    "DPE rises with the weight of delay": by_weight == "rises",
+                    "DAUR is first at every point": all_of(firsts["half"]),
+                },
+                SPLITS["gamma0"]: {"DAUR is first at every point": all_of(firsts["gamma0"])},
+                "the two weights swapped": {"DPE rises with the weight of delay": by_weight == "falls"},
             }
         ),
         how=f"Each point has the same {len(seeds)} random networks of 10 users and 2 servers. The plot and the table "
@@ -343,7 +385,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
             f"the preference, a factor on every bit. We find {trends} of these "
             f"{len(ordered)} trends. DAUR is clearly ahead of all four baselines at {half} of {count} points if servers "
             f"split their clock in half, and at {other} if they split it for the least delay. The users' clock matters "
-            "most, because the users' own computing makes up about four fifths of DPE. Our copy of the paper has lost "
+            "most, because the users' own computing makes up most of DPE. No value of this figure entered the fit of kappa and c. Our copy of the paper has lost "
             "the weights of panel (e) and the preferences of (f), so we chose values that fit its numbers. In panel (e), "
             f"our DPE {by_weight} as delay gains weight. The paper's text gives the other direction: its DPE falls from "
             "delay-centric to energy-centric weights. Its numbers fit ours only with the two weights swapped, so we do "

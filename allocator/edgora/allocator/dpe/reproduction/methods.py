@@ -2,8 +2,8 @@
 
 DPE is the objective, data processing efficiency: a constant user part plus a server part. A network is a drawn
 instance. DAUR is the paper's algorithm. RUCAA, GUCAA and GUCRO are its baselines: a random or a greedy association with
-equal resource shares, and the greedy one with optimised resources. AAUCO is the first step of DAUR, so its value and
-time come from DAUR's record.
+equal resource shares, and the greedy one with optimised resources. AAUCO is the first step of DAUR, which
+leaves the users at full speed.
 
 A run's CPU time excludes compiling the convex programs. `warm` does that beforehand, because it is needed once per
 size, not once per network.
@@ -87,10 +87,7 @@ def compare(model: Model) -> dict[str, Run]:
 
 def compare_papers(model: Model, gamma: str) -> dict[str, Run]:
     """Run the paper's five methods on one network, all with the CPU split `gamma`."""
-    runs = {name: run(name, model, gamma=gamma) for name in PAPER if name != "aauco"}
-    first = runs["daur"].steps[0]
-    aauco = Run(first["dpe"], first["dpe"] - model.user_part, first["cpu_s"], runs["daur"].found)
-    return {name: runs.get(name, aauco) for name in PAPER}
+    return {name: run(name, model, gamma=gamma) for name in PAPER}
 
 
 def run_optimum(model: Model) -> Run:

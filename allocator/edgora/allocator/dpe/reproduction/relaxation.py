@@ -18,9 +18,10 @@ import numpy as np
 
 from edgora.allocator.conic import rounding
 from edgora.allocator.conic.lift import LiftSolution
-from edgora.allocator.dpe import Model, draw
+from edgora.allocator.dpe import Model
 from edgora.allocator.dpe.association import Rank, Rounding, Shares, StepOptions, associate, nominal_shares, rounded
 from edgora.allocator.dpe.model import cpu_split
+from edgora.allocator.dpe.reproduction.constants import network
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, warm
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.goals.measured import cpu_timed
@@ -35,7 +36,7 @@ from edgora.allocator.reproduce.item import (
     plot_lines,
     spread,
 )
-from edgora.allocator.reproduce.verdict import is_ahead, judge, lead, listed
+from edgora.allocator.reproduce.verdict import Finding, all_of, assess, exceeds, is_ahead, lead, listed
 
 __all__ = ["fig2", "fig3"]
 
@@ -70,7 +71,7 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     for seed in networks:
         note(f"dpe.fig2: network {seed}")
-        model = draw(seed).model
+        model = network(seed)
         rng = np.random.default_rng([seed, 1])
         assoc = model.gucaa()
         half_phi = np.full(model.instance.N, 0.5)
@@ -92,16 +93,21 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
     slowest = max(mean_ms, key=mean_ms.__getitem__)
     printed = []
     wins = losses = 0
+    findings: dict[str, dict[str, Finding]] = {}
     for (rank, label), (favourite, rivals) in product(RANK_LABELS.items(), RIVALS.items()):
         rival = max(rivals, key=lambda name: float(dpes[rank, name].mean()))
         ours, theirs = by_network[rank, favourite], by_network[rank, rival]
         wins += is_ahead(ours, theirs)
         losses += is_ahead(theirs, ours)
         cap = "with" if favourite != "rank1" else "without"
+        findings[f"{label}, {cap} the cap"] = {
+            "rank-1 beats the best other rounding": exceeds(ours, theirs),
+            "the secondary problem is the slowest": slowest == "secondary",
+        }
         what = f"rank-1 against the best other rounding, {label}, {cap} the cap"
         printed.append(Comparison(what, "higher", f"{lead(ours, theirs, '.3f').text} % against {rival}"))
     cases = len(printed)
-    shortfall = "sometimes loses to" if losses else "sometimes only ties with" if wins else "only ties with"
+    likeliest = f"{RANK_LABELS['keep']}, without the cap"  # the penalty is the paper's, and the cap ours
     agreeing = int((np.ptp([dpes["keep", method] for method in ROUNDINGS], axis=0) < 1e-9).sum())
     points: Points = []
     for (rank, method), values in by_network.items():
@@ -110,12 +116,7 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="Five ways to round the relaxed solution",
         claim="Rank-1 approximation is the best of five roundings, and the secondary problem is the slowest.",
-        verdict=judge(
-            {
-                f"rank-1 {shortfall} the best other rounding": wins == cases,
-                f"{slowest} is the slowest": slowest == "secondary",
-            }
-        ),
+        **assess({likeliest: findings[likeliest]} | findings),
         how=f"{len(networks)} random networks of 10 users and 2 servers, with {starts} random starts each. Every run "
         "takes one association step, and is valued with equal shares of bandwidth and clock.",
         columns=COLUMNS,
@@ -164,7 +165,7 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
     warm(10, 2)
     gaps: dict[float, list[float]] = {tau: [] for tau in PENALTY_WEIGHTS}
     for seed, tau in product(seeds, PENALTY_WEIGHTS):
-        result = run("aauco", draw(seed).model, tau_w=tau)
+        result = run("aauco", network(seed), tau_w=tau)
         gaps[tau].append(result.steps[0]["rank_gaps"][-1])
         table.append(("fig3a", tau, "rank_gap", seed, gaps[tau][-1], None, result.cpu_s))
     means = {tau: float(np.mean(values)) for tau, values in gaps.items()}
@@ -181,23 +182,25 @@ def fig3(setting: Setting, note: Note) -> Reproduction:
         warm(users, servers)
         dpes: dict[str, list[float]] = {rank: [] for rank in RANK_LABELS}
         for seed in seeds:
-            model = draw(seed, {"N": users, "M": servers}).model
+            model = network(seed, {"N": users, "M": servers})
             runs: dict[str, Run] = {rank: run("daur", model, rank=rank) for rank in RANK_LABELS}
             table += rows("fig3b", f"{users}x{servers}", seed, runs)
             for name, result in runs.items():
                 dpes[name].append(result.dpe)
         gain = lead(dpes["keep"], dpes["drop"], ".2f")
-        helps.append(is_ahead(dpes["keep"], dpes["drop"]))
+        helps.append(exceeds(dpes["keep"], dpes["drop"]))
         gains.append(f"{gain.mean:.1f}")
         points.append(("DPE gained by the penalty, %", "mean", (size, gain.mean, gain.half)))
         printed.append(Comparison(f"gain of the penalty, {users} users", "slight", f"{gain.text} % of DPE"))
     return Reproduction(
         title="The penalty that keeps the rank at one",
         claim="A penalty weight of 175 is enough, and the penalty improves the result slightly.",
-        verdict=judge(
+        **assess(
             {
-                f"the weight must be {flat_from:g}": flat_from <= _PAPER_WEIGHT,
-                f"the gain is clear at {sum(helps)} of {len(helps)} sizes": all(helps),
+                "": {
+                    "a weight of 175 is enough": flat_from <= _PAPER_WEIGHT,
+                    "the penalty helps at every size": all_of(helps),
+                }
             }
         ),
         how=f"{len(seeds)} random networks for each point. The weights are tried on one association step with 10 users "

@@ -10,9 +10,10 @@ from typing import Any
 import numpy as np
 
 from edgora.allocator.conic.program import ProgramFailed
-from edgora.allocator.dpe import Model, draw
+from edgora.allocator.dpe import Model
 from edgora.allocator.dpe.association import gains, nominal_shares, relaxation
 from edgora.allocator.dpe.model import cpu_split
+from edgora.allocator.dpe.reproduction.constants import network
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, warm
 from edgora.allocator.reproduce.item import SIZES, Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines
 from edgora.allocator.reproduce.verdict import grade, large_matrix_growth, listed
@@ -61,7 +62,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         warm(users, servers)  # keeps compilation out of the times
         efforts = []
         for seed in seeds:
-            daur = run("daur", draw(seed, {"N": users, "M": servers}).model)
+            daur = run("daur", network(seed, {"N": users, "M": servers}))
             table += rows("table2", f"{users}x{servers}", seed, {"daur": daur})
             efforts.append(summarise_effort(daur))
         full, full_s = "left out of a quick run", None
@@ -121,7 +122,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
 
 def time_full_lift(users: int, servers: int) -> tuple[str, float | None]:
     """Time one relaxation of the full lift on network 0. Return a description and the CPU seconds."""
-    model = draw(0, {"N": users, "M": servers}).model
+    model = network(0, {"N": users, "M": servers})
     solver = "scs" if users == 30 else "clarabel"
     try:
         value, cpu_s = time_relaxation(model, solver)

@@ -19,7 +19,7 @@ from edgora.allocator.mta.model import Model
 from edgora.allocator.mta.solvers.baselines import Greedy, GreedyNaive, RandomFeasible, RandomNaive
 from edgora.allocator.mta.solvers.exact import Exact
 from edgora.allocator.mta.solvers.priced import Priced
-from edgora.allocator.mta.solvers.qlearning import QLearning, QLearningPaper
+from edgora.allocator.mta.solvers.qlearning import QLearning, QLearningExplore, QLearningPaper
 from edgora.allocator.solvers import Found, Search, Solver
 from edgora.allocator.table import Table
 
@@ -48,6 +48,7 @@ TABLE_SOLVERS: dict[str, type[TableSolver]] = {
     "exact": Exact,
     "priced": Priced,
     "qlearning": QLearning,
+    "qlearning-explore": QLearningExplore,
 }
 
 PAPER_SOLVERS: dict[str, type[PaperSolver]] = {

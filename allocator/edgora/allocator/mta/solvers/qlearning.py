@@ -7,8 +7,10 @@ The state is the task j (of m, in arrival order), and the action is a server i (
 The maximum covers only the *rewarded* servers of a task: those whose reward R is not 0.
 
 The printed version may exceed a capacity, or leave a task on the server that submitted it although that server cannot
-run it. With the printed parameters it does not learn: all rewards are positive and Q starts at 0, so the first action
-tried in a state wins every later argmax, and a rate of 0.01 never lets another action overtake it.
+run it. If Table I's epsilon of 0.9 is the chance to exploit, as in the text, neither version learns:
+all rewards are positive and Q starts at 0, so the first action
+tried in a state wins every later argmax, and a rate of 0.01 never lets another action overtake it. In Algorithm 3 it is the
+chance to explore, and `QLearningExplore` follows that.
 
 The two versions differ in which servers a task may choose and in how episodes are ranked. Random numbers are drawn as
 mta.md 3 specifies: each choice exploits if `random() < epsilon`, and otherwise takes `c[integers(len(c))]` of the
@@ -33,7 +35,16 @@ from edgora.allocator.mta.model import Model
 from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.allocator.table import REJECTED, Plan, Table, fill_greedily
 
-__all__ = ["Learner", "Learning", "Parameters", "QLearning", "QLearningPaper", "precompile", "train"]
+__all__ = [
+    "Learner",
+    "Learning",
+    "Parameters",
+    "QLearning",
+    "QLearningExplore",
+    "QLearningPaper",
+    "precompile",
+    "train",
+]
 
 
 @dataclass(frozen=True)
@@ -316,6 +327,16 @@ class QLearning(Learning, frozen=True):
             learner.run_repaired(episodes, candidates, weight, room)
 
         return train(learner, self.episodes, search, run_episodes, table.worth)
+
+
+class QLearningExplore(QLearning, frozen=True):
+    """Q-learning with epsilon as Algorithm 3 has it: nine choices in ten explore.
+
+    That is close to a random search, which suits rounds of few tasks (mta.md 5).
+    """
+
+    epsilon: Share = 0.1
+    """Probability to exploit rather than explore."""
 
 
 def train(

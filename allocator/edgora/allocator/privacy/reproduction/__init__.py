@@ -6,4 +6,6 @@ figures  makes each figure and table, with its verdict, from such trials
 
 from edgora.allocator.privacy.reproduction.figures import fig4, fig5, fig6, fig7, table2, table3
 
-__all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
+__all__ = ["TRAINED_ITEMS", "fig4", "fig5", "fig6", "fig7", "table2", "table3"]
+
+TRAINED_ITEMS = ("fig4", "fig5", "fig6", "fig7", "table2", "table3")

@@ -7,12 +7,13 @@ RL-privacy is a learner that the paper compares with. "Printed" values are the p
 
 from collections.abc import Mapping, Sequence
 from functools import partial
-from itertools import chain, pairwise, product
+from itertools import pairwise, product
 
 from edgora.allocator.privacy.evaluation import reference_rewards
 from edgora.allocator.privacy.reproduction.trial import (
     BY_TEXT,
     COST_ONLY,
+    PAPER_SLOTS,
     PRINTED,
     READINGS,
     Costs,
@@ -21,7 +22,17 @@ from edgora.allocator.privacy.reproduction.trial import (
     Trial,
 )
 from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines, spread
-from edgora.allocator.reproduce.verdict import grade, is_ahead, lead, listed
+from edgora.allocator.reproduce.verdict import (
+    Assessment,
+    Finding,
+    all_of,
+    assess,
+    exceeds,
+    is_ahead,
+    lead,
+    listed,
+    unless_short,
+)
 
 __all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
 
@@ -33,7 +44,7 @@ _PAPER_REWARDS = {0.5: "4.5 against 4", 0.8: "5 against 4.3"}
 def fig4(setting: Setting, note: Note) -> Reproduction:
     """Fig. 4: reward against the number of training slots, for RLO and DRLO at both values of beta."""
     trial = Trial(setting, note)
-    long_slots = trial.slots * 5 // 2  # the paper's 10,000
+    long_slots = trial.slots * 5 // 2  # by default the paper's 10,000
     longer = f"RLO, {long_slots:,} slots"
     rows: Rows = []
     points: Points = []
@@ -61,21 +72,21 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         ours = f"{deep} against {table}; RLO after {long_slots:,} slots {long}; optimum {best:.2f}"
         printed.append(Comparison(f"DRLO against RLO, {panel}", _PAPER_REWARDS[task.beta], ours))
     wins, long_wins = ([is_ahead(final[t, "DRLO"], final[t, name]) for t in tasks] for name in ("RLO", longer))
-    is_higher = all(sum(final[task, "DRLO"]) > sum(final[task, "RLO"]) for task in tasks)
-    unclear = [
-        f"at beta {task.beta:g} under {task.reading.name}" for task, won in zip(tasks, wins, strict=True) if not won
-    ]
-    ahead = (
-        "DRLO is ahead on average in every setting, but within the noise" if is_higher else "DRLO is not clearly ahead"
-    )
+    findings = {
+        reading.name: {
+            f"DRLO is ahead at beta {task.beta:g}": unless_short(
+                exceeds(final[task, "DRLO"], final[task, "RLO"]), trial.slots, PAPER_SLOTS
+            )
+            for task in tasks
+            if task.reading == reading
+        }
+        for reading in (PRINTED, BY_TEXT)
+    }
     still_rising = f" In the second half of its training, DRLO's reward still rises {listed(rising)}." if rising else ""
     return Reproduction(
         title="Reward during training",
         claim="The deep Q-network DRLO learns a higher reward than tabular Q-learning, RLO.",
-        verdict=grade(
-            ([won for task, won in zip(tasks, wins, strict=True) if task.beta == beta] for beta in _PAPER_REWARDS),
-            f"{ahead} {listed(unclear)}" if unclear else "",
-        ),
+        **assess(findings),
         how=f"{trial.describe()} Every 500 slots, its policy so far is evaluated exactly.",
         columns=("reading", "beta", "algorithm", "seed", "slot", "reward"),
         rows=rows,
@@ -98,19 +109,23 @@ Results = Mapping[tuple[Reading, int, str], Sequence[Costs]]
 """The costs for each training seed, by reading, point of the x axis, and scheme."""
 
 
+_LIKELIEST = PRINTED._replace(name="equation 8 as printed, trained in that system")
+"""The learners train in the system that is measured, with the paper's reward. It has the first and the last point."""
 _THERE = COST_ONLY._replace(name="cost only, trained in that system")
-"""The reading in which the learners train in the system that is measured. It has only the largest point."""
+"""The same without privacy in the reward. It has only the last point."""
 
 
 def _measure(trial: Trial, beta: float, systems: Mapping[int, tuple[int, int]]) -> Results:
     """Measure every scheme under every reading. `systems` has the numbers of miners and tasks at each point."""
-    results = {
+    first, last = min(systems), max(systems)
+    there = {
+        (reading, x, name): trial.costs_trained_there(name, beta, *systems[x], reading)
+        for (reading, x), name in product(((_LIKELIEST, first), (_LIKELIEST, last), (_THERE, last)), _SCHEMES)
+    }
+    return there | {
         (reading, x, name): trial.costs(name, Task(reading, beta), *systems[x])
         for reading, x, name in product(READINGS, systems, _SCHEMES)
     }
-    last = max(systems)
-    learners = {(_THERE, last, name): trial.costs_trained_there(name, beta, *systems[last]) for name in ("DRLO", "RLO")}
-    return results | learners | {(_THERE, last, name): results[COST_ONLY, last, name] for name in ("EO", "NO")}
 
 
 def _values(results: Results, reading: Reading, x: int, name: str, measure: str) -> list[float]:
@@ -126,47 +141,48 @@ def _rows(results: Results) -> Rows:
 
 
 def _points(results: Results, measures: Mapping[str, str]) -> Points:
-    """Return one panel for each reading and measure."""
+    """Return one panel for each measure and place of training, with the printed reward."""
     points: Points = []
-    for reading, x, name in (key for key in results if key[0] in READINGS):
+    for reading, x, name in (key for key in results if key[0] in {_LIKELIEST, PRINTED}):
+        place = "in that system" if reading == _LIKELIEST else "on one task"
         for measure, label in measures.items():
             value = spread(_values(results, reading, x, name, measure))
-            points.append((f"{label}; {reading.name}", name, (x, value.mean, value.half)))
+            points.append((f"{label}; trained {place}", name, (x, value.mean, value.half)))
     return points
 
 
-def _judge_costs(results: Results, measure: str) -> tuple[str, str]:
+def _judge_costs(trial: Trial, results: Results, measure: str, unit: str) -> tuple[Assessment, str]:
     """Return the verdict on "DRLO costs least at every point", and sentences that explain it."""
-    xs = sorted({x for _, x, _ in results})
-
-    def beaten(reading: Reading, x: int) -> list[str]:
-        cost = partial(_values, results, reading, x, measure=measure)
-        return [name for name in _SCHEMES[1:] if is_ahead(cost(name), cost("DRLO"))]
-
-    wins = {reading: [len(beaten(reading, x)) == 3 for x in xs] for reading in READINGS}
-    last = partial(_values, results, _THERE, xs[-1], measure=measure)
-    rivals = [name for name in _SCHEMES[1:] if name not in beaten(_THERE, xs[-1])]
-    margins = {name: lead(last("DRLO"), last(name)) for name in _SCHEMES[1:]}
-    closest = max(margins, key=lambda name: margins[name].mean + margins[name].half)
-    with_privacy = "not always" if any(wins[BY_TEXT] + wins[PRINTED]) else "never clearly"
-    holds = [*chain.from_iterable(wins.values()), not rivals]
-    reason = f"after our short training on one task, with privacy in its reward, it is {with_privacy} the cheapest"
-    if all(wins[BY_TEXT] + wins[PRINTED]):
-        reason = "it is not always the cheapest if it trains for cost alone"
-    elif any(wins[COST_ONLY]) or not rivals:
-        reason += "; trained for cost alone, it can be"
-    counts = listed(f'{sum(won)} of {len(xs)} points with the reward "{reading.name}"' for reading, won in wins.items())
-    result = f"is not clearly cheaper than {listed(rivals)}" if rivals else "is the cheapest"
-    sentences = (
-        "The paper does not say in which system its learners train. If they train on a single task, as the plots show, "
-        f"DRLO is clearly the cheapest at {counts}. Such policies have never met a queue, and a reward for privacy makes "
-        "them accept some cost. So both learners also train in the largest system itself, for cost only. There DRLO "
-        f"{result}; its least certain margin is {margins[closest].text} % against {closest}. We ran that variant at "
-        "this one point. We planned it for figure 6, and extended it to figure 5 and the tables after seeing results. "
-        "We did not try training in the system with the paper's reward, which includes privacy, nor for the paper's "
-        "10,000 slots. So this verdict does not refute the paper."
+    cost = partial(_values, results, measure=measure)
+    findings: dict[str, dict[str, Finding]] = {}
+    for reading in (_LIKELIEST, _THERE, *READINGS):
+        xs = {x for other, x, _ in results if other == reading}
+        name, slots = (
+            (f"{reading.name}, trained on one task", trial.slots)
+            if reading in READINGS
+            else (reading.name, trial.system_slots)
+        )
+        findings[name] = {
+            f"it costs less than {rival}": unless_short(
+                all_of(exceeds(cost(reading, x, rival), cost(reading, x, "DRLO")) for x in xs), slots, PAPER_SLOTS
+            )
+            for rival in _SCHEMES[1:]
+        }
+    sentences = [
+        f"Both learners train in the system in which they are judged, with the paper's reward, for {trial.system_slots:,} "
+        f"slots; the paper has {PAPER_SLOTS:,}."
+    ]
+    for x in sorted({x for reading, x, _ in results if reading == _LIKELIEST}):
+        margins = (
+            f"{lead(cost(_LIKELIEST, x, 'DRLO'), cost(_LIKELIEST, x, rival)).text} % against {rival}"
+            for rival in _SCHEMES[1:]
+        )
+        sentences.append(f"With {x} {unit}, DRLO costs {listed(margins)}.")
+    sentences.append(
+        "That reward includes privacy, so a better learner need not be cheaper. Under other readings they train in the "
+        "largest system for cost only, or on a single task, where they never meet a queue."
     )
-    return grade([holds], "" if all(holds) else reason), sentences
+    return assess(findings), " ".join(sentences)
 
 
 _PAPER_SAVINGS = {0.5: {}, 0.8: {"RLO": "-18.7 %", "EO": "-57 %", "NO": "-65 %"}}
@@ -179,14 +195,14 @@ def _tasks_figure(beta: float, setting: Setting, note: Note) -> Reproduction:
     counts = (2, 12) if setting.quick else (2, 4, 6, 8, 10, 12)
     results = _measure(trial, beta, {count: (1, count) for count in counts})
     cost = partial(_values, results, measure="cost")
-    verdict, findings = _judge_costs(results, "cost")
+    verdict, findings = _judge_costs(trial, results, "cost", "tasks")
     printed = [
         Comparison(
             f"cost of DRLO against {name} with 12 tasks, {reading.name}",
             _PAPER_SAVINGS[beta].get(name, "lower"),
             f"{lead(cost(reading, 12, 'DRLO'), cost(reading, 12, name)).text} %",
         )
-        for reading, name in product((*READINGS, _THERE), _SCHEMES[1:])
+        for reading, name in product((_LIKELIEST, _THERE, *READINGS), _SCHEMES[1:])
     ]
     growth = {name: cost(COST_ONLY, 12, name)[0] / cost(COST_ONLY, 2, name)[0] for name in ("EO", "NO")}
     if beta == 0.5:
@@ -197,9 +213,8 @@ def _tasks_figure(beta: float, setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title=f"Energy, latency and cost by the number of tasks, beta {beta:g}",
         claim=f"For one miner with 2 to 12 tasks, DRLO has the lowest cost at beta {beta:g}.",
-        verdict=verdict,
-        how=f"{trial.describe()} These are the trainings of figure 4, and those for cost only. In the largest system "
-        f"they train for {trial.slots // 2:,} slots. All policies decide task by task, in the same {trial.runs[0]} simulated runs.",
+        **verdict,
+        how=f"{trial.describe(in_system=True)} All policies decide task by task, in the same {trial.runs[0]} simulated runs.",
         columns=("reading", "tasks", "algorithm", "seed", *Costs._fields),
         rows=_rows(results),
         paragraph=(
@@ -243,14 +258,14 @@ def _miners_table(beta: float, setting: Setting, note: Note) -> Reproduction:
     """Table II or III: power, latency and cost for five and for ten miners."""
     trial = Trial(setting, note)
     results = _measure(trial, beta, {miners: (miners, 2) for miners in (5, 10)})
-    verdict, findings = _judge_costs(results, "table_cost")
+    verdict, findings = _judge_costs(trial, results, "table_cost", "miners")
     measures = {"power_W": "power, W", "latency_ms": "latency, ms", "table_cost": "cost"}
     printed = []
     for name, (_, paper) in PAPER_TABLES[beta].items():
-        power, latency, cost = (spread(_values(results, _THERE, 10, name, m)).mean for m in measures)
+        power, latency, cost = (spread(_values(results, _LIKELIEST, 10, name, m)).mean for m in measures)
         ours = f"{power:.1f} W, {latency:.1f} ms, {cost:.1f}"
         printed.append(Comparison(f"{name} with 10 miners: power, latency, cost", paper, ours))
-    for reading in (*READINGS, _THERE):
+    for reading in (_LIKELIEST, _THERE, *READINGS):
         deep, table = (_values(results, reading, 10, name, "table_cost") for name in ("DRLO", "RLO"))
         difference = lead(deep, table)
         what = f"cost of DRLO against RLO with 10 miners, {reading.name}"
@@ -258,16 +273,15 @@ def _miners_table(beta: float, setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title=f"Power, latency and cost of several miners, beta {beta:g}",
         claim=f"For 5 and for 10 miners, DRLO has the lowest cost at beta {beta:g}.",
-        verdict=verdict,
-        how=f"{trial.describe()} These are the trainings of figures 4 to 6. With ten miners they train for "
-        f"{trial.slots // 2:,} slots. Each miner has two tasks, and all policies "
+        **verdict,
+        how=f"{trial.describe(in_system=True)} Each miner has two tasks, and all policies "
         f"meet the same {trial.runs[0]} simulated runs. Power is the energy of all miners in a slot, divided by 47.5 ms.",
         columns=("reading", "miners", "algorithm", "seed", *Costs._fields),
         rows=_rows(results),
         paragraph=(
             "Several miners share one server, so the tasks that they send wait for each other. The cost weights power "
             f"and latency as the paper's table does. {findings} The powers and latencies in the table below are from "
-            "that last training. Their size depends on radio rates that the paper does not give, so compare the order "
+            "the most likely reading. Their size depends on radio rates that the paper does not give, so compare the order "
             "of the schemes. In the paper, EO and NO change with beta. They cannot here, because neither looks at it."
         ),
         figure=plot_lines(_points(results, measures), "miners", ""),
@@ -291,7 +305,8 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     printed = []
     rises, wins, ties = [], [], []
     margins = {}
-    for reading in (BY_TEXT, PRINTED):
+    findings: dict[str, dict[str, Finding]] = {}
+    for reading in (PRINTED, BY_TEXT):
         privacy = {}
         for kb, name in product(_PAPER_LEADS, names):
             averages = [run.averages for run in trial.learn(name, Task(reading, 0.5, kb))]
@@ -300,6 +315,11 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
             mean = spread(privacy[kb, name])
             points.append((reading.name, name, (kb, mean.mean, mean.half)))
         rises += [is_ahead(privacy[b, name], privacy[a, name]) for a, b in pairwise(_PAPER_LEADS) for name in names]
+        more = all_of(exceeds(privacy[kb, "DRLO"], privacy[kb, "RL-privacy"]) for kb in _PAPER_LEADS)
+        findings[reading.name] = {
+            "privacy rises": all_of(exceeds(privacy[100.0, name], privacy[10.0, name]) for name in names),
+            "DRLO keeps more of it": unless_short(more, trial.slots, PAPER_SLOTS),
+        }
         for kb, paper in _PAPER_LEADS.items():
             deep, table = (privacy[kb, name] for name in names)
             wins.append(is_ahead(deep, table))
@@ -309,15 +329,10 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
             what = f"privacy of DRLO against RL-privacy at {kb:g} kb, {reading.name}"
             printed.append(Comparison(what, paper, margins[reading, kb]))
     tied = f" In {len(ties)} of the cases the two tie exactly, with {listed(dict.fromkeys(ties))}." if ties else ""
-    rise = "privacy rises" if all(rises) else "privacy does not always rise"
-    kept = "does not always keep" if any(wins) else "keeps no"
     return Reproduction(
         title="Privacy by the size of new data",
         claim="Privacy rises with the amount of data, and DRLO keeps more of it than earlier schemes.",
-        verdict=grade(
-            [rises, wins],
-            rise if all(wins) else f"{rise}, but after our short training DRLO {kept} clearly higher privacy",
-        ),
+        **assess(findings),
         how=f"{trial.describe()} New data vary from half to one and a half times their mean. Policies are evaluated "
         "exactly, at the two sizes for which the paper gives numbers. At 100 kb, DRLO is that of figure 4.",
         columns=("reading", "kb", "algorithm", "seed", "privacy", "cost", "reward"),

@@ -1,7 +1,7 @@
 """The trial behind the privacy paper's figures (privacy.md 5): how the learners train, and how policies are measured.
 
-A learner trains once, on one miner with one task, and its policy then decides each task of larger systems. It also
-trains in the largest of those itself. A task is a stream of the model. Trainings are cached, because all figures share them.
+A learner trains in the system in which it is judged. Under other readings it trains on one miner with one task, and
+then decides each task of larger systems; those trainings are cached, because figures share them. A task is a stream.
 """
 
 from dataclasses import dataclass
@@ -20,7 +20,7 @@ from edgora.allocator.privacy.policies import Constant, Policy, Table
 from edgora.allocator.privacy.trained import load
 from edgora.allocator.reproduce.item import Note, Setting
 
-__all__ = ["BY_TEXT", "COST_ONLY", "PRINTED", "READINGS", "Costs", "Learned", "Reading", "Task", "Trial"]
+__all__ = ["BY_TEXT", "COST_ONLY", "PAPER_SLOTS", "PRINTED", "READINGS", "Costs", "Learned", "Reading", "Task", "Trial"]
 
 
 class Reading(NamedTuple):
@@ -36,6 +36,8 @@ PRINTED = Reading("equation 8 as printed", "literal", 50.0)
 COST_ONLY = Reading("cost only", "text", 0.0)
 READINGS = (BY_TEXT, PRINTED, COST_ONLY)
 
+PAPER_SLOTS = 10_000
+"""The length of the paper's trainings."""
 _EVALUATION_SEED = 1_000
 """No training draws these random numbers."""
 
@@ -95,7 +97,12 @@ class Trial:
 
     @property
     def slots(self) -> int:
-        return 200 if self.setting.quick else 4_000
+        return self.setting.steps(PAPER_SLOTS, full=4_000, quick=150)
+
+    @property
+    def system_slots(self) -> int:
+        """The length of a training in a system of several tasks, each of which adds a sample per slot."""
+        return self.setting.steps(PAPER_SLOTS, full=2_000, quick=70)
 
     @property
     def runs(self) -> tuple[int, int, int]:
@@ -115,19 +122,24 @@ class Trial:
         system = task.system(miners, tasks)
         return [_measure(Table(system, learned.table), system, self.runs) for learned in self.learn(algo, task)]
 
-    def costs_trained_there(self, algo: str, beta: float, miners: int, tasks: int) -> list[Costs]:
-        """Like `costs` for cost only, but the learner trains in this very system. Every task adds a sample per slot."""
+    def costs_trained_there(
+        self, algo: str, beta: float, miners: int, tasks: int, reading: Reading = COST_ONLY
+    ) -> list[Costs]:
+        """Like `costs`, but a learner trains in this very system."""
+        task = Task(reading, beta)
+        if algo in {"NO", "EO"}:
+            return self.costs(algo, task, miners, tasks)
         self.note(f"privacy: {algo}, trained with {miners} miners of {tasks} tasks, beta {beta:g}")
-        task = Task(COST_ONLY, beta)
         system = task.system(miners, tasks)
-        tables = (_train_there(algo, task, miners, tasks, self.slots // 2, seed, self.setting) for seed in self.seeds)
+        tables = (_train_there(algo, task, miners, tasks, self.system_slots, seed, self.setting) for seed in self.seeds)
         return [_measure(Table(system, table), system, self.runs) for table in tables]
 
-    def describe(self) -> str:
+    def describe(self, *, in_system: bool = False) -> str:
         """Return a sentence on the trainings, for `Reproduction.how`."""
         seeds = f"each of {len(self.seeds)} seeds" if len(self.seeds) > 1 else "one seed"
+        there = f"{self.system_slots:,} time slots in a system, or for " if in_system else ""
         return (
-            f"Each learner trains for {self.slots:,} time slots on one miner with one task, with {seeds}. "
+            f"Each learner trains for {there}{self.slots:,} time slots on one miner with one task, with {seeds}. "
             f"DRLO trained with {self.setting.deep_library()}."
         )
 

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines
-from edgora.allocator.reproduce.verdict import is_ahead, judge, lead, listed
+from edgora.allocator.reproduce.verdict import Finding, all_of, assess, exceeds, lead, listed
 from edgora.allocator.tcr.reproduction.methods import (
     COLUMNS,
     LABELS,
@@ -30,6 +30,7 @@ from edgora.allocator.tcr.reproduction.methods import (
     Run,
     Settings,
     compare,
+    instance,
     profiles,
     rows,
     run,
@@ -83,7 +84,12 @@ def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the ma
 PANELS = {"T": "delay, s", "E": "energy, J", "tcr": "TCR"}
 """The fields of `Run` that fig6 plots."""
 _HELD_AT_HALF = (("profile", "delegate"), ("phi_max", 0.501))  # the range of a share cannot be a single point
+_KAPPAS = (1e-29, 1e-28, 1e-27, 1e-26)
+"""The capacitances that fig9 tries, since our copy of the paper has lost its own."""
+_FIT_SEEDS = range(1_000_000, 1_000_003)
 
+Findings = dict[str, dict[str, Finding]]
+"""The parts of a claim, by reading."""
 Networks = Sequence[Mapping[str, Run]]
 """The runs by seed and method."""
 
@@ -92,9 +98,13 @@ def _values(networks: Networks, method: str, field: str = "tcr") -> list[float]:
     return [getattr(runs[method], field) for runs in networks]
 
 
-def _is_first(networks: Networks) -> bool:
+def _capacitance(kappa: float) -> Settings:
+    return (("kappa_u", kappa), ("kappa_s", kappa))
+
+
+def _is_first(networks: Networks) -> Finding:
     """Whether DASHF is ahead of each of its baselines."""
-    return all(is_ahead(_values(networks, "dashf"), _values(networks, name)) for name in PAPER_ORDER[1:])
+    return all_of(exceeds(_values(networks, "dashf"), _values(networks, name)) for name in PAPER_ORDER[1:])
 
 
 def _leader(networks: Networks) -> str:
@@ -102,26 +112,22 @@ def _leader(networks: Networks) -> str:
     return max(PAPER_ORDER, key=lambda name: sum(_values(networks, name)))
 
 
-def _judge_lead(cases: Sequence[Networks], unit: str) -> tuple[dict[str, bool], str]:
-    """Return the parts of the claim that DASHF is first in every case, for `judge`, and a sentence on them."""
+def _describe_lead(cases: Sequence[Networks], unit: str) -> str:
+    """Say in how many of the cases DASHF is first."""
     highest = sum(_leader(networks) == "dashf" for networks in cases)
-    clear = sum(map(_is_first, cases))
+    clear = sum(bool(_is_first(networks)) for networks in cases)
     single = [_leader([runs]) == "dashf" for networks in cases for runs in networks]
-    unsure = f"DASHF is best on average everywhere, but {len(cases[0])} networks are too few to be sure"
-    parts = {"DASHF is not best on average everywhere": highest == len(cases)}
-    if highest == len(cases):
-        parts[unsure] = clear == len(cases)
     sentence = (
         f"DASHF has the highest mean TCR in {highest} of the {len(cases)} {unit}, and wins {sum(single)} of the "
         f"{len(single)} single runs. "
     )
     if clear == len(cases):
-        return parts, f"{sentence}Its lead is clear in all {unit}."
+        return f"{sentence}Its lead is clear in all {unit}."
     sentence += (
         f"Its lead is clear in {clear} of the {unit}. In the others it varies so much that {len(cases[0])} networks are "
         "too few to be sure."
     )
-    return parts, sentence
+    return sentence
 
 
 def fig6(setting: Setting, note: Note) -> Reproduction:
@@ -129,7 +135,9 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     table: Rows = []
     readings: dict[str, Settings] = {profile: (("profile", profile),) for profile in profiles(setting)}
     results: dict[str, list[Mapping[str, Run]]] = {}
-    for reading, changes in (readings | ({} if setting.quick else {"half": _HELD_AT_HALF})).items():
+    for reading, changes in (
+        readings | ({} if setting.quick else {"half": _HELD_AT_HALF, "kappa": _capacitance(1e-27)})
+    ).items():
         for seed in setting.seeds(full=20, quick=1):
             note(f"tcr.fig6: {READINGS[reading]}, seed {seed}")
             settings = (("N", 20), ("M", 3), *changes)
@@ -157,10 +165,16 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
             Comparison(f"DASHF's lead, {READINGS[reading]}", "no number", f"{ahead.text} % over {LABELS[second]}"),
         ]
     default = results["delegate"]
-    parts, sentence = _judge_lead(list(results.values()), "readings")
-    lapses = [
-        READINGS[r] for r, nets in results.items() if not is_ahead(_values(nets, "gucro"), _values(nets, "aauco"))
-    ]
+    sentence = _describe_lead(list(results.values()), "readings")
+    findings = {
+        READINGS[reading]: {
+            "DASHF is first": _is_first(networks),
+            "GUCRO is second": all_of(
+                exceeds(_values(networks, "gucro"), _values(networks, name)) for name in PAPER_ORDER[2:]
+            ),
+        }
+        for reading, networks in results.items()
+    }
     joules, delay = ({name: np.mean(_values(default, name, field)) for name in METHODS} for field in ("E", "T"))
     bounded = [default[seed]["priced"] for seed in seeds(setting)]
     gap = 100 * np.mean([(result.found.bound or np.inf) / result.tcr - 1 for result in bounded])
@@ -168,15 +182,15 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="The five methods compared",
         claim="DASHF has the highest trust-cost ratio of five methods, and GUCRO is second.",
-        verdict=judge({**parts, f"GUCRO is not second with {listed(lapses or ['any reading'])}": not lapses}),
+        **assess(findings),
         how=f"All methods solve the same {len(default)} random networks of 20 users and 3 servers.",
         columns=COLUMNS,
         rows=table,
         paragraph=(
             "DASHF alternates two parts: one chooses each user's server and offloaded share, and one divides the "
             "resources. AAUCO runs only the first part and GUCRO only the second. RUCAA and GUCAA optimise nothing. Our "
-            "copy of the paper does not show whether users must offload a minimum share, so we try "
-            f"{len(results)} readings. {sentence} Without a minimum, our model "
+            "copy of the paper does not show whether users must offload a minimum share, nor the capacitance, so we try "
+            f"{len(results)} readings. We infer the minimum from GUCRO's second place, so that place is no test. {sentence} Without a minimum, our model "
             "rewards offloading nothing, and only DASHF and AAUCO can choose that. With a minimum of half, DASHF gains "
             f"by saving energy: it uses {joules['dashf']:.1f} J and {delay['dashf']:.1f} s, where GUCAA uses "
             f"{joules['gucaa']:.0f} J and {delay['gucaa']:.1f} s. Our solver `priced`, which may load the servers "
@@ -207,9 +221,13 @@ class Sweep(NamedTuple):
         first, *_, last = (self.mean(x, method, profile=profile) for x in self.points())
         return 100.0 * (last / first - 1.0)
 
-    def judge_lead(self) -> tuple[dict[str, bool], str]:
-        """Return the parts of the claim that DASHF is first at every point, for `judge`, and a sentence on them."""
-        parts, sentence = _judge_lead([runs for by_x in self.runs.values() for runs in by_x.values()], "cases")
+    def judge_lead(self) -> tuple[Findings, str]:
+        """Return whether DASHF is first at every point, for `assess`, and a sentence on that."""
+        sentence = _describe_lead([runs for by_x in self.runs.values() for runs in by_x.values()], "cases")
+        parts = {
+            READINGS[profile]: {"DASHF is first at every point": all_of(map(_is_first, by_x.values()))}
+            for profile, by_x in self.runs.items()
+        }
         return parts, f"We run each point with and without a minimum offloaded share. {sentence}"
 
     def changes(self, paper: Mapping[str, str]) -> list[Comparison]:
@@ -265,13 +283,13 @@ def run_sweep(item: str, points: Mapping[float, Settings], setting: Setting, not
 
 
 def fig7(setting: Setting, note: Note) -> Reproduction:
-    values = (10, 40, 100) if setting.quick else range(10, 101, 10)
+    values = (10, 100) if setting.quick else range(10, 101, 10)
     result = run_sweep("fig7", {float(x): (("B", x * 1e6),) for x in values}, setting, note)
     parts, sentence = result.judge_lead()
     return result.reproduction(
         title="TCR against bandwidth",
         claim="DASHF has the highest trust-cost ratio at every bandwidth from 10 to 100 MHz.",
-        verdict=judge(parts),
+        **assess(parts),
         paragraph=(
             f"{sentence} With a minimum share, ten times the bandwidth raises DASHF's TCR by only "
             f"{result.change('dashf'):.0f} %, through shorter transfers. Trust depends on a user's fraction of the "
@@ -284,18 +302,18 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
 
 
 def fig8(setting: Setting, note: Note) -> Reproduction:
-    values = (20, 80, 200) if setting.quick else range(20, 201, 20)
+    values = (20, 200) if setting.quick else range(20, 201, 20)
     result = run_sweep("fig8", {float(x): (("fs_max", x * 1e9),) for x in values}, setting, note)
     parts, sentence = result.judge_lead()
     fixed_clocks = ("rucaa", "gucaa", "aauco")
     for profile in result.runs:
         falls = max(result.change(name, profile) for name in fixed_clocks) < 0.0
-        parts[f"TCR does not fall with {READINGS[profile]}"] = falls
-        parts[f"GUCRO is not flat with {READINGS[profile]}"] = abs(result.change("gucro", profile)) < 20.0
+        parts[READINGS[profile]]["TCR falls"] = falls
+        parts[READINGS[profile]]["GUCRO hardly changes"] = abs(result.change("gucro", profile)) < 20.0
     return result.reproduction(
         title="TCR against the servers' clocks",
         claim="Faster servers lower the trust-cost ratio, GUCRO hardly changes, and DASHF stays best.",
-        verdict=judge(parts),
+        **assess(parts),
         paragraph=(
             f"{sentence} RUCAA, GUCAA and AAUCO run the servers at full speed, and the energy of a cycle grows with the "
             f"square of the clock. From 20 to 200 GHz, GUCAA's TCR therefore changes by {result.change('gucaa'):+.0f} %. "
@@ -314,8 +332,20 @@ def repriced_tcr(result: Run) -> float:
     return result.trust / (0.5 * result.T + 0.5 * result.E)
 
 
+def _gain_at_equal_weights(kappa: float) -> float:
+    """Return DASHF's mean TCR at equal weights over that at a weight of 0.1 on delay, on networks that no figure plots."""
+    even, frugal = (
+        sum(
+            run("dashf", instance(seed, (*_capacitance(kappa), ("w_t", w), ("w_e", 1.0 - w)))).tcr
+            for seed in _FIT_SEEDS
+        )
+        for w in (0.5, 0.1)
+    )
+    return even / frugal
+
+
 def fig9(setting: Setting, note: Note) -> Reproduction:
-    values = (0.1, 0.5, 0.9) if setting.quick else (0.1, 0.3, 0.5, 0.7, 0.9)
+    values = (0.1, 0.5) if setting.quick else (0.1, 0.3, 0.5, 0.7, 0.9)
     result = run_sweep("fig9", {w: (("w_t", w), ("w_e", round(1.0 - w, 10))) for w in values}, setting, note)
     panels: dict[str, Callable[[Run], float]] = {
         "delay, s": attrgetter("T"),
@@ -324,27 +354,34 @@ def fig9(setting: Setting, note: Note) -> Reproduction:
         "TCR of the same plan at equal weights": repriced_tcr,
     }
     points = [p for label, value in panels.items() for p in result.curves(label, value, ("gucro", "dashf", "priced"))]
-    trades, rises, printed = [], [], []
+    findings: Findings = {}
+    printed = []
     for profile, by_weight in result.runs.items():
         frugal, even = (partial(_values, by_weight[w], "dashf") for w in (0.1, 0.5))
-        trades.append(is_ahead(frugal("T"), even("T")) and is_ahead(even("E"), frugal("E")))
-        rises.append(is_ahead(even("tcr"), frugal("tcr")))
+        findings[READINGS[profile]] = {
+            "the weights trade energy for time": all_of(
+                (exceeds(frugal("T"), even("T")), exceeds(even("E"), frugal("E")))
+            ),
+            "TCR is higher at equal weights": exceeds(even("tcr"), frugal("tcr")),
+        }
         for w, paper in ((0.1, "less energy, more delay, moderate TCR"), (0.5, "higher TCR")):
             T, E, tcr = (result.mean(w, "dashf", field, profile) for field in ("T", "E", "tcr"))
             what = f"DASHF at a weight of {w:g} on delay, {READINGS[profile]}"
             printed.append(Comparison(what, paper, f"{E:.1f} J, {T:.1f} s, TCR {tcr:.2f}"))
+    for kappa in () if setting.quick else _KAPPAS:
+        note(f"tcr.fig9: kappa {kappa:g}")
+        what = f"the fit: TCR at equal weights over that at 0.1, with kappa {kappa:g}"
+        printed.append(Comparison(what, "above 1", f"{_gain_at_equal_weights(kappa):.2f}"))
     low, equal = (result.mean(w, "dashf") for w in (0.1, 0.5))
     return result.reproduction(
         title="Delay, energy and TCR against their weights",
         claim="More weight on energy saves energy and costs time, and equal weights give a higher trust-cost ratio.",
-        verdict=judge(
-            {"the weights do not trade energy for time": all(trades), "TCR is not higher at equal weights": all(rises)}
-        ),
+        **assess(findings),
         paragraph=(
             "The cost is a weighted sum of delay and energy. The plots show the reading in which users offload at least "
-            f"half. DASHF's TCR is {low:.2f} when delay has a weight of 0.1, and {equal:.2f} at equal weights. Which is "
-            "higher depends on how many joules a second costs. Our copy of the paper has lost the constant that decides "
-            "this, so our result does not refute the paper's. In any case the weights set the unit of cost, so TCRs under "
+            f"half. DASHF's TCR is {low:.2f} when delay has a weight of 0.1, and {equal:.2f} at equal weights. Our copy of "
+            "the paper has lost the capacitance kappa, so a full run tries to fit it to this claim, on three other networks. "
+            "In any case the weights set the unit of cost, so TCRs under "
             "different weights do not rank plans. The last panel values all plans at equal weights."
         ),
         figure=plot_lines(points, "weight of delay", ""),

@@ -48,8 +48,9 @@ READINGS: Mapping[str, str] = {
     "delegate": "at least half offloaded",
     "paper": "no minimum share",
     "half": "share held at half",
+    "kappa": "the capacitance of dpe",
 }
-"""How the figures name each reading of the offloaded share: the two profiles, and one that only fig6 has."""
+"""How the figures name each reading: the two profiles, of which the first is the most likely, and two that only fig6 has."""
 Settings = tuple[tuple[str, object], ...]  # the settings of `draw` as (name, value) pairs, which a cache can hash
 
 
