@@ -10,52 +10,68 @@ RUN groupadd --gid 10001 edgora \
  && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin edgora
 ENV PYTHONUNBUFFERED=1 HOME=/tmp
 
-# The packages of each image, as pyproject.toml names them. A change elsewhere in that file leaves these lists, and so
-# the layers made from them, as they are. EXTRAS: further extras of pyproject.toml, e.g. trace; none by default.
+# EXTRAS: further extras of pyproject.toml, such as trace; none by default.
 FROM base AS lists
 WORKDIR /src
-COPY pyproject.toml constraints.txt deploy/images/install.sh deploy/images/install_torch.sh ./
+COPY pyproject.toml constraints.txt deploy/images/requirements.py deploy/images/install*.sh ./
 ARG EXTRAS=""
-RUN python -c "import os, tomllib; p = tomllib.load(open('pyproject.toml', 'rb'))['project']; x = p['optional-dependencies']; d = p['dependencies']; e = [r for n in os.environ.get('EXTRAS', '').split() for r in x[n]]; \
-  [open('/src/' + n + '.txt', 'w').write('\n'.join(r)) for n, r in {'node': d + x['node'] + x['chain'] + e, 'fleet': d + e + ['numpy', *(n for n in x['node'] if n.startswith('wasmtime'))], \
-  'native': [r for r in x['models'] + x['audio'] + x['native'] if not r.startswith('edgora')], 'chat': x['chat'][1:], 'solve': x['solve'], 'build': tomllib.load(open('pyproject.toml', 'rb'))['build-system']['requires']}.items()]"
-
-FROM base AS wheel
-COPY --from=lists /src/constraints.txt /src/build.txt /lists/
-RUN pip install --quiet --no-cache-dir -c /lists/constraints.txt -r /lists/build.txt
-WORKDIR /src
-COPY pyproject.toml README.md LICENSE ./
-COPY contracts/edgora contracts/edgora
-COPY clients clients
-COPY allocator allocator
-COPY services services
-COPY deploy/edgora deploy/edgora
-COPY deploy/scenarios deploy/scenarios
-COPY cli cli
-RUN pip wheel --quiet --no-cache-dir --no-deps --no-build-isolation --wheel-dir /dist .
+RUN python requirements.py $EXTRAS
 
 FROM base AS node-packages
 COPY --from=lists /src/constraints.txt /src/install.sh /src/node.txt /lists/
 RUN sh /lists/install.sh node
 
-# The runtimes `python` and `onnx`, compiled, so that a node starts with them and needs no network. Every build gives
-# the same bytes. Only what the build imports is copied, so a change elsewhere leaves this layer as it is.
-FROM node-packages AS runtimes
+FROM node-packages AS npm
 RUN apt-get update -qq && apt-get install -y -qq --no-install-recommends npm >/dev/null
-COPY services/edgora/fsync.py services/edgora/user_files.py /src/edgora/
-COPY services/edgora/wire /src/edgora/wire
-COPY services/edgora/outbound /src/edgora/outbound
-COPY services/edgora/compute /src/edgora/compute
-RUN EDGORA_RUNTIMES_DIR=/opt/runtimes PYTHONPATH=/src PIP_NO_CACHE_DIR=1 \
-    python -c "from edgora.compute.runtimes.installed.installer import install; [install(name, report=print) for name in ('python', 'onnx')]" \
+
+# Each slow step below gets only the modules that it runs, so an edit of any other does not repeat it.
+FROM node-packages AS builders
+COPY deploy/images/copy_imported.py services contracts /src/
+RUN copy="python /src/copy_imported.py" runtimes=edgora/compute/runtimes \
+ && $copy /for/runtimes edgora.compute.runtimes.installed.installer edgora.outbound.npm \
+ && $copy /for/science edgora.compute.runtimes.environments.folder \
+ && $copy /for/contracts edgora.contracts.build \
+ && cd /src \
+ && cp --parents $runtimes/installed/python/*.* /for/runtimes \
+ && cp --parents $runtimes/installed/python/*.* $runtimes/children/*.py /for/science \
+ && cp --parents $runtimes/environments/guest/*.py $runtimes/environments/*.lock /for/science \
+ && cp --parents edgora/contracts/artifacts/* /for/contracts \
+ && cp --recursive src bench tools /for/contracts
+
+# The runtimes `python` and `onnx`, compiled, so that a node starts with them and needs no network. Every build gives
+# the same bytes.
+FROM npm AS runtimes
+COPY --from=builders /for/runtimes /src
+RUN EDGORA_RUNTIMES_DIR=/opt/runtimes PYTHONPATH=/src PIP_NO_CACHE_DIR=1 python -c \
+    "from edgora.compute.runtimes.installed.installer import install; install('python'); install('onnx')" \
  && chmod -R a+rX,a-w /opt/runtimes
+
+# Compiles the Solidity that has changed since its artifacts were written. Of npm's tools, it takes only solc.
+FROM npm AS contracts
+WORKDIR /src
+COPY --from=lists /src/solc.txt /lists/
+COPY package.json package-lock.json ./
+RUN sh /lists/install.sh solc \
+ && npm pkg set --json dependencies.solc="$(npm pkg get devDependencies.solc)" \
+ && npm pkg delete devDependencies \
+ && npm install --no-fund --no-audit --ignore-scripts --loglevel=error
+COPY --from=builders /for/contracts contracts
+RUN PYTHONPATH=contracts python -m edgora.contracts.build --stale
+
+FROM base AS wheel
+COPY --from=lists /src/constraints.txt /src/build.txt /lists/
+RUN pip install --quiet --no-cache-dir -c /lists/constraints.txt -r /lists/build.txt
+WORKDIR /src
+COPY . .
+COPY --from=contracts /src/contracts/edgora/contracts/artifacts contracts/edgora/contracts/artifacts
+RUN pip wheel --quiet --no-cache-dir --no-deps --no-build-isolation --wheel-dir /dist . \
+ && install -m 755 deploy/images/healthy.py /dist/healthy
 
 # A volume takes owner and mode from the folder it is first mounted over: these are why uid 10001 can write to its own.
 FROM node-packages AS node-base
-RUN mkdir -p /genesis /node /deployer /nodes/deployer /nodes/node0 /nodes/node1 /nodes/node2 /nodes/node3 /backup /models /gateway \
- && chown -R edgora:edgora /genesis /node /deployer /nodes /backup /models /gateway \
- && install -d -o 10002 -g edgora -m 750 /environments \
- && chmod 700 /node /deployer /nodes/* /backup /gateway
+RUN install -d -o edgora -g edgora /genesis /nodes /models \
+ && install -d -o edgora -g edgora -m 700 /node /deployer /backup /gateway /nodes/deployer $(seq -f /nodes/node%g 0 63) \
+ && install -d -o 10002 -g edgora -m 750 /environments
 COPY --from=runtimes /opt/runtimes /opt/runtimes
 ENV EDGORA_RUNTIMES_DIR=/opt/runtimes
 
@@ -99,10 +115,19 @@ RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
 USER 10001:10001
 ENTRYPOINT ["edgora"]
 
-FROM node AS science
-USER 0:0
-RUN HOME=/root PIP_NO_CACHE_DIR=1 edgora runtime install science && chmod -R a+rX,a-w /opt/runtimes/environments
+FROM node-packages AS science-packages
+COPY --from=builders /for/science /src
+RUN HOME=/root EDGORA_RUNTIMES_DIR=/opt/runtimes PYTHONPATH=/src PIP_NO_CACHE_DIR=1 python -c \
+    "from edgora.compute.runtimes.environments import folder; folder.EnvironmentFolder().install(folder.read_lock('science'))" \
+ && chmod -R a+rX,a-w /opt/runtimes \
+ && install -d -o 10002 -g edgora -m 750 /environments
+ENV EDGORA_RUNTIMES_DIR=/opt/runtimes
+
+FROM science-packages AS science
+COPY --from=wheel /dist /dist
+RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
 USER 10002:10001
+ENTRYPOINT ["edgora"]
 
 FROM native-packages AS chat
 COPY --from=lists /src/chat.txt /src/install_torch.sh /lists/

@@ -8,6 +8,7 @@ A live round allocates the open tasks of a running platform. A paper is the pack
     PAPER:SOLVER                 a solver of another paper that supports live rounds, for example baas:pair-q
     module:object                a user's policy
     PAPER:module:object          a user's policy with the same interface as that paper's policies
+    PAPER:FILE.npz, PAPER:job:ID trained weights (`own_policies`)
 
 A server keeps running if its paper cannot be used. In each round it reports why it proposes nothing, and the market's
 built-in greedy plan remains as the fallback.
@@ -17,9 +18,10 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from edgora.allocator import papers
+from edgora.allocator import own_policies, papers
 from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.greedy import Associated, Deadline, GreedyGlobal
+from edgora.allocator.learn.network import read
 from edgora.allocator.live import LivePolicy, LiveRound
 from edgora.allocator.registry import PolicyRunner, policy, user_policy
 from edgora.allocator.solvers import Found, Search, read_table_answer, solver_of, table_of
@@ -91,8 +93,15 @@ def policy_runner(name: str, seed: int, settings: Settings) -> PolicyRunner:
     """As `live_policy`, with a solver's options. Raises Refused, too, if the policy's paper cannot be used."""
     if name in _BUILT_IN:
         return PolicyRunner(_BuiltInSolvers(), name, seed, settings, None)
-    if (
-        ":" in name and papers.split_policy_name(name, papers.DEFAULT_PAPER)[1] == name
-    ):  # module:object, without a paper
+    paper, unprefixed = papers.split_policy_name(name, papers.DEFAULT_PAPER)
+    if (weights := own_policies.trained_file(unprefixed)) is not None:
+        _, header = read(weights, "policy")
+        if (trained := header.get("problem")) != paper:
+            raise Refused(f"{unprefixed} is a policy of {trained}: name it {trained}:{unprefixed}", field="policy")
+        solvers, with_file = papers.load_part(paper, "rounds", "policy"), {**settings, "file": str(weights)}
+        runner = PolicyRunner(solvers, str(header.get("algo")), seed, with_file, None)
+        runner.name = name
+        return runner
+    if ":" in name and unprefixed == name:  # module:object, without a paper
         return PolicyRunner(_BuiltInSolvers(), name, seed, settings, user_policy(name))
     return policy(papers.DEFAULT_PAPER, name, seed=seed, settings=settings)  # a `PAPER:` prefix overrides the default

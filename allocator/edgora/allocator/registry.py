@@ -20,7 +20,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Protocol
 
-from edgora.allocator import papers
+from edgora.allocator import own_policies, papers
 from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.formats.files import check_writable, seed_range
 from edgora.allocator.learn.problem import Evaluation, Learning, Note, ignore_progress
@@ -299,6 +299,7 @@ def versions(libraries: tuple[str, ...]) -> dict[str, str]:
 def user_policy(name: str) -> Policy:
     """Load the policy `module:object`. Raises NotFound if that fails, and Refused if it has no `propose` method."""
     module, _, attribute = name.partition(":")
+    own_policies.add_folder_to_path()
     try:
         target: Any = importlib.import_module(module)
         for part in attribute.split("."):

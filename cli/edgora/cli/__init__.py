@@ -51,6 +51,7 @@ COMMAND_MODULES = {
     "deploy": "operate.operations",
     "allocators": "operate.operations",
     "up": "operate.operations",
+    "compose": "operate.compose",
     "node": "operate.node",
     "runtime": "operate.runtime",
     "server": "operate.server",

@@ -30,6 +30,7 @@ SUMMARIES = {
     "genesis": "Create the genesis document of a new consortium.",
     "deploy": "Deploy a consortium's settlement contract.",
     "allocators": "Run one allocator for each node of the scenario, until Ctrl-C.",
+    "compose": "Write the compose file for a scenario with any number of validators.",
     "node": "Run, back up and restore one edge server.",
     "runtime": "List, install and serve the runtimes that nodes on this machine offer.",
     "server": "Register a server, and withdraw its earnings and stake.",

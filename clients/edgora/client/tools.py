@@ -4,6 +4,7 @@ from edgora.client.account.budget import NamedBill
 from edgora.client.account.exits import other_region_address
 from edgora.client.account.orders import Price, exact_limit, exact_price
 from edgora.client.account.sellers import advertisers, live_sellers
+from edgora.client.account.session import require_quorum
 from edgora.client.amounts import format_bytes, format_money, format_ms, parse_bytes
 from edgora.client.files import LocalFile, save_files
 from edgora.client.functions.scripts import script_program
@@ -93,6 +94,7 @@ __all__ = [
     "ready_folder",
     "rebuild_outputs",
     "require_libraries",
+    "require_quorum",
     "require_runtime",
     "save_files",
     "script_program",

@@ -20,5 +20,6 @@ class AccessMiddleware(GuardMiddleware):
             origin_fix=f"if the page is yours, start the gateway with its address in --origin or {ORIGINS_VARIABLE}",
             token_variable=TOKEN_VARIABLE,
             token=settings.token,
+            public_paths=("/readyz",),
         )
         super().__init__(app, access=access, refusal=lambda error, path: problem_response(problem_of(error), path))

@@ -17,12 +17,13 @@ from edgora.gateway.jobs import GatewayJob, JobRequest, Jobs, JobState
 from edgora.gateway.jobs.job import unix_ms
 from edgora.gateway.preferences import Preferences
 from edgora.gateway.problems import cancelled, ending, problem_of, problem_response
+from edgora.wire.errors import NoQuorum
 from edgora.wire.rest import Problem
 
-__all__ = ["ACCEPTED", "JOB_HEADERS", "JobBody", "answer", "describe", "event_stream"]
+__all__ = ["ACCEPTED", "JOB_HEADERS", "JobBody", "answer", "describe", "event_stream", "goes_on"]
 
-JOB_HEADERS = ("Edgora-Job", "Edgora-Cost-Wei", REPLAYED_HEADER, "Preference-Applied")
-_JOB, _COST, _REPLAYED, _APPLIED = JOB_HEADERS
+JOB_HEADERS = ("Edgora-Job", "Edgora-Cost-Wei", REPLAYED_HEADER, "Preference-Applied", "Edgora-Task")
+_JOB, _COST, _REPLAYED, _APPLIED, _TASK = JOB_HEADERS
 _KEEP_ALIVE_S = 15
 
 
@@ -89,39 +90,54 @@ async def answer(request: Request, jobs: Jobs, asked: JobRequest, preferred: Pre
         asked.body.remove()
         raise
     headers = {_JOB: job.id} | ({_REPLAYED: "true"} if is_repeat else {})
-    if preferred.wait_s != 0 and await _has_answer(request, job, preferred.wait_s):
+    no_quorum = None if preferred.wait_s == 0 else await _await_answer(request, jobs, job, preferred.wait_s)
+    if preferred.wait_s != 0 and job.has_answer:
         response = await _outcome(jobs, job, request.scope["path"])
+    elif no_quorum is not None:
+        job.record.is_detached = True  # its caller now has a way to come back for it
+        jobs.table.update(job)
+        response = problem_response(problem_of(goes_on(job, no_quorum)), request.scope["path"])
+        headers["Location"] = f"/v1/jobs/{job.id}"
     else:
         response = JSONResponse(describe(job).model_dump(), 202, {"Location": f"/v1/jobs/{job.id}"})
         headers |= {_APPLIED: preferred.applied} if preferred.applied else {}
+    if job.costs:
+        headers[_TASK] = f"0x{next(reversed(job.costs)).hex()}"
     response.headers.update(headers | ({_COST: str(sum(job.costs.values()))} if job.has_ended else {}))
     return response
 
 
-async def _has_answer(request: Request, job: GatewayJob, wait_s: int | None) -> bool:
-    """Wait for the job's end, or for its first piece, so that a refusal has its status.
+def goes_on(job: GatewayJob, cause: NoQuorum) -> NoQuorum:
+    """Return the error for a caller whose job waits for a quorum."""
+    fix = f"start the silent nodes. The job goes on: get /v1/jobs/{job.id}/result later, or DELETE the job"
+    return NoQuorum(cause.detail, field=cause.field, fix=fix)
+
+
+async def _await_answer(request: Request, jobs: Jobs, job: GatewayJob, wait_s: int | None) -> NoQuorum | None:
+    """Wait for the job's end, or for its first piece, so that a refusal has its status. A lost quorum ends an unlimited wait.
 
     A caller that hangs up cancels the job, unless it has a way to come back for it.
     """
     if not job.is_active:
-        return True
+        return None
 
     async def begins() -> None:
         while not job.has_answer:
             await job.changed()
 
     hung_up = asyncio.ensure_future(request.receive())  # the body is read, so nothing else can come
-    if not job.record.is_detached:
-        hung_up.add_done_callback(lambda _: job.interrupt())
+    hung_up.add_done_callback(lambda _: None if job.record.is_detached else job.interrupt())
     job.task.add_done_callback(lambda _: hung_up.cancel())
-    ends: list[asyncio.Future[Any]] = [asyncio.create_task(begins()), hung_up]
+    begun = asyncio.create_task(begins())
+    lost = asyncio.create_task(jobs.quorum.lost()) if wait_s is None else asyncio.Future[NoQuorum]()
     job.callers += 1
     try:
-        await asyncio.wait(ends, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait([begun, hung_up, lost], timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
+        return lost.result() if lost.done() else None
     finally:
         job.callers -= 1
-        ends[0].cancel()
-    return job.has_answer
+        begun.cancel()
+        lost.cancel()
 
 
 async def _outcome(jobs: Jobs, job: GatewayJob, path: str) -> Response:

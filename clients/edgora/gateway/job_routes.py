@@ -1,5 +1,6 @@
 """The routes under /v1/jobs: list, follow, cancel and delete jobs, and fetch what they have left."""
 
+import asyncio
 from pathlib import Path
 from typing import Annotated
 
@@ -8,7 +9,7 @@ from fastapi.responses import StreamingResponse
 from pydantic import AfterValidator, BaseModel, Field
 
 from edgora.adapters.net.idempotency_key import unquoted
-from edgora.gateway.answers import JobBody, describe, event_stream
+from edgora.gateway.answers import JobBody, describe, event_stream, goes_on
 from edgora.gateway.document import EVENTS, RESULT
 from edgora.gateway.downloads import file_response
 from edgora.gateway.jobs import GatewayJob, Jobs, JobState
@@ -111,8 +112,14 @@ def router(jobs: Jobs) -> APIRouter:
 
 async def _ended(jobs: Jobs, job_id: str) -> GatewayJob:
     while (job := jobs.table.get(job_id)).is_active:  # it may be forgotten meanwhile, or run again
-        with job.being_read():
-            await job.wait()
+        lost = asyncio.create_task(jobs.quorum.lost())
+        try:
+            with job.being_read():
+                await asyncio.wait([job.task, lost], return_when=asyncio.FIRST_COMPLETED)
+            if lost.done() and job.is_active:
+                raise goes_on(job, lost.result())
+        finally:
+            lost.cancel()
     if not job.has_ended:
         raise ending()
     return job

@@ -18,7 +18,7 @@ from starlette.routing import Match
 from edgora.adapters.net.web_server import WebServer
 from edgora.api_pages import api_pages
 from edgora.client import Wallet
-from edgora.gateway import embeddings, generation, inference, job_routes, routes
+from edgora.gateway import embeddings, generation, health, inference, job_routes, routes
 from edgora.gateway.access import AccessMiddleware
 from edgora.gateway.answers import JOB_HEADERS
 from edgora.gateway.catalogue import Catalogue
@@ -105,12 +105,9 @@ def _build_app(settings: GatewaySettings, jobs: Jobs, catalogue: Catalogue) -> F
         app.include_router(protocol.router(jobs, catalogue, models))
     app.include_router(job_routes.router(jobs))
     app.include_router(generation.router(jobs, is_play=settings.is_play))
+    app.include_router(health.router(jobs))
     derived = app.openapi
     app.openapi = lambda: completed(derived())  # type: ignore[method-assign]  # FastAPI's way to extend it
-
-    @app.get("/healthz", include_in_schema=False)
-    async def healthz() -> dict[str, bool]:
-        return {"ok": True}
 
     async def answer_error(request: Request, error: Exception) -> Response:
         response = problem_response(jobs.problem_of(error), request.scope["path"])

@@ -323,7 +323,7 @@ class Equipment:
         order = replace(
             (await self._task_cache.get(0)).order, source=None if self._cell is None else self._cell.serving()
         )
-        with contextlib.suppress(Refused):  # the task itself will meet this refusal, and record it
+        with contextlib.suppress(Refused, Unavailable):  # the task itself will record a refusal, or find another server
             upload = upload_module(self.client.session, order, await self.client.quote(order), is_retry=True)
             await self.client._run(upload)  # noqa: SLF001 - a user's client uploads a module only with a task
         self.client.session.last_accepted_ms = time.time_ns() // 1_000_000  # the deposit has shown a quorum and funds

@@ -78,6 +78,11 @@ class Planning(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
     """Whether a task runs only on the server that its plan chose, and waits for room there. Otherwise the device just
     uploads it there, and the platform may run it elsewhere. A `device.policy` that names a server comes first.
     """
+    ues: PositiveInt | None = None
+    """If set, plans cover only so many devices, counted from the first. The others send their tasks whole."""
+
+    def covers(self, ue: int) -> bool:
+        return self.ues is None or ue < self.ues
 
 
 class Mining(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):

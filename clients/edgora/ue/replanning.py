@@ -278,7 +278,8 @@ class Waves:
         for i in range(number, len(self.arrivals)):
             arrival = self.arrivals[i]
             in_look_ahead = i < number + self.fleet.planning.tasks
-            if arrival.fate == "settle" and (in_look_ahead or arrival.ue not in by_ue):
+            is_planned = arrival.fate == "settle" and self.fleet.planning.covers(arrival.ue)
+            if is_planned and (in_look_ahead or arrival.ue not in by_ue):
                 by_ue.setdefault(arrival.ue, []).append(i)
         return by_ue
 

@@ -15,7 +15,16 @@ from typing import Any
 import msgspec
 
 from edgora.contracts import Artifact, paper_trading, regions, settlement
-from edgora.contracts.sources import ARTIFACTS, ROOT, SETTINGS, SOLC_VERSION, SOURCES, imported_sources, sources_hash
+from edgora.contracts.sources import (
+    ARTIFACTS,
+    ROOT,
+    SETTINGS,
+    SOLC_VERSION,
+    SOURCES,
+    imported_sources,
+    sources_hash,
+    stale_contracts,
+)
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
 
@@ -159,9 +168,11 @@ def main(arguments: list[str] | None = None) -> int:
     """Write the artifacts. With `--check`, only name the files that differ, and return 1 if there are any."""
     parser = argparse.ArgumentParser(prog="python -m edgora.contracts.build", description="Build contract artifacts.")
     parser.add_argument("--check", action="store_true", help="write nothing; exit 1 if a committed artifact differs")
-    check = parser.parse_args(arguments).check
+    parser.add_argument("--stale", action="store_true", help="compile only the contracts whose sources have changed")
+    options = parser.parse_args(arguments)
+    check, names = options.check, stale_contracts() if options.stale else list(SOURCES)
     differing = 0
-    for name, text in build().items():
+    for name, text in build(names).items() if names else ():
         path = ARTIFACTS / name
         Artifact.from_json(text)  # raises if the artifact could not be loaded
         if path.exists() and path.read_text("utf-8") == text:

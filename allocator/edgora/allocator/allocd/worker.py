@@ -199,13 +199,17 @@ class AllocatorWorker:
         wait_ms = request.budget_ms + (_GRANTS_GRACE_MS if self._role == "grants" else 0)
         try:
             result = await within(self._engine.solve(request.instance, request.budget_ms), wait_ms / 1000.0)
-        except (TimeoutError, EdgoraError) as error:
+        except TimeoutError:
+            result = Reason("LATE", self._engine.policy, (request.instance.round, wait_ms))
+        except EdgoraError as error:
             result = Reason("FAILED", f"{self._engine.policy}: {error!r}"[:300], (request.instance.round,))
         if isinstance(result, GrantsPayload):
             await self._bus.publish(grants_topic(self._node), encode(GrantsAnswer(result)))
             await self._publish_decision(request.instance, result)
-        elif isinstance(result, Reason):
-            _log.info("work round %d: no grants: %s", request.instance.round, result.subject)
+        elif isinstance(result, Reason):  # every policy is asked, and most are not made for grants
+            is_fault = request.instance.params.prefer == self._engine.policy and result.code == "FAILED"
+            level = logging.WARNING if is_fault else logging.DEBUG
+            _log.log(level, "work round %d: no grants: %s", request.instance.round, result.subject)
 
     async def _publish_decision(self, instance: object, answer: Allocation | GrantsPayload) -> None:
         try:
@@ -287,8 +291,8 @@ class AllocatorWorker:
             self.status.last_solver_ms = message.allocation.solver_ms
         else:
             self.status.skipped[message.reason.code] += 1
-            _log.info(
-                "round %d: %s skips: %s %s", message.round, message.policy, message.reason.code, message.reason.numbers
-            )
+            reason = message.reason  # /metrics counts all of these, and a node's /why explains each
+            level = logging.WARNING if reason.code == "FAILED" else logging.DEBUG
+            _log.log(level, "round %d: %s skips: %s %s", message.round, reason.subject, reason.code, reason.numbers)
         if self._observe is not None:
             self._observe(message)

@@ -9,13 +9,13 @@ of time). E, L and P are energy, latency and privacy.
 
 import numpy as np
 
-from edgora.allocator import registry
+from edgora.allocator import own_policies, registry
 from edgora.allocator.fleet.mining import SlotObservation, SlotPayoff
 from edgora.allocator.privacy.model import Instance, draw
 from edgora.allocator.privacy.policies import Policy
 from edgora.allocator.privacy.problem import LEARNERS, policy_of
 from edgora.allocator.privacy.slot import State
-from edgora.allocator.privacy.trained import load_shipped
+from edgora.allocator.privacy.trained import load, load_shipped
 
 __all__ = ["MINERS", "PrivacyMiner", "PrivacyMiners"]
 
@@ -62,10 +62,12 @@ class PrivacyMiners:
     def create_miner(self, policy: str, beta: float) -> PrivacyMiner:
         """Create a miner with the named policy. `beta` is the weight of energy against latency.
 
-        `policy` is a solver's name or an import path, `module:object`. A solver that learns uses the weights that ship
+        `policy` is a solver's name, `module:object`, `FILE.npz` or `job:ID`. A solver that learns uses the weights that ship
         with the package, if there are any. Otherwise the policy is computed or trained during this call.
         """
         instance = draw(0, {"beta": beta})  # seed 0, and defaults for the other settings
+        if (weights := own_policies.trained_file(policy)) is not None:
+            return PrivacyMiner(instance, load(weights, instance)[0])
         pretrained = load_shipped(policy, instance) if policy in LEARNERS else None
         chosen = pretrained or policy_of(registry.policy("privacy", policy).propose(instance, _BUDGET_S))
         return PrivacyMiner(instance, chosen)

@@ -6,6 +6,7 @@ import typer
 
 from edgora.cli.options import LOCAL_NODES, Json
 from edgora.cli.output import announce_server, cli_command
+from edgora.wire.urls import with_scheme
 
 __all__ = ["app_commands"]
 
@@ -14,7 +15,11 @@ __all__ = ["app_commands"]
 def board(
     node: Annotated[
         list[str] | None,
-        typer.Option("--node", help="URL of a node; may be repeated. The other nodes are discovered from it."),
+        typer.Option(
+            "--node",
+            envvar="EDGORA_NODE",
+            help="URL of a node; may be repeated. The other nodes are discovered from it.",
+        ),
     ] = None,
     listen: Annotated[str, typer.Option("--listen", help="host:port to serve the page on.")] = "127.0.0.1:8080",
     inside: Annotated[
@@ -51,7 +56,7 @@ def board(
     from edgora.board.settings import BoardSettings, board_origins
 
     host, port = parse_listen_address(listen)
-    nodes = tuple(node or LOCAL_NODES[:1])
+    nodes = tuple(map(with_scheme, node or LOCAL_NODES[:1]))
     settings = BoardSettings(
         nodes=nodes,
         inside=inside,

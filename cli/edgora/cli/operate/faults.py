@@ -85,9 +85,11 @@ def faults(
     from edgora.adapters.system_clock import SystemClock
     from edgora.board.app import parse_listen_address
     from edgora.board.faults import fault_service
+    from edgora.deploy.launch.following import follow_scenario
     from edgora.deploy.scenario import load
     from edgora.node.host.process import stop_on_signal, wait_until_stopped
 
+    follow_scenario(scenario)
     _require_faults_allowed(load(scenario))
     host, port = parse_listen_address(listen)
 

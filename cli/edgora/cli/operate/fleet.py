@@ -13,10 +13,11 @@ from edgora.cli.operate.operations import retry_until_available
 from edgora.cli.options import GenesisId, NodeUrls, ScenarioFile, ScenarioOverrides, nodes_or_local
 from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.timeouts import within
-from edgora.wire.errors import Unavailable
 
 __all__ = ["app_commands"]
 
+_SERVERS_S, _PLATFORM_START_S = 120.0, 600.0
+"""How long a fleet waits for servers. One inside the deployment starts with them, perhaps on a small machine."""
 _OWN_RUN_MARGIN_S = 30.0
 """For the deposits, the first plan and the last payment of the fleet that sends the scenario's own tasks."""
 
@@ -56,35 +57,50 @@ def fleet(
             "a minute, until Ctrl-C.",
         ),
     ] = False,
+    tour: Annotated[
+        str,
+        typer.Option(
+            metavar="GREETING",
+            help="Print this once the servers are live. Then follow one task step by step, and list only unpaid ones.",
+        ),
+    ] = "",
 ) -> CommandResult:
     """Send tasks from simulated devices to a running platform.
 
-    The scenario describes the devices. Give --node once for each server, in order. Exits with 1 if a task was neither
-    paid nor refunded.
+    The scenario describes the devices. Give --node once for each server, in order; a quorum of them must be live.
+    Exits with 1 if a task was neither paid nor refunded.
     """
+    from edgora.allocator import own_policies
     from edgora.client import AsyncClient, Wallet
+    from edgora.deploy.launch.following import follow_scenario
     from edgora.deploy.load import Load
+    from edgora.deploy.operate.live_servers import ServerWait
     from edgora.deploy.scenario import load
+    from edgora.deploy.scenario.files import PENDING_EDITS
     from edgora.telemetry.tracing import client_span, from_environment, open_tracing
     from edgora.ue.fleet import run_fleet, until_interrupted
     from edgora.ue.plan import Refunds
     from edgora.ue.records import FleetRun, TaskRecord
     from edgora.ue.replanning import PlanService
+    from edgora.ue.story import describe_ending, story_of
+
+    stories: list[asyncio.Task[None]] = []
 
     def print_record(record: TaskRecord) -> None:
-        if record.done:
+        if not record.done:
+            return
+        if not (tour and record.state == "SETTLED" and record.error is None):
             task = f"task {record.number:3d}  device {record.ue}  {record.kernel:<10} {record.state:<9}"
-            progress.print(f"{task} {record.error or record.reason}", highlight=False)
+            progress.out(f"{task} {describe_ending(record)}", highlight=False)
+        elif not stories:
+            stories.append(asyncio.create_task(tell_story(record)))
 
-    async def fetch_positions(client: AsyncClient) -> dict[int, tuple[float, float]]:
-        servers = await client.servers()
-        if not all(server.live and server.keys is not None for server in servers):
-            raise Unavailable("not every server is live yet")
-        return {
-            server.id: (server.position_m[0], server.position_m[1]) if server.position_m else (0.0, 0.0)
-            for server in servers
-        }
+    async def tell_story(record: TaskRecord) -> None:
+        async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as client:
+            progress.out("\n".join(await story_of(client, record)), highlight=False)
 
+    own_policies.add_folder_to_path()
+    follow_scenario(scenario, own_policies.FOLDER)
     config = load(scenario, settings or [])
     urls = dict(enumerate(nodes_or_local(node)))  # by server number
     own_rate = 60 * config.fleet.rate_per_s if rate is None else rate
@@ -98,8 +114,15 @@ def fleet(
         if planned.accounts.prices.deciders:
             progress.out("servers.N.pricing has no effect: running nodes keep their own asks", highlight=False)
         positions = await await_servers()
+        if tour:
+            progress.out(tour, highlight=False)
+        if scenario is not None and (scenario / PENDING_EDITS).is_file():  # a detached start has shown them to nobody
+            for line in (scenario / PENDING_EDITS).read_text("utf-8").splitlines():
+                progress.out(line, highlight=False)
         # Once the event `enough` is set, the fleet sends no new tasks.
-        return await send(planned, positions, None if minutes is None else until_interrupted(progress.print))
+        sent = await send(planned, positions, None if minutes is None else until_interrupted(progress.print))
+        await asyncio.gather(*stories)
+        return sent
 
     async def run_ongoing() -> FleetRun:
         """Return the last hour's run. The devices keep their keys from hour to hour."""
@@ -122,7 +145,11 @@ def fleet(
 
     async def await_servers() -> dict[int, tuple[float, float]]:
         async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as client:
-            return await retry_until_available(partial(fetch_positions, client))
+            servers = ServerWait(client, config, urls)
+            positions = await retry_until_available(servers.positions, _PLATFORM_START_S if inside else _SERVERS_S)
+        for number in servers.absent:
+            progress.out(f"server {number} is not live; the devices use the others", highlight=False)
+        return positions
 
     async def send(
         tasks: Load,

@@ -5,6 +5,7 @@ import math
 import os
 import sys
 import tomllib
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Annotated
@@ -79,8 +80,17 @@ def node_run(
         list[str] | None,
         typer.Option(help="Runtime to install first, unless it is there: python or onnx. May be repeated."),
     ] = None,
+    follow: Annotated[
+        bool,
+        typer.Option(
+            "--follow",
+            help="Follow edits of the scenario in --folder: vote for its policies, and end if this node's terms change.",
+        ),
+    ] = False,
 ) -> None:
     """Run a node until it is interrupted."""
+    from edgora.deploy.launch.following import end_when_changed
+    from edgora.deploy.launch.scenario_votes import voting_for_edits
     from edgora.deploy.launch.supervise import LaunchConfig, node_children, run_children
     from edgora.deploy.setup.founding import copy_when_agreed, read_link_addresses, read_listen_addresses
     from edgora.deploy.setup.run_folder import read_endpoint, read_scenario
@@ -94,6 +104,8 @@ def node_run(
     if shared is not None and not (folder / "genesis.bin").exists():
         asyncio.run(retry_until_available(partial(asyncio.to_thread, copy_when_agreed, shared, folder), math.inf))
     index = _find_server_number(home, folder, rpc) if index is None else index
+    if follow:
+        end_when_changed(partial(_own_part, folder, index), "this node's part of the scenario")
     scenario = read_scenario(folder)
     default_binds = read_listen_addresses(home)
     listen = listen or default_binds.api
@@ -116,10 +128,19 @@ def node_run(
     on_all_addresses = listen.startswith(":")
     url = read_endpoint(home).network_url if on_all_addresses else f"http://{listen}"
     announce_server(f"node {index}: {url}", {"node": index, "url": url}, as_json=as_json)
-    raise typer.Exit(asyncio.run(run_children(children)))
+    with voting_for_edits(folder, [home], progress.out) if follow else nullcontext():
+        raise typer.Exit(asyncio.run(run_children(children)))
 
 
 node_app.command("join")(node_join)
+
+
+def _own_part(folder: Path, index: int) -> object:
+    """Return all that a node takes from its folder's scenario."""
+    from edgora.deploy.setup.run_folder import read_scenario
+
+    scenario = read_scenario(folder)
+    return scenario.environment(index), scenario.faults.allowed, scenario.delays_ms(index)
 
 
 def _advert_defaults(folder: Path, index: int, settings: Path | None) -> dict[str, str]:

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from edgora.deploy.scenario import Scenario
     from edgora.deploy.setup.chain_terms import ChainMeasure
     from edgora.deploy.setup.funds import Need
+    from edgora.deploy.setup.run_folder import Endpoint
     from edgora.wire.consortium.genesis import Genesis
 
 __all__ = ["CheckedRpc", "app_commands", "check_and_list_needs", "retry_until_available"]
@@ -97,6 +98,9 @@ def genesis(
     sign: Annotated[
         Path | None, typer.Option(metavar="HOME", help="Also sign the document, as the member with this node's folder.")
     ] = None,
+    for_compose: Annotated[
+        bool, typer.Option("--compose", help="As compose's first service: a second run applies the scenario's edits.")
+    ] = False,
 ) -> CommandResult:
     """Create the genesis document of a new consortium.
 
@@ -108,6 +112,8 @@ def genesis(
     from edgora.deploy.setup.funds import describe_needs
     from edgora.deploy.setup.run_folder import Endpoint, describe_differences, ensure_setup
 
+    if members and for_compose:
+        raise Refused("--compose generates all keys itself", field="compose", fix="leave it or the MEMBER files out")
     if members:
         for option, value in (("network-url", network_url), ("public-url", public_url)):
             if value:
@@ -118,9 +124,14 @@ def genesis(
     if sign is not None:
         raise Refused(f"--sign is {sign}, and there are no MEMBER files", field="sign", fix="leave it out")
     config, measure = _load_for_chain(scenario, settings or [], rpc, folder)
+    if for_compose and public_url and len(public_url) != config.consortium.nodes:
+        detail = f"the scenario has {config.consortium.nodes} validators, and the compose file {len(public_url)}"
+        raise Refused(detail, field="consortium.nodes", fix="`edgora compose --scenario FILE` writes one that fits")
     network_urls = _node_urls("network-url", network_url, config)
     public_urls = _node_urls("public-url", public_url, config)
     endpoints = [Endpoint(*pair) for pair in zip(network_urls, public_urls, strict=True)]
+    if for_compose:
+        return _genesis_for_compose(config, endpoints, folder, homes or folder)
     setup = ensure_setup(config, endpoints, folder, time.time_ns() // 1_000_000, homes)
     needs, terms = check_and_list_needs(rpc, setup.genesis), terms_of(setup.genesis, measure)
     document = {
@@ -139,6 +150,16 @@ def genesis(
     return CommandResult(
         document, summary, *_describe_sellers(setup.genesis), *describe_terms(terms), *describe_needs(needs)
     )
+
+
+def _genesis_for_compose(scenario: "Scenario", endpoints: "list[Endpoint]", folder: Path, homes: Path) -> CommandResult:
+    from edgora.deploy.setup.run_folder import read_genesis
+    from edgora.deploy.setup.volumes import prepare_volumes
+
+    notes = prepare_volumes(scenario, endpoints, folder, homes, time.time_ns() // 1_000_000)
+    genesis_id = "0x" + read_genesis(folder).id.hex()
+    summary = f"consortium {genesis_id} of {len(endpoints)} nodes"
+    return CommandResult({"genesis_id": genesis_id, "folder": str(folder), "notes": notes}, summary, *notes)
 
 
 def _describe_sellers(founded: "Genesis") -> list[str]:
@@ -304,6 +325,7 @@ def deploy(folder: RunFolder = Path("run"), homes: Homes = None, rpc: RpcUrl = L
         try:
             if genesis_document.is_development:
                 await chain_setup.fund(chain, chain_setup.starting_balances(genesis_document))
+                await chain_setup.fund_faucets(chain, key, genesis_document)
             return await chain_setup.deploy_once(chain, key, genesis_document, folder)
         except Refused as error:
             lacks_ether = error.field in {"sender", "chain"}
@@ -359,18 +381,35 @@ def allocators(
     as_json: Json = False,
     node: Annotated[
         list[str] | None,
-        typer.Option("--node", metavar="URL", help="A node that the allocators ask for live decisions. Repeatable."),
+        typer.Option(
+            "--node",
+            envvar="EDGORA_NODE",
+            metavar="URL",
+            help="A node that the allocators ask for live decisions. Repeatable.",
+        ),
     ] = None,
 ) -> None:
-    """Run one allocator for each node of the scenario, until Ctrl-C."""
+    """Run one allocator for each node of the scenario, until Ctrl-C.
+
+    If --scenario is a run folder, they end when its scenario changes, or a policy's file that it names.
+    """
+    from edgora.allocator import own_policies
+    from edgora.deploy.launch.following import follow_scenario
     from edgora.deploy.launch.supervise import allocator_children, run_children
     from edgora.deploy.scenario import load
+    from edgora.deploy.setup.run_folder import read_genesis
 
+    follow_scenario(scenario, own_policies.FOLDER)
     config = load(scenario, settings or [])
+    founded = read_genesis(scenario) if scenario is not None and (scenario / "genesis.bin").is_file() else None
     ports = [first_port + i for i in range(config.consortium.nodes)]
     urls = [f"http://{host}:{port}" for port in ports]
-    announce_server(f"allocators: {', '.join(urls)}", {"allocators": urls}, as_json=as_json)
-    raise typer.Exit(asyncio.run(run_children(allocator_children(config, redis, ports, host, jobs, nodes=node or ()))))
+    summary = f"allocators: {', '.join(urls)}"
+    if founded is not None:  # in a container, whose ports are not the host's
+        summary = f"{len(ports)} allocators start" + (f", with the policy {config.policy}" if config.policy else "")
+    announce_server(summary, {"allocators": urls}, as_json=as_json)
+    children = allocator_children(config, redis, ports, host, jobs, nodes=node or (), genesis=founded)
+    raise typer.Exit(asyncio.run(run_children(children)))
 
 
 @cli_command(needs_extra="lab")
@@ -396,7 +435,8 @@ def up(
     """Run a platform on this machine until Ctrl-C.
 
     Starts a chain, the nodes (four by default), the allocators and the web page. The allocators use Redis if it is
-    installed, and else an embedded bus. All state is kept in --folder for the next run.
+    installed, and else an embedded bus. All state is kept in --folder for the next run, which applies what you
+    have edited since, or says why it cannot.
     """
     from edgora.deploy.launch.processes import run_platform
 

@@ -19,10 +19,11 @@ from edgora.gateway.jobs.job import GatewayJob, Output, unix_ms
 from edgora.gateway.jobs.memory import Memory
 from edgora.gateway.jobs.request import JobRequest
 from edgora.gateway.problems import Gone, OverLimit, RequestLost, cancelled, ending, problem_of
+from edgora.gateway.quorum import QuorumWatch
 from edgora.gateway.settings import GatewaySettings
 from edgora.gateway.spool import Folder
 from edgora.timeouts import within
-from edgora.wire.errors import EdgoraError, NoAnswer, NoSpace, TooMany, Unavailable
+from edgora.wire.errors import EdgoraError, NoAnswer, NoQuorum, NoSpace, TooMany, Unavailable
 from edgora.wire.rest import Problem
 
 __all__ = ["JobPlan", "Jobs"]
@@ -79,6 +80,7 @@ class Jobs:
             inside=inside,
         )
         self.channels = Channels(self.client, by_default=settings.channels)
+        self.quorum = QuorumWatch(self.client)
         self.planners: dict[str, Callable[[JobRequest], Awaitable[JobPlan]]] = {}
         """By `JobRequest.route`. They raise Refused for bad input."""
         self._memory = Memory()
@@ -185,6 +187,7 @@ class Jobs:
         for job in active:
             job.task.cancel()
         await asyncio.gather(*(job.wait() for job in active))
+        self.quorum.close()
         for close in (self.channels.close, self.client.aclose):  # the client has the channels of chat and speech
             try:
                 await within(close(), patience_s)
@@ -224,17 +227,18 @@ class Jobs:
         return None
 
     async def _through_outages(self, job: GatewayJob, work: Callable[[], Awaitable[None]]) -> None:
-        """Repeat work that finds no node before it has paid. The SDK's calls wait by themselves, but its queries fail."""
+        """Repeat work that finds no node or quorum before it has paid. The SDK's calls wait by themselves, but its queries fail."""
         clock = asyncio.get_running_loop().time
         until_s, earlier_tasks = clock() + _MAX_OFFLINE_S, set(job.bill.costs)
         while True:
             try:
                 return await work()
-            except NoAnswer:
+            except (NoAnswer, NoQuorum) as error:
                 may_have_paid = job.bill.costs.keys() - earlier_tasks or job.output.in_channel.has_begun
                 if may_have_paid or not self._is_connected or clock() >= until_s:
                     raise
-            job.tell("waiting", "no node answers; it goes on by itself once one does")
+                silence = "no node answers; it goes on by itself once one does"
+                job.tell("waiting", error.detail if isinstance(error, NoQuorum) else silence)
             await asyncio.sleep(_POLL_S)
 
     def _end(self, job: GatewayJob, plan: JobPlan | None) -> None:

@@ -30,7 +30,13 @@ SERVED_SETTINGS = (
     "market.proposal_ms=1000",  # a round closes with the policy's answer, which a burst may delay
 )
 """For a city that runs for hours: tasks come together, so that they compete, and the machine rests in between."""
-_SERVED_PLANNING = ("fleet.planning.tasks=16", "fleet.planning.every_s=120")
+_SERVED_PLANNING = (
+    "fleet.planning.tasks=16",
+    "fleet.planning.every_s=120",
+    "fleet.planning.ues=3",
+    "fleet.planning.binds=true",
+)
+"""Three phones follow the plans to the letter, and the others' tasks compete in rounds."""
 _FEW_SLOTS = 2
 
 

@@ -6,6 +6,7 @@ import time
 from rich.console import Console
 
 from edgora.ue.records import TaskRecord
+from edgora.ue.story import describe_ending
 
 __all__ = ["TaskProgress"]
 
@@ -46,7 +47,7 @@ class TaskProgress:
         if self._verbose and record.done:
             self._console.print(
                 f"{time.monotonic() - self._start:6.1f} s  task {record.number:2d}  device {record.ue}  "
-                f"{record.kernel:<10} {record.state:<9} {record.error or record.reason}",
+                f"{record.kernel:<10} {record.state:<9} {describe_ending(record)}",
                 markup=False,
                 highlight=False,
                 soft_wrap=True,

@@ -41,6 +41,7 @@ from edgora.timeouts import within
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import MAX_MINUTES
 from edgora.ue.records import FleetRun, TaskRecord
+from edgora.ue.story import story_of
 from edgora.wire.errors import Unavailable
 
 __all__ = [
@@ -146,9 +147,10 @@ async def run_scenario(
 ) -> Report:
     """Run a scenario once, in this process, and report. `keep` is the folder for the ledgers; None is temporary.
 
-    `with_call` adds the call of a Python function to the scenario's tasks. `verbose` prints a line for each task.
+    `with_call` adds the call of a Python function to the scenario's tasks, and tells one task's story.
+    `verbose` prints a line for each task.
     `is_study` says whether a missed deadline is a result and not a problem; by default the scenario does.
-    `python` is the end of an installation of that runtime, for which only the call waits.
+    `python` is the end of an installation of that runtime, which overlaps only the start of the platform.
     """
     began = time.monotonic()
     tasks = Load(scenario)
@@ -163,11 +165,13 @@ async def run_scenario(
         caller = wallets.pop() if with_call else None
         if scenario.workloads:  # else the tasks of the first second would wait for it
             await within(asyncio.gather(*(node.api.see_chain() for node in cluster.nodes)), _LIVE_S)
+        if python is not None:  # its compiler takes every core, and the tasks' times would show that
+            progress.out("the tasks start once the runtime is installed; only a first run waits here", highlight=False)
+            await await_python(cluster, python, progress)
+            began = time.monotonic()
         display = TaskProgress(progress, len(tasks.arrivals), verbose=verbose)
 
         async def until_idle() -> None:
-            if python is not None:
-                await await_python(cluster, python, progress)
             await display.all_answered.wait()  # so that no task slows the calls that are timed
 
         calling = asyncio.create_task(until_idle() if caller is None else call_function(cluster, caller, until_idle))
@@ -179,6 +183,9 @@ async def run_scenario(
         finally:
             calling.cancel()
             await asyncio.gather(calling, return_exceptions=True)
+        if with_call and (paid := next((record for record in run.records if record.state == "SETTLED"), None)):
+            async with AsyncClient(list(cluster.urls.values()), wallets[0]) as reader:
+                progress.out("\n".join(["", *await story_of(reader, paid), ""]), highlight=False)
         report = await report_run(
             cluster.setup.genesis,
             name=scenario.name,

@@ -5,6 +5,7 @@ keeps nothing on disk. It is Redis if that is installed, and else the embedded b
 """
 
 import asyncio
+import dataclasses
 import os
 import shutil
 import socket
@@ -42,6 +43,7 @@ from edgora.deploy.launch.phones import (
     print_invitation,
 )
 from edgora.deploy.launch.play_gateway import describe_gateway, play_gateway
+from edgora.deploy.launch.scenario_votes import voting_for_edits
 from edgora.deploy.launch.supervise import (
     Child,
     LaunchConfig,
@@ -53,15 +55,17 @@ from edgora.deploy.launch.supervise import (
 )
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup import chain as chains
+from edgora.deploy.setup.edits import Commands, compare, with_settings
 from edgora.deploy.setup.environments import await_environments, science_offered
+from edgora.deploy.setup.faucets import write_faucet_keys
 from edgora.deploy.setup.own_models import await_generating, install_for_scenario, scenario_folder
 from edgora.deploy.setup.run_folder import (
     Setup,
-    describe_differences,
     ensure_setup,
     loopback_endpoints,
     read_scenario,
     read_setup,
+    write_scenario,
 )
 from edgora.deploy.setup.runtimes import runtimes_offered
 from edgora.outbound.clients import async_http_client
@@ -185,6 +189,8 @@ async def prepare_chain(url: str, setup: Setup, folder: Path) -> None:
     remote = RpcChain(url, setup.genesis.market_address)
     try:
         await chains.fund(remote, chains.starting_balances(setup.genesis))
+        if await chains.fund_faucets(remote, setup.deployer, setup.genesis):
+            write_faucet_keys(folder, setup.deployer, setup.genesis)
         await chains.deploy_once(remote, setup.deployer, setup.genesis, folder)
     finally:
         await remote.close()
@@ -195,7 +201,7 @@ def launch_configs(
 ) -> list[LaunchConfig]:
     """Return the launch configuration of each node on this machine. `links` has each node's port for its peers.
 
-    Only node 0 is a faucet, which hands out the deployer's ether: two senders on one account would use the same nonces.
+    Node 0 hands out the deployer's ether. The other nodes find their faucets' keys in their homes.
     """
     link_addresses = [f"127.0.0.1:{port}" for port in links]
     admitted = msgspec.json.encode([*origins, *stated_origins()]).decode()
@@ -279,7 +285,7 @@ def start_services(
     if program == "ganache":
         start = partial(start_ganache, chain_id=setup.genesis.chain_id, state=folder / "ganache")
     else:
-        start = partial(start_anvil, arguments=("--chain-id", str(setup.genesis.chain_id)), state=folder / "anvil.json")
+        start = partial(start_anvil, arguments=chains.anvil_arguments(setup.genesis), state=folder / "anvil.json")
     launch = partial(
         start,
         port=chain_port,
@@ -311,7 +317,13 @@ def start_services(
     jobs_folder = folder / "jobs" if accept_jobs else None
     urls = [endpoint.network_url for endpoint in setup.endpoints]
     allocators = allocator_children(
-        setup.scenario, redis_url, allocator_ports, jobs=jobs_folder, listener=descriptor, nodes=urls
+        setup.scenario,
+        redis_url,
+        allocator_ports,
+        jobs=jobs_folder,
+        listener=descriptor,
+        nodes=urls,
+        genesis=setup.genesis,
     )
     for i, child in enumerate(allocators):
         parts[f"allocator {i}"] = _single_process(child)
@@ -354,8 +366,10 @@ def run_platform(
         lock = FolderLock(folder, report)
         stack.callback(lock.close)
         setup = ensure_local_setup(scenario, folder)
-        if differences := describe_differences(setup, scenario):
-            report(f"{folder} goes on with the scenario that it was made from: {differences}")
+        wanted = scenario if scenario_file is not None else with_settings(setup.scenario, settings)
+        upgrade = f"`edgora consortium upgrade --home {folder / 'node0'}`, and so for each node"
+        edits = compare(folder, wanted, Commands("`edgora up` with another --folder", upgrade))
+        setup = dataclasses.replace(setup, scenario=msgspec.structs.replace(edits.scenario, chain=setup.scenario.chain))
         if setup.scenario.policy and not with_allocators:
             raise Refused(
                 f"policy {setup.scenario.policy} needs an allocator", field="no-allocators", fix="leave it out"
@@ -368,6 +382,11 @@ def run_platform(
         is_private = lan is None and not _external_chain_url(setup.scenario)
         stack.enter_context(science_offered(progress, is_private=is_private, packages=packages))
         cards = install_for_scenario(setup.scenario, scenario_folder(setup.scenario, folder), progress)
+        if edits.applied:  # only now, so that a refused edit is not kept
+            write_scenario(folder, setup.scenario)
+        for line in (*edits.applied, *edits.pending):
+            report(line)
+        stack.enter_context(voting_for_edits(folder, [folder / f"node{i}" for i in range(len(setup.nodes))], report))
         ports = setup.scenario.ports
         node_urls = [endpoint.public_url for endpoint in setup.endpoints]
         board_port = _choose_port(ports.board, "the board", report)

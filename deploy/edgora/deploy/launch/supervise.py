@@ -18,13 +18,17 @@ import msgspec
 import tomlkit
 
 from edgora.adapters.child_group import ChildGroup, default_group
+from edgora.allocator.own_policies import JOBS_VARIABLE
 from edgora.deploy.scenario import Scenario
+from edgora.deploy.scenario.preference import is_founded_with_votes
+from edgora.deploy.setup.faucets import FAUCET_KEY
 from edgora.deploy.setup.founding import check_all_signed
 from edgora.deploy.setup.run_folder import read_endpoint
 from edgora.node.host.backup import OBSERVER
 from edgora.node.host.process import stop_on_signal
 from edgora.node.host.settings import read_settings, stated_settings
 from edgora.user_files import read_text
+from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.members import Member
 
@@ -93,7 +97,7 @@ class LaunchConfig:
     redis_url: str = ""
     """The bus to the allocators; "" if there are none."""
     faucet_key: Path | None = None
-    """The deployer's key file, if this node is to hand out ether to users."""
+    """The deployer's key file, if this node is to hand out its ether. Otherwise the home may have a faucet's key."""
     environment: Mapping[str, str] = field(default_factory=dict)
     faults: bool = False
     """Whether the node can be made to lie: to act as a Byzantine node on request (`node.lies`)."""
@@ -164,8 +168,8 @@ def node_children(plan: LaunchConfig) -> list[Child]:
     }
     if plan.faults:
         environment["EDGORA_LIE_FILE"] = str(lie_file(plan.home))
-    if plan.faucet_key is not None:
-        environment["EDGORA_DEPLOYER_KEY_FILE"] = str(plan.faucet_key)
+    if plan.faucet_key is not None or (plan.home / FAUCET_KEY).exists():
+        environment["EDGORA_DEPLOYER_KEY_FILE"] = str(plan.faucet_key or plan.home / FAUCET_KEY)
     if deployment.exists():
         contract = msgspec.json.decode(read_text(deployment, "folder"))
         first_block = os.environ.get("EDGORA_CONTRACT_BLOCK") or contract["block"]  # a later one skips expired history
@@ -196,15 +200,24 @@ def allocator_children(
     jobs: Path | None = None,
     listener: int | None = None,
     nodes: Sequence[str] = (),
+    genesis: Genesis | None = None,
 ) -> list[Child]:
     """Return one allocator process per node, with that server's policy. Each allocator also makes plans for UEs.
 
     If `jobs` is given, the first allocator accepts jobs (long computations) and keeps them in that folder.
     `listener` is the descriptor of a socket that listens on its port already. `nodes` are URLs to ask for decisions.
+    `genesis` is needed if the scenario may have been edited since.
     """
     inherited = () if listener is None else (listener,)
     params, work = scenario.market_params(), scenario.work_params()
     named = {params.prefer, work.prefer if work else "", *(server.policy for server in scenario.servers)}
+    sole, floor_bps = scenario.policy, params.floor_bps
+    if genesis is not None and not is_founded_with_votes(
+        genesis
+    ):  # the founders' policy holds until a node tells of a vote
+        founded = genesis.market
+        if (founded.prefer, founded.floor_bps) != (params.prefer, floor_bps):
+            sole, floor_bps = "" if founded.floor_bps else founded.prefer, founded.floor_bps
     return [
         Child(
             f"allocator{i}",
@@ -212,10 +225,10 @@ def allocator_children(
             (
                 f"--node={i}",
                 f"--policy={scenario.server(i).policy}",
-                *((f"--sole={scenario.policy}",) if scenario.policy else ()),
+                *((f"--sole={sole}",) if sole else ()),
                 *(f"--known={name}" for name in sorted(named) if ":" in name),
                 f"--solve-ms={params.solve_ms}",
-                f"--floor-bps={params.floor_bps}",
+                f"--floor-bps={floor_bps}",
                 f"--seed={scenario.seed}",
                 f"--host={host}",
                 f"--port={ports[i]}",
@@ -224,7 +237,7 @@ def allocator_children(
                 *((f"--jobs={jobs}",) if jobs is not None and i == 0 else ()),
                 *(f"--listen-fd={descriptor}" for descriptor in inherited if i == 0),
             ),
-            {"EDGORA_REDIS_URL": redis_url},
+            {"EDGORA_REDIS_URL": redis_url} | ({JOBS_VARIABLE: str(jobs)} if jobs else {}),
             descriptors=inherited if i == 0 else (),
         )
         for i in range(scenario.consortium.nodes)

@@ -15,9 +15,12 @@ from edgora.deploy.scenario.parsing import SAME_KEYS, parse
 from edgora.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire.errors import Refused
 from edgora.wire.numpy_values import from_numpy
-from edgora.wire.text import parse_toml
+from edgora.wire.text import parse_json, parse_toml
 
-__all__ = ["load", "override"]
+__all__ = ["PENDING_EDITS", "find_file", "load", "override", "read_scenario"]
+
+PENDING_EDITS = "pending.txt"
+"""A file of compose's run folder: what its start has said of edits that are not in force."""
 
 _BUNDLED_FOLDERS = (Path(__file__).parents[1] / "scenarios", Path(__file__).parents[3] / "scenarios")
 """The folder of the bundled scenarios: first its location in a wheel, then in a source checkout."""
@@ -67,7 +70,7 @@ def override(tables: dict[str, Any], settings: Sequence[str]) -> dict[str, Any]:
     return tables
 
 
-def _find_file(name: Path) -> Path:
+def find_file(name: Path) -> Path:
     """Return `name` if that file exists, else the bundled scenario of that name if there is one, else `name`."""
     candidates = (name, *(folder / f"{name}{suffix}" for folder in _BUNDLED_FOLDERS for suffix in (".toml", "")))
     return next((path for path in candidates if path.is_file()), name)
@@ -97,16 +100,29 @@ def _as_setting(key: str, value: object) -> str:
         raise Refused(f"{key} cannot be {value!r:.60}", field=key, fix="give finite numbers, text or lists") from None
 
 
+def read_scenario(folder: Path) -> Scenario:
+    """Read the scenario that is in force in a run folder."""
+    path = folder / "scenario.json"
+    tables = parse_json(read_file(path, SMALL_FILE_BYTES, "folder"), dict[str, Any], str(path), "folder")
+    tables.setdefault("paced", not tables.get("servers"))  # before there was this key, the built-in city was paced
+    return msgspec.convert(tables, Scenario)
+
+
 def load(path: Path | None, settings: Sequence[str] | Mapping[str, object] = ()) -> Scenario:
     """Load a scenario from a file or by bundled name, and apply `--set` overrides. None gives the default scenario.
 
-    `settings` are texts such as "fleet.ues=8", or values by their keys.
+    `settings` are texts such as "fleet.ues=8", or values by their keys. A run folder gives the scenario in force there.
     """
     if isinstance(settings, Mapping):
         settings = [_as_setting(key, value) for key, value in from_numpy(settings).items()]
     tables: dict[str, Any] = {}
     if path is not None:
-        path = _find_file(path)
+        path = find_file(path)
+        if os.path.isfile(path / "scenario.json"):  # noqa: PTH113 - Path.is_file raises for a long name
+            if settings:
+                detail = f"all services follow the scenario of {path}, so --set cannot change it for one"
+                raise Refused(detail, field="set", fix="edit the scenario's file, and start the platform again")
+            return read_scenario(path)
         tables = _lower_keys(parse_toml(read_file(path, SMALL_FILE_BYTES, "scenario"), f"scenario {path}", "scenario"))
         if path.is_file() and not path.stat().st_size:
             raise Refused(

@@ -26,6 +26,7 @@ from edgora.adapters.chain.ganache_chain import start_ganache
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.scenario import Scenario
+from edgora.deploy.setup.faucets import faucet_balances
 from edgora.deploy.setup.run_folder import Setup
 from edgora.deploy.setup.stakes import DEVELOPMENT_CHAIN_ID
 from edgora.ports.chain import Chain, Mined, check_development
@@ -33,12 +34,14 @@ from edgora.wire.chain.coins import format_ether
 from edgora.wire.chain.development import EVM_CHAIN_ID, GANACHE_CHAIN_ID, marked_for_development
 from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.market.gas import PricedParams
 from edgora.wire.units import Wei
 
 __all__ = [
     "EVM_CHAIN_ID",
     "GasMeter",
     "RunningChain",
+    "anvil_arguments",
     "block_time_s",
     "chain_kind",
     "check_chain",
@@ -46,6 +49,7 @@ __all__ = [
     "deploy_once",
     "fitted_to_ganache",
     "fund",
+    "fund_faucets",
     "open_chain",
     "server_id_of",
 ]
@@ -131,6 +135,16 @@ async def fitted_to_ganache(scenario: Scenario, url: str = "") -> Scenario:
     return replace(scenario, consortium=consortium, chain=replace(stated, chain_id=GANACHE_CHAIN_ID))
 
 
+def has_free_gas(genesis: Genesis) -> bool:
+    """Whether a local chain charges nothing. Where users repay no gas, small tasks would cost their servers more than they earn."""
+    return genesis.is_development and not isinstance(genesis.market, PricedParams)
+
+
+def anvil_arguments(genesis: Genesis) -> tuple[str, ...]:
+    free = ("--base-fee=0", "--gas-price=0", "--disable-min-priority-fee") if has_free_gas(genesis) else ()
+    return "--chain-id", str(genesis.chain_id), *free
+
+
 def block_time_s(genesis: Genesis) -> int | None:
     """Return how often a local chain must mine. Outside development, nodes wait until a block is deep enough."""
     return None if genesis.is_development else 2
@@ -167,6 +181,15 @@ async def fund(chain: RpcChain, addresses: Sequence[tuple[bytes, int]]) -> None:
         raise Refused(
             f"no ether for gas: {', '.join(unfunded)}", field="chain", fix="send some to each, and start again"
         )
+
+
+async def fund_faucets(chain: RpcChain, deployer: SigningKey, genesis: Genesis) -> bool:
+    """Fill the accounts of the validators' faucets. Return False on a chain whose balances cannot be set."""
+    try:
+        await fund(chain, faucet_balances(deployer, genesis))
+    except Refused:
+        return False
+    return True
 
 
 def starting_balances(genesis: Genesis) -> list[tuple[bytes, int]]:
@@ -231,7 +254,9 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
     if kind == "evm":
         from edgora.adapters.chain.evm_chain import EvmChain  # py-evm is not installed in a node's image
 
-        chain: Chain = EvmChain(market, dict(starting_balances(setup.genesis)))
+        chain: Chain = EvmChain(
+            market, dict(starting_balances(setup.genesis)), has_free_gas=has_free_gas(setup.genesis)
+        )
         gas = GasMeter(chain)
         deployment = await deploy(chain, setup.deployer, setup.genesis)
         return RunningChain(cast("Chain", gas), gas, kind, url=None, deployment=deployment, stop=lambda: None)
@@ -247,7 +272,7 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
             )
             url = cleanup.enter_context(ganache).url
         elif not url:
-            arguments = ("--chain-id", str(setup.genesis.chain_id))
+            arguments = anvil_arguments(setup.genesis)
             anvil = await asyncio.to_thread(
                 start_anvil, port=port or None, arguments=arguments, block_time_s=2, has_door=True
             )

@@ -2,7 +2,7 @@
 
     <folder>/genesis.bin          the genesis document, public
     <folder>/genesis.json         the genesis document in readable form
-    <folder>/scenario.json        the scenario that the setup was made from
+    <folder>/scenario.json        the scenario in force: that of the first start, with later edits (`edits`)
     <folder>/deployer/deployer.key
     <folder>/node<i>/signer.key sealing.pem link.key   secrets of one node, mode 0600
     <folder>/node<i>/link.spki endpoint.json           the node's public link key and its URLs
@@ -17,7 +17,6 @@ import os
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
@@ -28,6 +27,7 @@ from edgora.crypto.keys import SealingKey
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.scenario import NEW_CONTRACT, Scenario
+from edgora.deploy.scenario.files import read_scenario
 from edgora.deploy.setup.addresses import check_publishable
 from edgora.deploy.setup.stakes import required_stake_gwei
 from edgora.fsync import sync
@@ -49,7 +49,6 @@ from edgora.wire.consortium.genesis import (
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
-from edgora.wire.text import parse_json
 from edgora.wire.units import Address
 from edgora.wire.versions import NEWEST_VERSION
 
@@ -57,9 +56,12 @@ __all__ = [
     "Endpoint",
     "NodeKeys",
     "Setup",
+    "check_identity",
     "describe_differences",
     "ensure_setup",
+    "flat_settings",
     "generate_setup",
+    "list_settings",
     "loopback_endpoints",
     "make_genesis",
     "read_deployer_key",
@@ -78,7 +80,7 @@ __all__ = [
 
 
 _MAX_LISTED = 4
-"""How many differing settings `describe_differences` lists. It only counts the rest."""
+"""How many differing settings `list_settings` lists. It only counts the rest."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +184,7 @@ def make_genesis(
     return as_region(genesis, shared_contract)
 
 
-_IDENTITY_FIELDS = ("name", "seed", "consortium", "chain")
+_IDENTITY_FIELDS = ("name", "consortium", "chain")
 """The scenario fields that identify a consortium. A folder cannot be reused if one of them differs."""
 
 
@@ -191,7 +193,12 @@ def describe_differences(setup: Setup, wanted: Scenario) -> str:
 
     The text shows the stored values, because those stay in force.
     """
-    stored, requested = (_flatten(msgspec.to_builtins(scenario.public())) for scenario in (setup.scenario, wanted))
+    return list_settings(setup.scenario, unlike=wanted)
+
+
+def list_settings(scenario: Scenario, *, unlike: Scenario) -> str:
+    """Return the settings in which a scenario differs from another, with its own values; "" if there are none."""
+    stored, requested = flat_settings(scenario), flat_settings(unlike)
     changed = [name for name in stored | requested if stored.get(name) != requested.get(name)]
     entries = [
         f"{name} = {msgspec.json.encode(stored[name]).decode()}" if name in stored else f"no {name}" for name in changed
@@ -200,6 +207,18 @@ def describe_differences(setup: Setup, wanted: Scenario) -> str:
     if len(entries) > _MAX_LISTED:
         text += f" and {len(entries) - _MAX_LISTED} more"
     return text
+
+
+def flat_settings(scenario: Scenario) -> dict[str, object]:
+    """Return all that may be shown of a scenario, by dotted keys."""
+    return _flatten(msgspec.to_builtins(scenario.public()))
+
+
+def check_identity(folder: Path, stored: Scenario, wanted: Scenario, fix: str) -> None:
+    """Raise Refused if `wanted` is for another consortium than the folder's."""
+    identity = msgspec.structs.replace(stored, **{name: getattr(wanted, name) for name in _IDENTITY_FIELDS})
+    if differences := list_settings(stored, unlike=identity):
+        raise Refused(f"{folder} was laid out for another scenario, with {differences}", field="folder", fix=fix)
 
 
 def _flatten(table: object, prefix: str = "") -> dict[str, object]:
@@ -221,13 +240,8 @@ def ensure_setup(
     """
     if (folder / "genesis.bin").exists():
         setup = read_setup(folder, homes)
-        stored, wanted = setup.scenario.public(), scenario.public()
-        if any(getattr(stored, name) != getattr(wanted, name) for name in _IDENTITY_FIELDS):
-            raise Refused(
-                f"{folder} was laid out for another scenario",
-                field="folder",
-                fix="take a new folder, or remove this one with everything in it",
-            )
+        stored = setup.scenario.public()
+        check_identity(folder, stored, scenario, "take a new folder, or remove this one with everything in it")
         if setup.endpoints != tuple(endpoints):
             urls = dict.fromkeys(url for node in setup.endpoints for url in (node.network_url, node.public_url))
             raise Refused(
@@ -283,14 +297,6 @@ def read_genesis(folder: Path) -> Genesis:
     if not os.path.lexists(path):
         raise Refused(f"no genesis document at {path}", field="folder", fix=denial_fix(path) or "run `edgora genesis`")
     return Genesis.from_bytes(read_file(path, SMALL_FILE_BYTES, "folder"))
-
-
-def read_scenario(folder: Path) -> Scenario:
-    """Read the scenario that `folder` was created from."""
-    path = folder / "scenario.json"
-    tables = parse_json(read_file(path, SMALL_FILE_BYTES, "folder"), dict[str, Any], str(path), "folder")
-    tables.setdefault("paced", not tables.get("servers"))  # before there was this key, the built-in city was paced
-    return msgspec.convert(tables, Scenario)
 
 
 def write_scenario(folder: Path, scenario: Scenario) -> None:

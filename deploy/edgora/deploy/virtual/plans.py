@@ -145,9 +145,10 @@ class Plans:
         upcoming: dict[int, list[CountedTask]] = {}
         for later in range(number, len(self._errands)):
             errand, is_near = self._errands[later], later < number + planning.tasks
-            if not is_near and len(upcoming) == self._city.ues:
+            if not is_near and len(upcoming) in {self._city.ues, planning.ues}:
                 break
-            if errand.fate == "settle" and (is_near or errand.job.ue not in upcoming):
+            is_planned = errand.fate == "settle" and planning.covers(errand.job.ue)
+            if is_planned and (is_near or errand.job.ue not in upcoming):
                 upcoming.setdefault(errand.job.ue, []).append(errand)
         if not (servers and upcoming):
             return None

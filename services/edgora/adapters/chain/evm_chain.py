@@ -62,12 +62,15 @@ class EvmChain(ContractChain):
         idle_block_s: int = 2,
         clock: Callable[[], float] = time.time,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+        has_free_gas: bool = False,
     ) -> None:
         super().__init__(market)
         self._clock = clock
         self._sleep = sleep
         self._idle_block_s = idle_block_s
         genesis = PyEVMBackend.generate_genesis_params({"gas_limit": _BLOCK_GAS, "timestamp": int(clock()) - 1})
+        if has_free_gas:
+            genesis["base_fee_per_gas"] = 0
         state = {address: {"balance": wei, "nonce": 0, "code": b"", "storage": {}} for address, wei in funded.items()}
         self._backend = PyEVMBackend(genesis_parameters=genesis, genesis_state=state)
         self._chain_id: int = self._backend.chain.chain_id

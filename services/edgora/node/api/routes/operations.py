@@ -71,22 +71,25 @@ def router(
             raise NotFound("this is not a development chain", fix="nothing needs positions of devices: leave them out")
         return positions.update(report)
 
+    def no_faucet(fix: str) -> NotFound:
+        if development:
+            return NotFound("this node has no faucet", fix=f"ask one whose /v1/info says `development`, or {fix}")
+        return NotFound("this is not a development chain", fix=fix)
+
     @routes.post("/v1/dev/faucet", responses=errors(404, 409, 413, 504), name="faucet")
     async def use_faucet(
         order: rest.FaucetOrder, id: _OrderId = "", idempotency_key: IdempotencyKey = None
     ) -> rest.FaucetReceipt:
         """Deposit play money for an address. On development chains only."""
         if faucet is None:
-            raise NotFound(
-                "this is not a development chain", fix="deposit with a transaction of your own: depositFor(address)"
-            )
+            raise no_faucet("deposit with a transaction of your own: depositFor(address)")
         return await faucet.give(order, id, idempotency_key)
 
     @routes.post("/v1/dev/coins", status_code=204, responses=errors(404, 413, 504))
     async def top_up_wallet(order: rest.FaucetOrder) -> None:
         """Fill a wallet up to so much play money, with which it can deposit by itself. On development chains only."""
         if faucet is None:
-            raise NotFound("this is not a development chain", fix="send ether from another wallet")
+            raise no_faucet("send ether from another wallet")
         await faucet.top_up(order)
 
     @routes.post("/v1/dev/runtimes/{name}", responses=errors(404))
