@@ -20,7 +20,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.baas.model import IDLE, LEVELS, P_MEAN, Choice, Params, Slots, split
+from edgora.allocator.baas.model import IDLE, LEVELS, P_MAX, P_MEAN, P_MIN, Choice, Params, Slots, split
 from edgora.allocator.baas.shared_weights import join_heads, row_size, server_rows
 from edgora.allocator.baas.solvers import (
     Constant,
@@ -394,8 +394,11 @@ class RandomSolver(Solver, frozen=True):
 
 
 class ConstantSolver(Solver, frozen=True):
+    request: Annotated[float, msgspec.Meta(ge=P_MIN, le=P_MAX)] = P_MEAN
+    """The hash power that every server asks for, MHash/s."""
+
     def policy(self, seed: int) -> Policy:  # noqa: ARG002  # it draws nothing
-        return Constant()
+        return Constant(self.request)
 
 
 class GreedySolver(Solver, frozen=True):

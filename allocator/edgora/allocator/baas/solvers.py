@@ -149,12 +149,15 @@ class Greedy:
         return Choice(assign, np.clip(params.H * Y / Y.sum(axis=1, keepdims=True), P_MIN, P_MAX))
 
 
+@dataclass(frozen=True, slots=True)
 class Constant:
-    """Always takes the same action in a learner's sorted view: the k-th server serves the k-th UE, at 60 MHash/s."""
+    """Always takes the same action in a learner's sorted view: the k-th server serves the k-th UE."""
+
+    request: float = P_MEAN
 
     def decide(self, slots: Slots) -> Choice:
         places = np.tile(np.arange(slots.params.M), (slots.copies, 1))
-        choice = Choice(np.where(places < slots.params.U, places, IDLE), np.full(places.shape, P_MEAN))
+        choice = Choice(np.where(places < slots.params.U, places, IDLE), np.full(places.shape, self.request))
         return View("sorted", "sorted").see(slots).from_places(choice)
 
 

@@ -64,15 +64,17 @@ def race_reputation(scenario: Scenario) -> dict[str, float]:
     assert params is not None
     races = np.random.default_rng(scenario.seed).integers(PPM // 2, PPM, (_RACES, scenario.sellers)).tolist()
 
-    def reputation(name: str) -> float:
+    def reputation(name: str, **options: float) -> float:
         expected = []
         for number, trusts in enumerate(races):
-            policy = policy_runner(name, _RACES * scenario.seed + number, {})
+            policy = policy_runner(name, _RACES * scenario.seed + number, options)
             grants = propose_grants(GrantsInstance(1, params, tuple(enumerate(trusts))), policy, _BUDGET_S).grants
             expected.append(fmean(trusts, [power for _, power in grants]) / PPM)
         return fmean(expected)
 
     rivals = {name: reputation(f"baas:{name}") for name in ("qlearning", "constant", "random", "exact")}
+    # Reputation caps a grant, so asking the most for all already favours the better servers.
+    rivals["constant, the most"] = reputation("baas:constant", request=100.0)
     return {LIVE: reputation(params.prefer), **rivals}
 
 
