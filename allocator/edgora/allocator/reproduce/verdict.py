@@ -74,8 +74,10 @@ def assess(readings: Mapping[str, Mapping[str, Finding]]) -> Assessment:
     differing: dict[str, list[str]] = {}
     for name, changes in others:
         if (other := _word({**parts, **changes})) != word:
-            differing.setdefault(other, []).append(f"*{name}*")
-    survives = "; ".join(f'it is "{other}" under {listed(names)}' for other, names in differing.items())
+            differing.setdefault(f'it is "{other}"', []).append(f"*{name}*")
+        elif any(holds != parts[part] for part, holds in changes.items()):
+            differing.setdefault("it stays, though a part changes,", []).append(f"*{name}*")
+    survives = "; ".join(f"{other} under {listed(names)}" for other, names in differing.items())
     if others and not differing:
         survives = "it is the same under " + (f"*{others[0][0]}*" if len(others) == 1 else f"the {len(others)} others")
     return Assessment(verdict=f"{word}: {'; '.join(reasons)}" if reasons else word, reading=reading, survives=survives)

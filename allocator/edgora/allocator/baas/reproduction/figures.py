@@ -161,10 +161,12 @@ def _convergence_step(outcome: Outcome, floor: float) -> float:
     return float(steps[np.argmax(utilities >= floor + 0.9 * (_final_utility(outcome) - floor))])
 
 
-def _long_outcomes(protocol: Protocol, item: str, note: Note) -> dict[str, dict[str, list[Outcome]]]:
+def _long_outcomes(
+    protocol: Protocol, item: str, note: Note, readings: Iterable[str] = READINGS
+) -> dict[str, dict[str, list[Outcome]]]:
     """Return the outcomes of the paper's learners, by reading and scheme."""
     outcomes: dict[str, dict[str, list[Outcome]]] = {}
-    for reading in READINGS:
+    for reading in readings:
         for scheme in _LEARNERS:
             note(f"baas.{item}: {reading}, {scheme}")
             outcomes.setdefault(reading, {})[scheme] = protocol.outcomes(scheme, _paper(), reading)
@@ -193,7 +195,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     rows, printed, sentences = [], [], []
     rivals = ("dqn", "qlearning")
     findings: dict[str, dict[str, Finding]] = {}
-    for reading, schemes in _long_outcomes(protocol, "fig4", note).items():
+    for reading, schemes in _long_outcomes(protocol, "fig4", note, ("sorted", "shared weights")).items():
         steps, ends = {}, {}
         for scheme, outcomes in schemes.items():
             for entries in zip(*(outcome.curve for outcome in outcomes), strict=True):

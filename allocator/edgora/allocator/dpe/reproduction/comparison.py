@@ -20,7 +20,7 @@ from edgora.allocator.conic.program import Step
 from edgora.allocator.dpe import Model, fractional
 from edgora.allocator.dpe.association import relaxation
 from edgora.allocator.dpe.model import DrawSettings
-from edgora.allocator.dpe.reproduction.constants import FITTED_ON, INFERRED, candidates, network
+from edgora.allocator.dpe.reproduction.constants import INFERRED, PAPER_RATIO, candidates, network
 from edgora.allocator.dpe.reproduction.methods import (
     COLUMNS,
     LABELS,
@@ -103,7 +103,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
     default = next(iter(readings.values()))
     printed = [
         Comparison(
-            LABELS[m] + (", used in the fit" if m in FITTED_ON else ""),
+            LABELS[m] + (", used in the fit" if m == "daur" else ""),
             f"{PAPER[m]:.2f}" if m in PAPER else "not given",
             spread(_dpes(default, m)).text_with_range,
         )
@@ -119,8 +119,12 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         printed.append(Comparison(f"order, and DAUR's lead: {label}", "DAUR, GUCRO, AAUCO, RUCAA, GUCAA; +3.6 %", ours))
     points += [("DPE, Mbit per unit cost", "printed", (name, value, 0.0)) for name, value in PAPER.items()]
     printed += [
-        Comparison(f"the fit: GUCRO with kappa {kappa:g} and c {c:.2g}", f"{PAPER['gucro']:.2f}", f"{gucro:.2f}")
-        for kappa, c, gucro in candidates(len(traced))
+        Comparison(
+            f"kappa {kappa:g}, c {c:.2g}: ratio of figure 7(e)'s ends (the fit); GUCRO over GUCAA",
+            f"{PAPER_RATIO:.2f}; {PAPER['gucro'] / PAPER['gucaa']:.3f}",
+            f"{ends:.2f}; {gucro:.3f}",
+        )
+        for kappa, c, ends, gucro in candidates(1 if setting.quick else 3)
     ]
     findings = {
         label: {
@@ -152,7 +156,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
             f"1 % of their result after at most {listed(converged)} iterations. Our copy of the paper does not show how a server "
             "splits its clock between data and blocks, or how much the baselines offload. So we try two answers to "
             "each, always the same for all methods. It has also lost the capacitance kappa and the preference c. We infer "
-            f"{INFERRED['kappa_u']:g} and {INFERRED['c']:g} from the printed DPE of GUCAA and GUCRO, so only the other "
+            f"{INFERRED['kappa_u']:g} and {INFERRED['c']:g} from DAUR's three values in figure 7(e), so only the other "
             "values test our model. We also try the constants of `edgora draw`. "
             f"DAUR is clearly first under {first} of these {len(readings)} "
             f"readings, and GUCRO second under {second}. With the clock split in half, the servers' part of DPE is "
@@ -236,7 +240,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
             f"DAUR starts from the plan of GUCAA, whose DPE is {means['gucaa'][0, 1]:.2f}. Its association step, which "
             f"also chooses how much each user offloads, takes {1e3 * aauco_s:.0f} ms and reaches {aauco:.2f}. Its "
             f"resource step then adds {gain:.2f}, where the paper's adds 4.6. That step also slows the users' "
-            "clocks to save energy. Its gain depends on the capacitance, which we fitted to the same step in GUCRO."
+            "clocks to save energy. Its gain depends on the capacitance, which we infer from figure 7(e)."
         ),
         figure=plot_lines(points, "CPU time, ms", "DPE, Mbit per unit cost"),
         printed=(
@@ -385,7 +389,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
             f"the preference, a factor on every bit. We find {trends} of these "
             f"{len(ordered)} trends. DAUR is clearly ahead of all four baselines at {half} of {count} points if servers "
             f"split their clock in half, and at {other} if they split it for the least delay. The users' clock matters "
-            "most, because the users' own computing makes up most of DPE. No value of this figure entered the fit of kappa and c. Our copy of the paper has lost "
+            "most, because the users' own computing makes up most of DPE. Kappa and c are fitted to panel (e), and the other panels test them. Our copy of the paper has lost "
             "the weights of panel (e) and the preferences of (f), so we chose values that fit its numbers. In panel (e), "
             f"our DPE {by_weight} as delay gains weight. The paper's text gives the other direction: its DPE falls from "
             "delay-centric to energy-centric weights. Its numbers fit ours only with the two weights swapped, so we do "

@@ -169,8 +169,10 @@ def _judge_costs(trial: Trial, results: Results, measure: str, unit: str) -> tup
             for rival in _SCHEMES[1:]
         }
     sentences = [
-        f"Both learners train in the system in which they are judged, with the paper's reward, for {trial.system_slots:,} "
-        f"slots; the paper has {PAPER_SLOTS:,}."
+        (
+            f"Both learners train in the system in which they are judged, with the paper's reward, for {trial.system_slots:,} "
+            f"slots; the paper has {PAPER_SLOTS:,}."
+        )
     ]
     for x in sorted({x for reading, x, _ in results if reading == _LIKELIEST}):
         margins = (
