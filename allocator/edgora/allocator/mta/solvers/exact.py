@@ -54,8 +54,6 @@ _OPTIONS = {
     "threads": 1,
     "mip_rel_gap": 0.0,
     "mip_abs_gap": 0.0,
-    "mip_feasibility_tolerance": 1e-9,
-    "primal_feasibility_tolerance": 1e-9,
     "mip_heuristic_run_feasibility_jump": False,
     "mip_heuristic_run_rins": False,
     "mip_heuristic_run_rens": False,
@@ -65,6 +63,8 @@ _OPTIONS = {
 }
 """HiGHS options that favour proving over finding plans, because the warm start is nearly always optimal.
 
+Leave the tolerances at their defaults. With a `mip_feasibility_tolerance` of 1e-9, which is also the size below which
+HiGHS takes a number for zero, HiGHS 1.15 cuts off feasible plans and calls a worse one optimal (test_bounds.py).
 Do not add `mip_heuristic_effort` 0: with it, HiGHS 1.15 once reported a suboptimal plan as optimal.
 """
 _ROUNDING = 1e-9
