@@ -56,11 +56,11 @@ def test_mta_is_decided_by_q_learning(tmp_path: Path) -> None:
     burst = 'workloads.0.arrivals={"model": "bursts", "size": 5, "within_s": 0}'
     short = (*PATIENT_ROUNDS, burst, "city.seconds=2", "workloads.0.deadline_ms=600000", "workloads.0.fuel=100000")
     run = demo("mta", tmp_path, *short)
-    text = check(run, "policy", ["qlearning", "greedy", "exact"], *short)
-    assert "mta qlearning gave tasks to servers" in text
+    text = check(run, "policy", ["qlearning-explore", "greedy", "exact"], *short)
+    assert "mta qlearning-explore gave tasks to servers" in text
     earned_gwei = run["report"]["utility"] / 1e9
     assert run["comparisons"][0]["rows"][0]["value"] == pytest.approx(earned_gwei)
-    assert f"real time qlearning, the paper's {earned_gwei:.4g}" in text
+    assert f"real time qlearning-explore, the paper's {earned_gwei:.4g}" in text
 
 
 def test_in_baas_one_double_dqn_places_tasks_and_grants_hash_power(tmp_path: Path) -> None:
@@ -127,4 +127,6 @@ def test_a_policy_that_misses_every_round_fails_no_demo(tmp_path: Path, monkeypa
     late = ("market.proposal_ms=50", "market.solve_ms=20", "city.seconds=2", "workloads.0.deadline_ms=600000")
     burst = 'workloads.0.arrivals={"model": "bursts", "size": 2, "within_s": 0}'
     run = demo("mta", tmp_path, *late, burst, "workloads.0.fuel=100000")
-    assert "NOTE: qlearning decided none of" in " ".join(" ".join(format_paper(msgspec.convert(run, PaperRun))).split())
+    assert "NOTE: qlearning-explore decided none of" in " ".join(
+        " ".join(format_paper(msgspec.convert(run, PaperRun))).split()
+    )

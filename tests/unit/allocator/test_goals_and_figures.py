@@ -19,7 +19,7 @@ from edgora.allocator.papers import GrowthBenchmark
 from edgora.allocator.reproduce import Comparison, Reproduction, Setting, items, reproduce
 from edgora.allocator.reproduce.item import Document, plot_lines, spread
 from edgora.allocator.reproduce.page import page
-from edgora.allocator.reproduce.verdict import is_ahead, judge
+from edgora.allocator.reproduce.verdict import assess, exceeds, is_ahead, judge
 from edgora.cli import app
 from edgora.wire.errors import NotFound
 
@@ -95,7 +95,9 @@ def test_an_item_leaves_four_files_and_the_page_is_made_of_them(tmp_path: Path) 
     text = page(tmp_path / "new")
     assert "## mta.fig2: A figure" in text
     first_table = next(block for block in text.split("\n\n") if block.startswith("|"))
-    assert first_table.splitlines()[2:] == ["| [mta.fig2](#mtafig2-a-figure) | y rises. | in part: only at first |"]
+    assert first_table.splitlines()[2:] == [
+        "| [mta.fig2](#mtafig2-a-figure) | y rises. | in part: only at first | we tried no other |"
+    ]
     assert "It holds." in text
     assert "| at x = 1 | 0.1 | 0.1 |" in text
     assert "Not among the committed results: " in text
@@ -134,6 +136,37 @@ def test_a_lead_counts_only_beyond_its_paired_interval() -> None:
 def test_a_verdict_names_the_parts_that_fail() -> None:
     verdicts = [judge({"slow": a, "wrong": b}) for a, b in ((True, True), (True, False), (False, False))]
     assert verdicts == ["yes", "in part: wrong", "no: slow; wrong"]
+
+
+def test_noise_leaves_a_lead_open_and_a_tie_does_not() -> None:
+    others = [10.0, 50.0, 90.0]
+    assert [exceeds(own, others) for own in ([11, 51.1, 91], [19, 45, 95], others, [9, 49, 89.1])] == [
+        True,
+        None,
+        False,
+        False,
+    ]
+    assert exceeds([2.0], [1.0]) is None
+
+
+def test_a_verdict_is_about_the_first_reading() -> None:
+    assert assess({"likely": {"a": True, "b": None}, "x": {"b": True}, "y": {"a": False}, "z": {}}) == {
+        "verdict": "undecided: our budget cannot tell whether b",
+        "reading": "likely",
+        "survives": 'it is "yes" under *x*; it is "no" under *y*',
+    }
+    assert "a part changes" in assess({"likely": {"a": True, "b": False}, "x": {"a": False, "b": True}})["survives"]
+
+
+@pytest.mark.slow
+def test_a_reader_chooses_seeds_and_length(tmp_path: Path) -> None:
+    def told(words: str) -> str:
+        return CliRunner().invoke(app, ["reproduce", *words.split(), "--json", "--out", str(tmp_path)]).output
+
+    assert "runs 10 episodes on the same 3 random instances" in told("mta.fig4 --seeds 3 --length 0.02")
+    assert "nothing trains in tcr.fig3" in told("tcr.fig3 --length 1")
+    assert "seeds is 1" in told("mta.fig4 --seeds 1")
+    assert "length is 500" in told("mta.fig4 --length 500")
 
 
 def test_a_growth_exponent_is_the_slope_of_the_logarithms() -> None:

@@ -59,6 +59,7 @@ def log(out: Path) -> list[dict[str, float]]:
         ("dqn", {"output": "sigmoid", "profile": "paper", "obs": "paper"}),
         ("ddqn", {"U": 1, "M": 3, "copies": 1, "updates_per_slot": None, "horizon": 10}),
         ("ddqn", {"reward": "server", "users": "drawn", "profile": "wired"}),
+        ("ddqn", {"weights": "shared"}),
         ("DRLO", {}),
         ("DRLO", {"M": 6, "double": True}),
         ("DRLO", {"view": "stream"}),

@@ -10,7 +10,7 @@ from edgora.cli import app
 from edgora.deploy.demo.run import load_city_with_papers, load_demo_scenario
 from edgora.deploy.scenario import Scenario, load
 
-OWN = {"qlearning", "tcr:dashf", "dpe:daur", "baas:ddqn", "DRLO"}
+OWN = {"qlearning-explore", "tcr:dashf", "dpe:daur", "baas:ddqn", "DRLO"}
 
 
 def algorithms(city: Scenario) -> set[str]:
@@ -25,7 +25,7 @@ def algorithms(city: Scenario) -> set[str]:
         (["seed=3", "paced=true"], set(), set()),
         (["fleet.allocation=tcr:gucaa"], {"tcr:dashf", "dpe:daur"}, {"tcr:gucaa"}),
         (["fleet.ues=40"], {"tcr:dashf", "dpe:daur"}, set()),
-        (["market.prefer=exact"], {"qlearning", "baas:ddqn"}, set()),
+        (["market.prefer=exact"], {"qlearning-explore", "baas:ddqn"}, set()),
         (["consortium.nodes=7"], set(), set()),
     ],
 )
@@ -52,7 +52,7 @@ def test_the_served_city_leaves_a_users_servers_as_they_are(settings) -> None:
 def test_a_platform_with_a_policy_is_not_started_without_allocators(tmp_path) -> None:
     words = ["up", "--folder", str(tmp_path), "--set", "ports.api=0", "--scenario", "paper-mta", "--no-allocators"]
     refused = CliRunner().invoke(app, words)
-    assert (refused.exit_code, "policy qlearning needs an allocator" in refused.stderr) == (2, True)
+    assert (refused.exit_code, "policy qlearning-explore needs an allocator" in refused.stderr) == (2, True)
 
 
 def test_a_study_in_the_city_is_left_alone() -> None:

@@ -49,7 +49,7 @@ def paper_settings(plain: Scenario, settings: Sequence[str], *, is_served: bool 
         return []
     added = ["fleet.mining.policy=DRLO"] if _is_usable("privacy") else []
     if _is_usable("mta") and not _names(settings, "servers", "market.prefer", "market.floor_bps"):
-        added.append("policy=qlearning")
+        added.append("policy=qlearning-explore")
     planners = [policy for paper, policy in _PLANNERS.items() if _is_usable(paper)]
     if planners and plain.fleet.ues <= _MAX_PLANNED_UES and not _names(settings, "fleet.allocation"):
         added += [f"fleet.allocation={', '.join(planners)}", *_PLANNING, *(_SERVED_PLANNING * is_served)]

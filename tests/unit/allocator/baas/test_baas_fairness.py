@@ -20,8 +20,11 @@ from edgora.allocator.baas.solution import load as load_solution
 from edgora.allocator.baas.solution import score
 from edgora.allocator.learn.network import read, write
 from edgora.allocator.learn.problem import ignore_progress, never_stop
+from edgora.allocator.live import propose_grants
+from edgora.allocator.policies import policy_runner
 from edgora.allocator.reproduce.verdict import grade
 from edgora.wire.errors import Refused
+from edgora.wire.market.work import GrantsInstance, WorkParams
 
 RELEASED = Path(__file__).parents[3] / "released"
 PAPER = {"profile": "paper", "U": 3, "M": 2}
@@ -143,3 +146,29 @@ def test_a_verdict_needs_a_difference_that_holds_over_the_seeds() -> None:
     ]
     words = [grade(parts, "why") for parts in ([[True, True]], [[True], [True, False]], [[True, False]])]
     assert words == ["yes: why", "in part: why", "no: why"]
+
+
+@pytest.mark.parametrize("settings", [{}, {"profile": "paper"}, {"obs": "paper"}])
+def test_with_shared_weights_a_servers_heads_do_not_depend_on_its_place(
+    settings: dict[str, str], tmp_path: Path
+) -> None:
+    policy = load_policy(trained("ddqn", tmp_path, weights="shared", servers="drawn", **settings))
+    slots, order = replace(draw(1, {"U": 6, "M": 3, **settings}).first, A=np.array([[0.0, 2.0, 5.0]])), [1, 2, 0]
+    moved = {
+        name: getattr(slots, name)[..., order] for name in ("b", "f", "A", "rate") if getattr(slots, name) is not None
+    }
+    assert policy.scores(replace(slots, **moved)) == pytest.approx(policy.scores(slots)[..., order], abs=1e-6)
+    assert np.ptp(policy.scores(slots), axis=2).max() > 1e-4
+
+
+def test_the_constant_policy_serves_the_smallest_tasks() -> None:
+    found = solve("baas", "constant", instance := draw(1, {"profile": "paper"}))
+    assert (list(found.assign), set(found.request)) == (np.argsort(instance.d[0] * instance.xi[0])[:10].tolist(), {60})
+
+
+@pytest.mark.parametrize("name", ["baas:ddqn", "baas:dqn"])
+def test_a_shipped_network_grants_no_more_to_a_worse_reputation(name: str) -> None:
+    policy = policy_runner(name, 0, {})
+    for trusts in np.sort(np.random.default_rng(7).integers(500_000, 1_000_000, (40, 4))).tolist():
+        grants = propose_grants(GrantsInstance(1, WorkParams(), tuple(enumerate(trusts))), policy, 1.0).grants
+        assert all(worse[1] <= better[1] for worse, better in itertools.pairwise(grants))

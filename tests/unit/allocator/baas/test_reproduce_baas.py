@@ -46,10 +46,11 @@ def test_every_item_runs_quickly(item: str, tmp_path: Path) -> None:
     [
         ({"dqn": READINGS, "qlearning": READINGS, "ga": READINGS}, "yes"),
         ({"dqn": READINGS, "qlearning": ["sorted"]}, "in part"),
-        ({"dqn": ["sorted", "as they come"], "qlearning": ["reward by server"], "ga": ["sorted"]}, "no"),
+        ({"dqn": ["sorted", "as they come"], "qlearning": ["reward by server"], "ga": ["sorted"]}, "in part"),
+        ({"dqn": ["as they come"], "qlearning": ["shared weights"]}, "no"),
     ],
 )
-def test_a_rival_is_beaten_only_if_under_every_reading(
+def test_a_rival_is_beaten_if_under_the_most_likely_reading(
     beaten: Mapping[str, Collection[str]], expected: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def outcomes(_protocol: Protocol, scheme: str, _params: object, reading: str = "sorted") -> list[Outcome]:
@@ -58,5 +59,7 @@ def test_a_rival_is_beaten_only_if_under_every_reading(
         return [Outcome(0.0, 0.0, 0.0, score + 0.01 * seed, 0.0, 0.0, ()) for seed in range(2)]
 
     monkeypatch.setattr(Protocol, "outcomes", outcomes)
-    made = reproduction.training(Setting(quick=True, library="numpy"), lambda _: None)
+    made = reproduction.training(Setting(quick=True, library="numpy", length=1), lambda _: None)
     assert made.verdict.partition(":")[0] == expected
+    short = reproduction.training(Setting(quick=True, library="numpy", length=0.5), lambda _: None)
+    assert short.verdict.partition(":")[0] == ("yes" if expected == "yes" else "undecided")

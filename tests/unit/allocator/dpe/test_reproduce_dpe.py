@@ -9,6 +9,7 @@ from edgora.allocator import solve
 from edgora.allocator.dpe import draw
 from edgora.allocator.dpe.reproduction import fig4, fig5, fig6
 from edgora.allocator.dpe.reproduction.comparison import mean_curve
+from edgora.allocator.dpe.reproduction.constants import INFERRED
 from edgora.allocator.dpe.reproduction.methods import COLUMNS, METHODS, PAPER, spread
 from edgora.allocator.reproduce import Setting
 
@@ -50,12 +51,14 @@ def test_the_methods_of_fig5_are_the_solvers_own_values():
     assert made.columns == COLUMNS
     rows = {(seed, method): value for _, x, method, seed, value, *_ in made.rows if x == "half, share free"}
     for seed in range(2):
-        instance = draw(seed)
+        instance = draw(seed, INFERRED)
         for method in METHODS:
             solver = "exact" if method == "optimum" else method
             assert rows[seed, method] == pytest.approx(solve("dpe", solver, instance).objective, rel=1e-9)
         assert rows[seed, "daur"] <= rows[seed, "optimum"] * (1 + 1e-9)
     assert [float(line.paper) for line in made.printed[:5]] == list(PAPER.values())
+    best_fit = next(line.what for line in made.printed if line.what.startswith("kappa"))
+    assert best_fit.startswith(f"kappa {INFERRED['kappa_u']:g},")
     for part in ("fig5a", "fig5b"):
         trace = [value for item, *_, value, _, _ in made.rows if item == part]
         assert abs(trace[-1] - trace[-2]) < 1e-4 * abs(trace[-1])
@@ -70,3 +73,9 @@ def test_the_curves_of_fig6_rise_with_every_resource_solve():
             assert [x for x, *_ in curve] == list(range(1, len(curve) + 1))
             assert (np.diff([value for _, value, _ in curve]) >= -1e-6).all()
             assert (np.diff([cpu_s for *_, cpu_s in curve]) > 0).all()
+
+
+def test_only_a_resource_step_slows_the_users_clocks():
+    instance = draw(0, {**INFERRED, "N": 4})
+    clocks = [solve("dpe", name, instance).fu[0] for name in ("gucaa", "aauco", "gucro", "daur")]
+    assert clocks == pytest.approx([1e9, 1e9, 0.7937e9, 0.7937e9], rel=1e-4)

@@ -62,5 +62,5 @@ def test_the_map_shows_every_user_and_server():
 def test_a_quick_sweep_has_every_method_at_every_point():
     made = comparison.fig9(Setting(quick=True), said)
     points = {(row[2], row[3]) for row in made.rows}
-    assert points == {(w, name) for w in (0.1, 0.5, 0.9) for name in methods.METHODS}
+    assert points == {(w, name) for w in (0.1, 0.5) for name in methods.METHODS}
     assert "energy" in made.paragraph

@@ -1,0 +1,29 @@
+"""How compose's learners stand against simple policies, as docs/papers.md reports it."""
+
+import numpy as np
+import pytest
+
+from edgora.allocator.reproduce.verdict import exceeds
+from edgora.deploy.experiments.live_learners import LIVE, compare, mining_reward, race_reputation, round_utility
+from sizes import sized
+
+pytestmark = pytest.mark.slow
+SEEDS = range(21, 21 + sized(4, 10))
+
+
+def test_q_learning_nearly_reaches_the_optimum_of_its_rounds() -> None:
+    percent = compare(round_utility, SEEDS)
+    assert np.mean(percent[LIVE]) > 98
+    assert all(exceeds(percent[LIVE], percent[rival]) for rival in ("constant", "random", "greedy", "Table I"))
+
+
+def test_double_dqn_beats_even_grants_and_is_level_with_asking_the_most() -> None:
+    reputation = compare(race_reputation, SEEDS)
+    assert all(exceeds(reputation[LIVE], reputation[rival]) for rival in ("constant", "random"))
+    for rival in ("constant, the most", "qlearning"):
+        assert reputation[LIVE] == pytest.approx(reputation[rival], abs=0.001)
+
+
+def test_the_miners_network_beats_the_table_both_constants_and_chance() -> None:
+    reward = compare(mining_reward, SEEDS)
+    assert all(exceeds(reward[LIVE], reward[rival]) for rival in ("RLO", "EO", "NO", "random"))
