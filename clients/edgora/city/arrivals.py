@@ -4,17 +4,17 @@ import math
 from collections.abc import Iterable, Iterator
 from itertools import count
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import numpy as np
 
-from edgora.allocator.formats.arrays import Count, NotNegative, Positive, StrictStruct
+from edgora.allocator.formats.arrays import Count, Floats, NotNegative, Positive, StrictStruct
 from edgora.allocator.formats.traces import plain_seconds, read_trace_or_list
-from edgora.city.columns import read_column
+from edgora.city.columns import Numbers, read_column, read_numbers
 from edgora.city.models import Kind
 from edgora.wire.errors import Refused
 
-__all__ = ["ARRIVALS", "Arrivals"]
+__all__ = ["ARRIVALS", "Arrivals", "Listed", "Trace"]
 
 _DRAWN_AT_ONCE = 1_024
 
@@ -80,6 +80,28 @@ class OnOff(StrictStruct, frozen=True):
         return ((at_s, ue) for at_s, ue in always if (at_s + phases[ue]) % period_s < self.on_s)
 
 
+class Listed(NamedTuple):
+    """The times of a file that is played once, in seconds of the run."""
+
+    starts: Numbers
+    shift_s: float
+    """The file's time at which the run starts."""
+
+    @classmethod
+    def of(cls, times: Numbers, seconds: float) -> "Listed":
+        """A file whose first time lies outside the run starts with the run."""
+        first_s = float(times.values.min())
+        shift_s = 0.0 if 0 <= first_s < seconds else first_s
+        return cls(times._replace(values=times.values - shift_s), shift_s)
+
+    @property
+    def whole_s(self) -> int:
+        """A length of the run that takes in all times."""
+        last_s = float(self.starts.values.max())
+        is_unshifted = 0 < self.shift_s < math.floor(last_s) + 1  # so long a run would include the first time
+        return math.floor(last_s + self.shift_s * is_unshifted) + 1
+
+
 class Trace(StrictStruct, frozen=True):
     """A list of times, played once; or the rhythm of a public trace, which starts where the seed says and wraps around."""
 
@@ -90,19 +112,28 @@ class Trace(StrictStruct, frozen=True):
     """The column of times in a table of tasks."""
     unit: Positive | None = None
     """The seconds that 1 in that column stands for."""
+    sender: str | int | None = None
+    """The column with each task's phone, counted from 0 among the workload's. If unset, phones are drawn."""
 
     def __post_init__(self) -> None:
         if self.unit if self.column is None else self.rate_per_s:
             raise ValueError("unit scales a column, and rate_per_s a file without one")
+        if self.sender is not None and self.column is None:
+            raise ValueError("sender needs column, the column of times")
 
     def times(self, seconds: float, ues: int, rng: np.random.Generator) -> Iterator[tuple[float, int]]:
+        yield from self.play(seconds, ues, rng)[0]
+
+    def play(
+        self, seconds: float, ues: int, rng: np.random.Generator
+    ) -> tuple[Iterable[tuple[float, int]], Listed | None]:
+        """Return the arrivals, and all of the file's times unless it only gives a rhythm."""
         if self.column is not None:  # all rows, in the file's order, so that each meets its sizes
-            starts = read_column(self.file, self.column, self.unit)
+            times = read_numbers(self.file, self.column, self.unit)
             if self.unit is None:
-                starts = np.array(list(map(plain_seconds, starts.tolist())))
-            starts -= starts.min() * (starts.min() >= seconds)
-            yield from zip(starts.tolist(), rng.integers(ues, size=len(starts)).tolist(), strict=True)
-            return
+                times = times._replace(values=np.array(list(map(plain_seconds, times.values.tolist()))))
+            listed = Listed.of(times, seconds)
+            return zip(listed.starts.values.tolist(), self._senders(len(times.values), ues, rng), strict=True), listed
         (source, moments), is_plain_list = read_trace_or_list(Path(self.file), "workloads.arrivals")
         if source.kind != "arrivals" or moments[-1] <= moments[0]:
             fix = "name a trace of arrivals: docs/experiments.md"
@@ -110,16 +141,28 @@ class Trace(StrictStruct, frozen=True):
         gaps = np.diff(moments)
         if self.rate_per_s is not None:
             gaps /= self.rate_per_s * gaps.mean()
-        if is_plain_list:
-            starts = np.concatenate(([0.0], gaps.cumsum()))
-            starts += moments[0] * (self.rate_per_s is None and 0 <= moments[0] < seconds)
-            yield from ((at_s, int(rng.integers(ues))) for at_s in starts[starts < seconds].tolist())
+        if not is_plain_list:
+            return _rhythm(gaps, seconds, ues, rng), None
+        listed = Listed.of(Numbers(moments if self.rate_per_s is None else np.append(0.0, gaps.cumsum()), {}), seconds)
+        starts = listed.starts.values
+        return ((at_s, int(rng.integers(ues))) for at_s in starts[starts < seconds].tolist()), listed
+
+    def _senders(self, tasks: int, ues: int, rng: np.random.Generator) -> list[int]:
+        senders = rng.integers(ues, size=tasks) if self.sender is None else read_column(self.file, self.sender, 1.0)
+        if len(wrong := senders[(senders >= ues) | (senders % 1 > 0)]):
+            fix = f"number the workload's phones 0 to {ues - 1}, or raise fleet.ues"
+            raise Refused(
+                f"{self.file} has {wrong[0]:g} in column {self.sender!r}", field="workloads.arrivals.sender", fix=fix
+            )
+        return list(map(int, senders.tolist()))
+
+
+def _rhythm(gaps: Floats, seconds: float, ues: int, rng: np.random.Generator) -> Iterator[tuple[float, int]]:
+    at_s = 0.0
+    for index in count(int(rng.integers(len(gaps)))):
+        if (at_s := at_s + float(gaps[index % len(gaps)])) >= seconds:
             return
-        at_s = 0.0
-        for index in count(int(rng.integers(len(gaps)))):
-            if (at_s := at_s + float(gaps[index % len(gaps)])) >= seconds:
-                return
-            yield at_s, int(rng.integers(ues))
+        yield at_s, int(rng.integers(ues))
 
 
 ARRIVALS = Kind({"poisson": Poisson, "bursts": Bursts, "frames": Frames, "on-off": OnOff, "file": Trace}, ("times",))

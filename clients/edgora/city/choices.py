@@ -11,9 +11,11 @@ import numpy as np
 from edgora.allocator.formats.arrays import Floats, NotNegative, Share, StrictStruct
 from edgora.city.city import Site
 from edgora.city.models import Kind
+from edgora.city.prices import forwarding_toll
 from edgora.city.server_arrays import PerServer, ServerArrays, Sites
 from edgora.city.settings import DeviceSettings
 from edgora.wire.errors import Refused
+from edgora.wire.units import FINE_PER_WHOLE
 
 __all__ = ["DEVICE_POLICIES", "Answer", "Anywhere", "Decision", "DevicePolicy", "DeviceView", "Place"]
 
@@ -74,6 +76,7 @@ class DeviceView:
     retuned: "Callable[[float | None, float | None], DeviceView] | None" = None
     price: float = 0.0
     asks: Floats = field(default_factory=partial(np.zeros, 0), compare=False)
+    forward: int = 0
     if TYPE_CHECKING:  # `PerServer` stores these
         _backlog_ms: Floats = field(init=False)
         _lag_ms: Floats = field(init=False)
@@ -109,6 +112,14 @@ class DeviceView:
             detail = f"{place!r:.40} is no place: use here, edge, cloud, any, or a server 0..{len(self.servers) - 1}"
             raise Refused(detail, field="device.policy")
         return int(place)
+
+    def least_bid(self, place: Place = "any", share: float = 1.0) -> float:
+        """Return the least bid that buys a server at `place`. If the platform forwards the task, that includes the fee."""
+        ask = float(self.asks[self.server(place)])
+        if place != "any":
+            return ask
+        toll = forwarding_toll(self.forward, round(share * self.fuel), round(share * self.input_bytes))
+        return min(ask, round(float(self.asks.min()) + toll / FINE_PER_WHOLE, 3))
 
     def remote_ms(self, server: int, share: float = 1.0) -> float:
         """Return when a server's part would be back, by rates, speeds and queues alone."""

@@ -16,10 +16,11 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.city.energy import ENERGY, Batteries, Energy
-from edgora.city.jobs import DecidedTask, draw_jobs
+from edgora.city.jobs import DecidedTask, draw_counted_jobs, has_task_files
 from edgora.city.mobility import Crowd, Point
 from edgora.city.models import make_model
 from edgora.city.parts import Phones, Site
+from edgora.city.row_counts import RowCount
 from edgora.city.settings import CitySettings, Workload
 from edgora.city.steps import CHANNEL_MODELS, Step, Stepper
 from edgora.city.ways import Ways
@@ -92,8 +93,22 @@ class City:
     @cached_property
     def jobs(self) -> list[DecidedTask]:
         """The tasks of the scenario's workloads, in order of arrival."""
+        return self._counted_jobs[0]
+
+    @property
+    def row_counts(self) -> list[RowCount]:
+        """What became of the rows of the workloads' files."""
+        return self._counted_jobs[1] if has_task_files(self._workloads) else []
+
+    @property
+    def notes(self) -> list[str]:
+        """How the files of positions and of tasks were read."""
+        return [*self.reading.splitlines(), *(count.describe() for count in self.row_counts)]
+
+    @cached_property
+    def _counted_jobs(self) -> tuple[list[DecidedTask], list[RowCount]]:
         slowest = min(site.speed for site in self.sites)
-        return draw_jobs(self._workloads, self.settings.seconds, self.profiles, self._seed, slowest)
+        return draw_counted_jobs(self._workloads, self.settings.seconds, self.profiles, self._seed, slowest)
 
     def first_calls(self) -> list[DecidedTask]:
         """Return the first task of each workload that has channels, for each phone that is there at the start."""

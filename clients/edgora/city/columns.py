@@ -4,18 +4,21 @@ import csv
 import io
 import math
 import re
+from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 
 from edgora.allocator.formats.arrays import Floats
+from edgora.allocator.formats.numerals import decimal_marks, is_totals_label, readings
 from edgora.allocator.formats.spreadsheets import detect_separator, with_decimal_point
 from edgora.city.tracks.headings import SECONDS, name_and_unit
 from edgora.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.text import decode_text
 
-__all__ = ["read_column"]
+__all__ = ["Numbers", "read_column", "read_numbers"]
 
 _MAX_FILE_BYTES = 128 * 2**20
 _FIELD = "workloads"
@@ -26,7 +29,24 @@ _UNIT_IN_HEADING = re.compile(
 )
 
 
+class Numbers(NamedTuple):
+    """A column's value for each task."""
+
+    values: Floats
+    left_out: dict[str, int]
+    """The rows below the tasks, by the reason why they are none."""
+
+    @property
+    def rows(self) -> int:
+        return len(self.values) + sum(self.left_out.values())
+
+
 def read_column(file: str, column: str | int, unit: float | None) -> Floats:
+    """Return the values of `read_numbers`."""
+    return read_numbers(file, column, unit).values
+
+
+def read_numbers(file: str, column: str | int, unit: float | None) -> Numbers:
     """Return a column, named by its heading or counted from 1, times `unit`. Raises Refused.
 
     No row is skipped for a bad cell, because the columns of a task would then come from different rows.
@@ -39,23 +59,50 @@ def read_column(file: str, column: str | int, unit: float | None) -> Floats:
     except csv.Error as error:
         raise Refused(f"{file} cannot be read: {error}", field=_FIELD, fix="name a CSV file") from None
     above, index = _find(file, [cells for _, cells in rows[:_HEAD_ROWS]], column, separator)
+    totals = {}
+    while len(rows) > above and _is_totals(rows[-1][1]):
+        totals[f"as a row of totals (line {rows.pop()[0]})"] = 1
     if len(rows) == above:
         raise Refused(f"{file} has no row of numbers", field=_FIELD, fix="give it a row for each task")
     first = rows[max(0, above - 1)][1]
     if above and unit is None and _has_unit(first[index].strip()):
         fix = 'say what 1 in it is, as unit = "1 kB" or "1 ms"'
         raise Refused(f"{file}: the column {first[index]!r} seems to have a unit", field=_FIELD, fix=fix)
+    body = rows[above:]
+
+    @cache
+    def marks() -> set[str]:
+        """The decimal marks that this column shows, or else the others."""
+        own = decimal_marks(cell for _, cells in body for cell in cells[index : index + 1])
+        return own or decimal_marks(cell for _, cells in body for cell in cells)
+
     values = []
-    for line, cells in rows[above:]:
-        cell = cells[index] if index < len(cells) else ""
-        values.append(_number(cell, separator))
+    for line, cells in body:
+        cell, where = cells[index] if index < len(cells) else "", f"{file}, line {line}"
         if any(map(str.strip, cells[len(first) :])):
-            detail = f"{file}, line {line} has {len(cells)} cells, and the first row {len(first)}"
-            raise Refused(detail, field=_FIELD, fix="write numbers without commas")
-        if not 0 <= values[-1] < math.inf or cells[0].strip().casefold() in {"total", "sum", "mean", "average"}:
-            detail = f"{file}, line {line}: {cell!r:.40} in column {column!r} is no number of a task"
+            detail = f"{where} has {len(cells)} cells, and the first row {len(first)}"
+            raise Refused(detail, field=_FIELD, fix="write numbers without commas, or put them in quotes")
+        if _is_totals(cells):
+            raise Refused(f"{where} is a row of totals among the tasks", field=_FIELD, fix="remove the row")
+        numbers = {} if cell.isdecimal() else readings(cell)
+        plain = next(iter(numbers.values()), cell)
+        if len(set(numbers.values())) > 1:
+            if len(marks()) == 1:
+                plain = numbers[min(marks())]
+            elif "." in cell or separator == ";":  # semicolons leave the comma free for decimals
+                plain = cell
+            else:
+                detail = f"{where}: {cell!r} in column {column!r} may be {' or '.join(numbers.values())}"
+                raise Refused(detail, field=_FIELD, fix="write it as one of these")
+        values.append(_number(plain, separator))
+        if not 0 <= values[-1] < math.inf:
+            detail = f"{where}: {cell!r:.40} in column {column!r} is no number of a task"
             raise Refused(detail, field=_FIELD, fix="write a number that is not negative, or remove the row")
-    return np.array(values) * (unit or 1.0)
+    return Numbers(np.array(values) * (unit or 1.0), totals)
+
+
+def _is_totals(cells: list[str]) -> bool:
+    return is_totals_label(next(filter(str.strip, cells)))
 
 
 def _has_unit(heading: str) -> bool:
@@ -66,7 +113,12 @@ def _find(file: str, head: list[list[str]], column: str | int, separator: str) -
     """Return the number of rows above the numbers, and the column's index."""
     if isinstance(column, int):
         if head and 1 <= column <= len(head[0]):
-            return int(all(math.isnan(_number(cell, separator)) for cell in head[0])), column - 1
+            return int(
+                all(
+                    math.isnan(_number(readings(cell).get(".") or readings(cell).get(",", cell), separator))
+                    for cell in head[0]
+                )
+            ), column - 1
     else:
         for above, cells in enumerate(head, 1):
             headings = [cell.strip().casefold() for cell in cells]

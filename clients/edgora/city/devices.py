@@ -109,6 +109,7 @@ class Devices:
         power_w = _level("power_w", power_w, self.power_w(ue, plan), planned or fixed)
         rate = city.rate(ue, now_ms, power_w) if plan is None else plan.rate_up
         rate_down = city.rate(ue, now_ms) if plan is None else plan.rate_down
+        serving = self.serving(ue, now_ms, plan)
         of_servers: dict[str, Any] = {
             "backlog_ms": self._backlog_ms.copy(),
             "lag_ms": self._lag_ms.copy(),
@@ -131,7 +132,8 @@ class Devices:
             battery=self._batteries.share(ue, now_ms),
             rate_bits_s=rate,
             radio_queue_ms=max(0.0, self._up_free_ms[ue] - now_ms),
-            serving=self.serving(ue, now_ms, plan),
+            serving=serving,
+            forward=self._prices.fees[serving],
             servers=self._servers,
             local_j=energy.compute_j(job.fuel, speed, phone.speed, phone.compute_w),
             radio_j=energy.send_j(8 * job.input_bytes / rate, power_w)

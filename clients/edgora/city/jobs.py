@@ -7,16 +7,18 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from edgora.allocator.formats.arrays import Floats, Ints
-from edgora.city.arrivals import ARRIVALS, Arrivals
+from edgora.city.arrivals import ARRIVALS, Arrivals, Listed, Trace
+from edgora.city.columns import read_numbers
 from edgora.city.groups import Profile
 from edgora.city.models import make_model
-from edgora.city.settings import DEFAULT_DEADLINE_MS, MAX_BYTES, MAX_PRICE, MIN_PRICE, Workload, span
-from edgora.city.sizes import draw_sizes
+from edgora.city.row_counts import RowCount
+from edgora.city.settings import DEFAULT_DEADLINE_MS, MAX_BYTES, MAX_PRICE, MIN_PRICE, Workload, model_name, span
+from edgora.city.sizes import SIZES, draw_sizes
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_DEADLINE_MS
 from edgora.wire.units import FINE_PER_WHOLE
 
-__all__ = ["MAX_JOBS", "DecidedTask", "draw_jobs"]
+__all__ = ["MAX_JOBS", "DecidedTask", "draw_counted_jobs", "draw_jobs", "has_task_files"]
 
 MAX_JOBS = 1_000_000
 """The most tasks of a run. Their records take about a gigabyte."""
@@ -81,6 +83,8 @@ class _Times(NamedTuple):
     ues: Ints
     rows: Ints
     """The position of each among all that its model gave."""
+    counted: RowCount | None = None
+    """The rows of the file that lists them, if one does."""
 
 
 def draw_jobs(
@@ -90,14 +94,27 @@ def draw_jobs(
 
     `slowest` is the speed of the slowest server.
     """
+    return draw_counted_jobs(workloads, seconds, phones, seed, slowest)[0]
+
+
+def has_task_files(workloads: Sequence[Workload]) -> bool:
+    """Whether any times or sizes come from a file."""
+    return any(model_name(workload.arrivals) == "file" or _size_files(workload) for workload in workloads)
+
+
+def draw_counted_jobs(
+    workloads: Sequence[Workload], seconds: float, phones: Sequence[Profile], seed: int, slowest: int
+) -> tuple[list[DecidedTask], list[RowCount]]:
+    """Like `draw_jobs`. Also return what became of the rows of the workloads' files."""
     parents, roots = _graphs(workloads)
+    counts: list[RowCount] = []
     times: list[_Times] = []
     for index, workload in enumerate(workloads):
         rng = np.random.default_rng([seed, _STREAM, index, 0])
         times.append(times[roots[index]] if workload.after else _draw_times(workload, index, seconds, phones, rng))
         _check_count(sum(len(drawn.rows) for drawn in times), index)
     if not times:
-        return []
+        return [], []
     order = np.argsort(np.concatenate([drawn.at_ms for drawn in times]), kind="stable")
     ends = np.cumsum([len(drawn.rows) for drawn in times])
     numbers = [part.tolist() for part in np.split(np.argsort(order), ends[:-1])]
@@ -105,6 +122,7 @@ def draw_jobs(
     deadlines: list[tuple[Ints | Floats, bool]] = []
     for index, (workload, root, drawn) in enumerate(zip(workloads, roots, times, strict=True)):
         fuel, sent, returned, deadline_ms, price = _draw_terms(workload, index, drawn.rows, seed, slowest)
+        counts += _count_files(workload, index, drawn)
         is_firm = bool(workload.deadline_ms or workload.laxity_ms)
         if workload.after and not is_firm:
             deadline_ms, is_firm = deadlines[root]
@@ -124,7 +142,38 @@ def draw_jobs(
             numbers[root] if roots.count(root) > 1 else repeat(None),
             zip(*(numbers[parent] for parent in parents[index]), strict=True) if workload.after else repeat(()),
         )
-    return [jobs[position] for position in order.tolist()]
+    return [jobs[position] for position in order.tolist()], counts
+
+
+def _size_files(workload: Workload) -> dict[str, dict[str, Any]]:
+    terms = {name: getattr(workload, name) for name in (*_RANGES, "fuel_per_bit")}
+    return {name: term for name, term in terms.items() if isinstance(term, dict) and model_name(term) == "file"}
+
+
+def _count_files(workload: Workload, index: int, drawn: _Times) -> list[RowCount]:
+    """Count the rows of each file of a workload once, however many of its columns are read."""
+    counts = [drawn.counted] if drawn.counted else []
+    for name, term in _size_files(workload).items():
+        field = f"workloads.{index}.{name}"
+        column = make_model(SIZES, term, field)
+        if all(column.file != count.file for count in counts):
+            numbers = read_numbers(column.file, column.column, column.unit)
+            used = len(np.unique(drawn.rows % len(numbers.values)))
+            left_out = {"because no task arrives for them": len(numbers.values) - used, **numbers.left_out}
+            remark = f"They are repeated for {len(drawn.rows):,} tasks" * (len(drawn.rows) > used)
+            counts.append(RowCount(field, column.file, numbers.rows, used, left_out, remark))
+    return counts[1:] if workload.after and drawn.counted else counts  # its graph's first workload has that count
+
+
+def _count_times(field: str, file: str, listed: Listed, seconds: float, used: int, absent: int) -> RowCount:
+    late = int(np.count_nonzero(listed.starts.values >= seconds))
+    left_out = {
+        f"because city.seconds is {seconds:g} (set it to {listed.whole_s} for all)": late,
+        "because their phone is absent then (see `sender`, and the groups' count, arrive_s and stay_s)": absent,
+        **listed.starts.left_out,
+    }
+    remark = f"Its second {listed.shift_s:.15g} is the start of the run" * bool(listed.shift_s)
+    return RowCount(f"{field}.arrivals", file, listed.starts.rows, used, left_out, remark)
 
 
 def _graphs(workloads: Sequence[Workload]) -> tuple[list[list[int]], list[int]]:
@@ -158,17 +207,24 @@ def _draw_times(
     field = f"workloads.{index}"
     ues = len(phones)
     first, last = workload.ues or (0, ues - 1)
+    is_empty = False
     if workload.group:
         own = [ue for ue, phone in enumerate(phones) if phone.group == workload.group]
-        if not own:
+        is_empty = not own
+        if is_empty and model_name(workload.arrivals) != "file":
             return _Times(np.zeros(0), np.zeros(0, np.int64), np.zeros(0, np.int64))
-        first, last = own[0], own[-1]
+        first, last = (own[0], own[-1]) if own else (first, last)
     if last >= ues:
         detail = f"{field}.ues ends at phone {last}, but fleet.ues is {ues}"
         raise Refused(detail, field=f"{field}.ues", fix=f"phones are numbered 0 to {ues - 1}")
     arrivals: Arrivals = make_model(ARRIVALS, workload.arrivals, f"{field}.arrivals")
     senders = last - first + 1
-    times = list(islice(arrivals.times(seconds, senders, rng), MAX_JOBS + 1))
+    played, listed = (
+        arrivals.play(seconds, senders, rng)
+        if isinstance(arrivals, Trace)
+        else (arrivals.times(seconds, senders, rng), None)
+    )
+    times = list(islice(played, MAX_JOBS + 1))
     _check_count(len(times), index)
     for arrival in times:
         is_pair = hasattr(arrival, "__len__") and len(arrival) == 2
@@ -179,8 +235,11 @@ def _draw_times(
     rows = np.lexsort((sender, at_s))[: np.count_nonzero(at_s < seconds)]
     at_ms, owners = np.round(1000 * at_s[rows], 6), first + sender[rows].astype(np.int64)
     arrives_ms, leaves_ms = np.array([(phone.arrives_ms, phone.leaves_ms) for phone in phones])[owners].T
-    is_there = (arrives_ms <= at_ms) & (at_ms < leaves_ms)
-    return _Times(at_ms[is_there], owners[is_there], rows[is_there])
+    is_there = (arrives_ms <= at_ms) & (at_ms < leaves_ms) & (not is_empty)
+    counted = None
+    if isinstance(arrivals, Trace) and listed is not None:
+        counted = _count_times(field, arrivals.file, listed, seconds, int(is_there.sum()), int((~is_there).sum()))
+    return _Times(at_ms[is_there], owners[is_there], rows[is_there], counted)
 
 
 def _draw_terms(workload: Workload, index: int, rows: Ints, seed: int, slowest: int) -> list[Ints | Floats]:

@@ -13,7 +13,7 @@ from typing import Annotated, Any
 import msgspec
 import numpy as np
 
-from edgora.allocator.formats.arrays import Floats, Share, StrictStruct
+from edgora.allocator.formats.arrays import Bools, Floats, Ints, Share, StrictStruct
 from edgora.allocator.outcomes import TaskOutcome
 from edgora.allocator.registry import PolicyError
 from edgora.city.city import Site
@@ -23,9 +23,9 @@ from edgora.city.server_arrays import read_only
 from edgora.city.settings import MAX_PRICE, MIN_PRICE, Model
 from edgora.wire.errors import Refused
 from edgora.wire.numpy_values import from_numpy
-from edgora.wire.units import FINE_PER_WHOLE
+from edgora.wire.units import FINE_PER_WHOLE, ceil_div
 
-__all__ = ["PRICING_POLICIES", "Prices", "ServerView", "checked_price"]
+__all__ = ["PRICING_POLICIES", "Prices", "ServerView", "checked_price", "forwarding_toll"]
 
 _STREAM = 37
 _MFUEL = 1e6
@@ -73,6 +73,14 @@ def checked_price(name: str, chosen: Any) -> float:
     return round(float(chosen), 3)
 
 
+def forwarding_toll(fee: int, fuel: int, input_bytes: int) -> int:
+    """Return the wei per fuel by which a bid must exceed the ask of another server than the task's source.
+
+    `fee` is the source's, in wei per KiB. With less, the pair's value is negative, and no round takes it (market.md 4).
+    """
+    return ceil_div(fee * ceil_div(max(1, input_bytes), 1024), max(1, fuel))
+
+
 @dataclass(slots=True)
 class _Sales:
     tasks: int = 0
@@ -84,8 +92,20 @@ class Prices:
     """The asks and sales of one run. Raises Refused for a policy that cannot be made."""
 
     def __init__(
-        self, sites: Sequence[Site], fine_asks: Sequence[int], policies: Sequence[Model | None], seed: int
+        self,
+        sites: Sequence[Site],
+        fine_asks: Sequence[int],
+        policies: Sequence[Model | None],
+        seed: int,
+        fees: Sequence[int] = (),
     ) -> None:
+        self.fees = fees or [0] * len(sites)
+        """What each server takes for forwarding, in wei per KiB."""
+        self._fine_asks: Ints = np.array(fine_asks, np.int64)
+        self._former_asks: list[tuple[int, int]] = []
+        """For each change of an ask, the server and what it asked before."""
+        self.within_bid: dict[int, Bools] = {}
+        """For a task that has waited in vain, by its number: the servers that it could afford all the while."""
         self._sites, self._costs = sites, [ask / FINE_PER_WHOLE for ask in fine_asks]
         self.asks: Floats = read_only(self._costs)
         """As the platform has posted them, in gwei per Mfuel."""
@@ -97,6 +117,8 @@ class Prices:
         }
         self._sales = {server: _Sales() for server in self._policies}
         """Since the last decision."""
+        self._runs: dict[int, list[tuple[float, float, float]]] = {server: [] for server in self._policies}
+        """The fuel, start and duration of the runs that had not ended at the last decision."""
         self._decided_ms = 0.0
         self._rng = np.random.default_rng([seed, _STREAM])
 
@@ -110,6 +132,7 @@ class Prices:
         changes = {}
         for server, policy in self._policies.items():
             view, self._sales[server] = self._view(server, now_ms), _Sales()
+            self._runs[server] = [(fuel, at_ms, ms) for fuel, at_ms, ms in self._runs[server] if at_ms + ms > now_ms]
             try:
                 fine_ask = round(FINE_PER_WHOLE * checked_price("ask", policy.ask(view)))
             except Exception as error:  # a user's code may raise anything
@@ -123,6 +146,10 @@ class Prices:
 
     def _view(self, server: int, now_ms: float) -> ServerView:
         site, sales, seconds = self._sites[server], self._sales[server], (now_ms - self._decided_ms) / 1000
+        computed = sum(
+            fuel * max(0.0, min(1.0, (now_ms - at_ms) / ms) - max(0.0, (self._decided_ms - at_ms) / ms))
+            for fuel, at_ms, ms in self._runs[server]
+        )
         return ServerView(
             number=server,
             now_ms=now_ms,
@@ -134,11 +161,41 @@ class Prices:
             tasks=sales.tasks,
             fuel=sales.fuel,
             revenue=sales.revenue,
-            load=sales.fuel / (site.speed * site.slots * seconds) if seconds else 0.0,
+            load=computed / (site.speed * site.slots * seconds) if seconds else 0.0,
             rng=self._rng,
         )
 
+    def computes(self, server: int, fuel: float, at_ms: float, compute_ms: float) -> None:
+        """Book a run that begins at `at_ms`. It adds to the server's load while it lasts, sold or not."""
+        if server in self._runs and compute_ms > 0:
+            self._runs[server].append((fuel, at_ms, compute_ms))
+
+    def toll(self, part: DecidedTask, source: int) -> int:
+        return forwarding_toll(self.fees[source], part.fuel, part.input_bytes)
+
+    @property
+    def changes(self) -> int:
+        """How many asks have been posted so far."""
+        return len(self._former_asks)
+
+    def affordable(
+        self, part: DecidedTask, bid: int, source: int, since: int | None = None, *, at_source: bool = False
+    ) -> Bools:
+        """Return which servers a bid in wei per fuel buys: now, or all the while `since` a value of `changes`."""
+        asks = self._fine_asks.copy()
+        for server, ask in () if since is None else self._former_asks[since:]:
+            asks[server] = max(asks[server], ask)
+        able = (asks <= bid - self.toll(part, source)) & (not at_source)
+        able[source] = asks[source] <= bid
+        return able
+
+    def unsold(self, part: DecidedTask, bid: int, source: int, since: int | None = None) -> None:
+        """Record what a task could afford while it waited in vain. The arguments are those of `affordable`."""
+        self.within_bid[part.number] = self.affordable(part, bid, source, since)
+
     def posted(self, server: int, fine_ask: int) -> None:
+        self._former_asks.append((server, self._fine_asks.item(server)))
+        self._fine_asks[server] = fine_ask
         asks = self.asks.copy()  # views keep the old one
         asks[server] = fine_ask / FINE_PER_WHOLE
         self.asks = read_only(asks)

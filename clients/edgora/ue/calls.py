@@ -86,6 +86,7 @@ class Calls:
             ) from None
         finally:
             setattr(row, "queue_ms" if was_open else "order_ms", roaming.now_ms() - began_ms)
+        roaming.books.prices.computes(self._server, part.fuel, roaming.now_ms(), compute_ms)
         try:
             return await self._answer(order, part.price, compute_ms)
         finally:

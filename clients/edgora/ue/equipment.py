@@ -290,21 +290,29 @@ class Equipment:
         active, drawn = _active_task.get(), job_task(part, roaming.fuel_scale)
         record = active.record
         active.record_stage("sealing", "SEALING")
-        prices = roaming.books.prices
+        prices, changes = roaming.books.prices, roaming.books.prices.changes
+        at_source = at_source or self._binds(source)
         # The client remembers asks for a minute, and would offer a task that nobody takes any more.
-        if prices.deciders and part.price < (ask := prices.asks[source] if at_source else prices.asks.min()):
-            raise RuleRefused(f"the bid is {part.price:g} gwei/Mfuel, and the ask {ask:g}", rule="PRICE_TOO_LOW")
+        if prices.deciders and not prices.affordable(part, part.fine_price, source, at_source=at_source).any():
+            detail = (
+                f"the bid is {part.price:g} gwei/Mfuel; its server asks {prices.asks[source]:g}, and it buys no other"
+            )
+            raise RuleRefused(detail, rule="PRICE_TOO_LOW")
         if part.is_call:
             record.source = source
             delivery = await self._calls(roaming, part.workload, source).call(drawn.order, part, roaming.row(record))
         else:
             left_ms = max(1, int(part.at_ms + part.deadline_ms - roaming.now_ms()))
             bid = replace(drawn.order, price=part.price, desired_ms=part.desired_ms, patience_ms=left_ms)
-            ticket = await self.client.submit(replace(bid, source=source, at_source=at_source or self._binds(source)))
+            ticket = await self.client.submit(replace(bid, source=source, at_source=at_source))
             self._record_ticket(record, ticket)
             active.record_stage("ordered", "OPEN")
             awaited_task.set(record)
-            delivery = await self._retry(partial(self.client.deliver, ticket))
+            try:
+                delivery = await self._retry(partial(self.client.deliver, ticket))
+            except EdgoraError:
+                prices.unsold(part, part.fine_price, source, changes)
+                raise
         record.executor, record.fuel_used, record.code = delivery.executor, delivery.fuel_used, delivery.code.name
         active.check = partial(drawn.check, delivery.output)
 

@@ -11,6 +11,7 @@ from edgora.allocator.view import Surroundings
 from edgora.city.city import City
 from edgora.city.devices import Devices
 from edgora.city.prices import Prices
+from edgora.city.row_counts import row_figures
 from edgora.deploy.misses import Misses
 from edgora.deploy.scenario import Scenario
 from edgora.market.model.rules import GWEI
@@ -46,7 +47,7 @@ class Accounts:
         self.asks = [server.fine_ask for server in servers[: scenario.sellers]]
         """In wei per fuel."""
         pricing = [server.pricing for server in scenario.servers] if scenario.workloads else []
-        self.prices = Prices(city.sites, self.asks, pricing, scenario.seed)
+        self.prices = Prices(city.sites, self.asks, pricing, scenario.seed, [server.forward or 0 for server in servers])
         self.devices = Devices(city, self.batteries, self.uplinks, scenario.device, scenario.seed, self.prices)
 
     def value_gwei(self, fuel: int, input_bytes: int, fine_price: int, source: int, executor: int) -> float:
@@ -114,7 +115,8 @@ class Accounts:
         elif task.latency_ms is not None and task.latency_ms > phone.leaves_ms - task.arrival_ms:
             task.latency_ms, task.reason = None, "DEVICE_LEFT"
         if task.latency_ms is None or task.missed:
-            task.reason, task.cost = self._misses.reason(task), weights.miss_cost
+            affordable = self.prices.within_bid.pop(task.task, None)
+            task.reason, task.cost = self._misses.reason(task, affordable), weights.miss_cost
         else:
             task.reason, task.cost = "IN_TIME", task.latency_ms / task.deadline_ms
         task.cost += weights.joule_cost * task.device_energy_j
@@ -134,7 +136,7 @@ class Accounts:
         outcome.groups = tuple(group.name for group in city.phones.groups)
         outcome.server_energy_j = self._server_j
         if self._scenario.workloads:
-            outcome.more |= self.prices.figures(outcome.counted)
+            outcome.more |= self.prices.figures(outcome.counted) | row_figures(city.row_counts)
         return outcome
 
     def _compute_j(self, server: int, fuel: float, speed: float | None) -> float:

@@ -29,7 +29,7 @@ class Load:
         self.scenario, self.fleet = scenario, scenario.fleet
         city = scenario.build_city()
         self.accounts = Accounts(scenario, city)
-        self.notes = [*city.reading.splitlines(), *unused]
+        self.notes = [*city.notes, *unused]
         """What the user should read before the run: how files were read, and which keys have no effect."""
         if scenario.workloads:
             self.arrivals = [Arrival.of(job) for job in city.jobs]

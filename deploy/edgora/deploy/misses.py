@@ -3,26 +3,51 @@
 from collections import Counter
 from collections.abc import Sequence
 
+import numpy as np
+
+from edgora.allocator.formats.arrays import Bools
 from edgora.allocator.outcomes import TaskOutcome
 from edgora.city.city import City
 from edgora.deploy.scenario import Scenario
-from edgora.wire.market.transactions import MAX_FUEL, MAX_INPUT, MAX_OPEN, MAX_OPEN_PER_UE, MAX_OUTPUT
+from edgora.market.model.rules import greedy, round_table
+from edgora.wire.market.events import Choice
+from edgora.wire.market.transactions import MAX_FUEL, MAX_INPUT, MAX_OPEN, MAX_OPEN_PER_UE, MAX_OUTPUT, RoundInstance
 
-__all__ = ["Misses"]
+__all__ = ["LEFT_BY_POLICY", "Misses", "passed_over"]
 
+LEFT_BY_POLICY = "LEFT_BY_POLICY"
+"""A run enters this reason when a plan passes a task over. It stands if the task never gets a server."""
 _NAMED_SHARE = 0.2
 """Beside the most frequent reason, those are named that stopped this share of the missed tasks."""
 
 
+def passed_over(instance: RoundInstance, choices: Sequence[Choice]) -> list[bytes]:
+    """Return the offers that a round's plan left waiting, although a server could have taken them too."""
+    servers = {choice.offer_id: choice.server for choice in choices}
+    pairs = [(j, server) for j, task in enumerate(instance.tasks) if (server := servers.get(task.offer_id)) is not None]
+    if len(pairs) == len(instance.tasks):
+        return []
+    placed = dict(pairs)
+    return [instance.tasks[j].offer_id for j, _ in greedy(round_table(instance), pairs).pairs if j not in placed]
+
+
 class Misses:
+    """The reasons for the misses of one run."""
+
     def __init__(self, scenario: Scenario, city: City) -> None:
         self._scenario, self._params, self._city = scenario, scenario.market_params(), city
         self._margin_ms = (self._params.proposal_ms + self._params.slack_ms) * (scenario.platform == "market")
         self._top_speed = max(site.speed for site in city.sites)
+        self._speed = np.array([site.speed for site in city.sites[: scenario.sellers]], np.float64)
 
-    def reason(self, task: TaskOutcome) -> str:
-        """Return what stopped a missed task. Of one that was merely late, that is what took longest."""
-        if task.reason not in {"", "DEADLINE_TOO_SOON", "CHANNEL_BUSY"}:  # a slow radio or server ends so too
+    def reason(self, task: TaskOutcome, affordable: Bools | None = None) -> str:
+        """Return what stopped a missed task. Of one that was merely late, that is what took longest.
+
+        `affordable` has the servers that it could pay for while it waited.
+        """
+        was_placed_later = task.reason == LEFT_BY_POLICY and task.executor is not None
+        # A slow radio or server ends with these rules too.
+        if task.reason not in {"", "DEADLINE_TOO_SOON", "CHANNEL_BUSY"} and not was_placed_later:
             return task.reason
         spent = {"WAITED_FOR_PARENT": task.parents_ms, "RADIO_TOO_SLOW": task.upload_ms + task.download_ms}
         if task.executor is None and task.latency_ms is None:
@@ -31,7 +56,9 @@ class Misses:
             left_ms = task.deadline_ms - sum(spent.values())
             if left_ms >= 0:
                 return task.reason or (
-                    "DEADLINE_TOO_SOON" if left_ms < task.order_ms + self._margin_ms else "NO_FREE_SLOT"
+                    "DEADLINE_TOO_SOON"
+                    if left_ms < task.order_ms + self._margin_ms
+                    else self._why_unplaced(task, affordable)
                 )
         else:
             spent |= {
@@ -41,6 +68,24 @@ class Misses:
                 "PLATFORM_TOO_SLOW": task.order_ms + task.run_ms - task.compute_ms + task.certify_ms,
             }
         return max(spent, key=spent.__getitem__)
+
+    def _why_unplaced(self, task: TaskOutcome, affordable: Bools | None) -> str:
+        """Return what kept a task from the servers that are fast enough for it."""
+        if affordable is None or task.source is None:
+            return "NO_FREE_SLOT"
+        if task.chosen is not None:
+            return "NO_FREE_SLOT" if affordable[task.chosen] else "PRICE_TOO_LOW"
+        left_ms = task.deadline_ms - task.parents_ms - task.upload_ms - task.order_ms - self._margin_ms
+        spare_ms = left_ms - 1000 * task.offloaded * task.fuel / self._speed
+        if not (servers := np.flatnonzero(affordable & (spare_ms >= 0)).tolist()):
+            return "PRICE_TOO_LOW"
+        if not self._scenario.workloads:
+            return "NO_FREE_SLOT"
+        part, source, wire_ms = self._city.jobs[task.task].part(task.offloaded), task.source, self._city.wire_ms
+        is_near = (
+            wire_ms(source, i, part.input_bytes) + wire_ms(i, source, part.output_bytes) <= spare_ms[i] for i in servers
+        )
+        return "NO_FREE_SLOT" if any(is_near) else "RADIO_TOO_SLOW"
 
     def explain(self, tasks: Sequence[TaskOutcome]) -> str:
         """Return what stopped the tasks and what to change; "" unless most were missed."""
@@ -76,6 +121,7 @@ class Misses:
             "or workloads.N.deadline_ms",
             "NO_FREE_SLOT": f"raise {room if is_capped else 'servers.N.slots or speed'}, lower the rate of arrivals, "
             "or change the policy",
+            LEFT_BY_POLICY: "a server had room for them, but the policy let them wait; change the policy",
             "DEADLINE_TOO_SOON": f"the market keeps market.proposal_ms ({params.proposal_ms:,}) and market.slack_ms "
             f"({params.slack_ms:,}) free; lower them, set workloads.N.channel = true, {ideal}",
             "PLATFORM_TOO_SLOW": "ordering, forwarding and certifying took longest; see servers.N.delay_ms and uplink, "
@@ -85,7 +131,8 @@ class Misses:
             "WAITED_FOR_PARENT": "an earlier task of their graph was slow or missed; raise workloads.N.deadline_ms",
             "PRICE_TOO_LOW": "their bids were below what servers.N.pricing asked; see workloads.N.price and device.policy"
             if any(server.pricing for server in servers)
-            else f"raise workloads.N.price above servers.N.ask (up to {max(s.ask or 0 for s in servers):g})",
+            else f"raise workloads.N.price above servers.N.ask (up to {max(s.ask or 0 for s in servers):g}), "
+            "by enough to pay servers.N.forward",
             "FUEL_TOO_LARGE": f"raise {room}",
             "FUEL_LIMIT": f"lower workloads.N.fuel to {MAX_FUEL:,}, {ideal}",
             "INPUT_SIZE": f"lower workloads.N.input_bytes below {MAX_INPUT:,}, {ideal}",

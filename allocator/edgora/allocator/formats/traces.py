@@ -24,6 +24,7 @@ import msgspec
 import numpy as np
 
 from edgora.allocator.formats.arrays import Floats
+from edgora.allocator.formats.numerals import is_totals_label, readings
 from edgora.allocator.formats.spreadsheets import detect_separator, with_decimal_point
 from edgora.user_files import open_text
 from edgora.wire.errors import Refused
@@ -236,6 +237,10 @@ def _detect_layout(
 
 
 def _parse_cell(column: _Column, cell: str, separator: str, where: str, field: str) -> float:
+    if is_totals_label(cell.partition(",")[0]):
+        raise Refused(f"{where} is a row of totals: {cell[:40]!r}", field=field, fix="remove this line")
+    if not cell.replace(".", "", 1).isdecimal() and len(numbers := set(readings(cell).values())) == 1:
+        [cell] = numbers
     try:
         value = column.read(with_decimal_point(cell, separator))
     except ValueError:

@@ -178,6 +178,7 @@ class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no t
         self.observation_spaces = dict.fromkeys(self.possible_agents, _box(self.instance))
         self.action_spaces = dict.fromkeys(self.possible_agents, _miner_actions(self.instance.M))
         self._simulation = Simulation(self.instance, 1, 0)
+        self._is_seeded = False
         self._slots_played = 0
 
     def observation_space(self, agent: str) -> spaces.Space[Any]:
@@ -192,7 +193,10 @@ class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no t
         seed: int | None = None,
         options: dict[str, Any] | None = None,  # noqa: ARG002  # none are known
     ) -> tuple[dict[str, Any], ...]:
-        self._simulation.reset(int(self._simulation.rng.integers(_MAX_SEED)) if seed is None else seed)
+        # Entropy is drawn only now, so that copies of a new environment differ too.
+        rng = self._simulation.rng if self._is_seeded else np.random.default_rng()
+        self._simulation.reset(int(rng.integers(_MAX_SEED)) if seed is None else seed)
+        self._is_seeded = True
         self.agents = list(self.possible_agents)
         self._slots_played = 0
         return self._observe(), {agent: {} for agent in self.agents}

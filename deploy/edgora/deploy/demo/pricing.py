@@ -10,7 +10,8 @@ from edgora.city.settings import CitySettings
 from edgora.node.api_node import ApiNode
 from edgora.node.view.follower import AppliedBlock
 from edgora.ue.roaming import Roaming
-from edgora.wire.market.events import AdvertFiled
+from edgora.wire.market.events import AdvertFiled, TaskAssigned
+from edgora.wire.market.transactions import OfferFlag
 
 __all__ = ["with_pricing"]
 
@@ -41,7 +42,16 @@ async def _set_asks(nodes: Sequence[ApiNode], roaming: Roaming, city: CitySettin
             execution = nodes[server].follower.market.execution
             prices.posted(server, execution.terms_of(execution.state.servers[server]).fine_ask)
 
+    def book_runs(server: int, applied: AppliedBlock) -> None:
+        for event in (item.event for item in applied.events):
+            if isinstance(event, TaskAssigned) and event.executor == server and roaming.begun.is_set():
+                task = nodes[server].follower.market.task(event.offer_id)
+                if task is not None and not task.offer.flags & OfferFlag.CHANNEL:  # a phone books each of its calls
+                    fuel = task.offer.fuel_limit
+                    prices.computes(server, fuel, roaming.now_ms(), 1000 * fuel / roaming.city.sites[server].speed)
+
     for server in prices.deciders:
+        nodes[server].follower.listen(partial(book_runs, server))
         nodes[server].follower.listen(partial(post, server))
     await roaming.begun.wait()
     for now_ms in range(0, math.ceil(1000 * city.seconds), city.pricing_ms):

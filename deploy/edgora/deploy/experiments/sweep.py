@@ -56,7 +56,7 @@ class ScenarioWork:
         """Return the complete scenario that `settings` result in, with a fixed seed, and how it is run."""
         scenario, time = self._run_of(settings, seed=0)
         city = scenario.build_city()
-        for note in (*city.reading.splitlines(), *unused_keys(scenario, "live" if time == "real" else "simulated")):
+        for note in (*city.notes, *unused_keys(scenario, "live" if time == "real" else "simulated")):
             self._say(note)
         if settings.get("enforce") is False and scenario.enforce:
             self._say("enforce = false has no effect: the ideal platform and comparisons of times turn it on")

@@ -8,12 +8,13 @@ from itertools import pairwise
 from edgora.allocator.live import LiveRound
 from edgora.allocator.outcomes import RunOutcome, TaskOutcome
 from edgora.deploy.load import Load, uncounted
+from edgora.deploy.misses import LEFT_BY_POLICY, passed_over
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
 from edgora.deploy.reports.run import Report
 from edgora.market.model.rules import GWEI
 from edgora.node.runs.pacing import Pace
 from edgora.ue.records import TaskRecord
-from edgora.wire.market.events import ResultFiled, RoundOpened, TaskAssigned, TaskOpened
+from edgora.wire.market.events import ResultFiled, RoundClosed, RoundOpened, TaskAssigned, TaskOpened
 from edgora.wire.market.work import PPM, WorkRoundOpened
 
 __all__ = ["outcome_of"]
@@ -33,6 +34,8 @@ def outcome_of(load: Load, report: Report, events: Sequence[TimedEvent], paces: 
         elif record.task is None:  # no server took it
             task.order_ms, task.certify_ms = max(0.0, task.certify_ms - task.queue_ms), 0.0
     _enter_values(by_offer, events)
+    if load.scenario.policy:
+        _enter_passed_over(by_offer, events)
     _book_runs(load, by_offer, events, paces)
     _enter_stages(load, by_offer, events)
     for record in report.records:
@@ -121,6 +124,13 @@ def _enter_values(tasks: Mapping[bytes, TaskOutcome], events: Sequence[TimedEven
             i = [server.id for server in live.instance.servers].index(assigned.executor)
             j = [open_task.offer_id for open_task in live.instance.tasks].index(assigned.offer_id)
             task.executor, task.value_gwei = assigned.executor, int(live.worth[i, j]) / GWEI
+
+
+def _enter_passed_over(tasks: Mapping[bytes, TaskOutcome], events: Sequence[TimedEvent]) -> None:
+    instances = {opened.instance.round: opened.instance for _, opened in of_kind(events, RoundOpened)}
+    for _, closed in of_kind(events, RoundClosed):
+        for offer_id in tasks.keys() & passed_over(instances[closed.round], closed.choices):
+            tasks[offer_id].reason = tasks[offer_id].reason or LEFT_BY_POLICY
 
 
 def _papers_figures(report: Report, events: Sequence[TimedEvent]) -> dict[str, float | None]:

@@ -110,6 +110,7 @@ class _Channel:
         outcome.value_gwei = shared.accounts.value_gwei(part.fuel, 0, part.fine_price, server, server)
         shared.accounts.computed(outcome, server, trip.fuel_used, pace)
         ends_ms = shared.servers.take_lane(server, outcome.compute_ms, shared.model.call_ms)
+        shared.accounts.prices.computes(server, trip.fuel_used, ends_ms - outcome.compute_ms, outcome.compute_ms)
         self._timeline.at(ends_ms, self._answer, trip, pack)
 
     def _answer(self, trip: Trip, pack: "_Pack") -> None:

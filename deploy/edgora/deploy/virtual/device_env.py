@@ -132,6 +132,7 @@ class DeviceEnv(gymnasium.Env[Floats32, Any]):
         super().reset(seed=seed, options=options)
         seed = int(self.np_random.integers(2**31)) if seed is None else seed
         self._run, self._rewarded = VirtualRun(replace(self._scenario, seed=seed)), 0
+        self._run.warn_of_rows()
         return self._play_on(self._run)
 
     def step(self, action: Any) -> tuple[Floats32, float, bool, bool, dict[str, Any]]:

@@ -138,6 +138,7 @@ class CityEnv(gymnasium.Env[Floats32, np.int64]):
         super().reset(seed=seed, options=options)
         seed = int(self.np_random.integers(2**31)) if seed is None else seed
         self._run = VirtualRun(msgspec.structs.replace(self._scenario, seed=seed))
+        self._run.warn_of_rows()
         self._placing, self._rewarded = None, 0
         self._play_on(self._run)
         return self._observation(), {"action_mask": self.action_masks()}

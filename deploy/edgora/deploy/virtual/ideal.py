@@ -2,7 +2,8 @@
 
 Without a `policy`, tasks are served in order of arrival, each by the cheapest free server that ends it in time. A policy
 is asked whenever a waiting task could start, and sees that as a round. A task that its phone or a binding plan sent to
-one server waits for that one. A task leaves the queue once no server could end it in time.
+one server waits for that one. A bid buys what it does in the market.
+A task leaves the queue once no server could end it in time.
 """
 
 import math
@@ -18,6 +19,7 @@ from edgora.allocator.formats.arrays import Bools
 from edgora.city.city import City
 from edgora.city.jobs import DecidedTask
 from edgora.deploy.accounts import Accounts
+from edgora.deploy.misses import LEFT_BY_POLICY
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.slots import FEW, Slots
 from edgora.deploy.virtual.ledger import START_MS
@@ -103,13 +105,17 @@ class IdealPlatform(Platform):
         self._is_repricing, lowest = False, int(self._slots.asks.min())
         for trip in list(self._waiting(self._awaited)):
             bid = self._queues[trip.only_server][trip]
-            if bid < (lowest if trip.only_server is None else self._asks[trip.only_server]):
+            if bid < self._asks[trip.source] and (trip.only_server is not None or self._net_bid(trip, bid) < lowest):
                 trip.outcome.reason = "PRICE_TOO_LOW"
                 self._give_up(trip)
             elif self._is_for_policy(trip):
                 self._plan_round(0)
             elif (server := self._best_server(trip, bid)) is not None:
                 self._start(trip, self._dequeue(trip), server)
+
+    def _net_bid(self, trip: Trip, bid: int) -> int:
+        """Return what the bid leaves for a server to which the task must be forwarded."""
+        return bid - self._accounts.prices.toll(trip.part, trip.source)
 
     def _waiting(self, servers: Iterable[int]) -> Iterable[Trip]:
         """Return the tasks that wait for any server or for one of these, in order of arrival."""
@@ -142,7 +148,8 @@ class IdealPlatform(Platform):
             able = np.zeros(len(self._free), np.bool_)
             able[only] = self._free[only] and self._can_start(trip, bid, only)
             return able
-        able, now_ms, source = self._slots.affordable(bid), self._timeline.now_ms, trip.source
+        able, now_ms, source = self._slots.affordable(self._net_bid(trip, bid)), self._timeline.now_ms, trip.source
+        able[source] = self._free[source] and self._asks[source] <= bid
         sent_ms = now_ms + self._accounts.uplinks.wait_ms(source, now_ms)
         if not self._can_expire(trip) or sent_ms <= self._slots.safe_start_ms(trip.part, source):
             return able
@@ -156,10 +163,14 @@ class IdealPlatform(Platform):
     def _expiry_ms(self, trip: Trip, bid: int) -> float:
         """Return the last time at which a server that the task can afford could start it; -inf if there is none."""
         quickest = self._slots.quickest if trip.only_server is None else []
-        if trip.only_server is not None or (quickest and max(map(self._asks.__getitem__, quickest)) <= bid):
+        if trip.only_server is not None or (
+            quickest and max(map(self._asks.__getitem__, quickest)) <= self._net_bid(trip, bid)
+        ):
             servers = (trip.source, *quickest)
             return max((self._last_start_ms(trip, i) for i in servers if self._asks[i] <= bid), default=-math.inf)
-        last_ms = self._slots.last_starts_ms(trip.part, trip.source)[self._slots.asks <= bid]
+        last_ms = self._slots.last_starts_ms(trip.part, trip.source)[
+            self._accounts.prices.affordable(trip.part, bid, trip.source)
+        ]
         if not len(last_ms):
             return -math.inf
         return float(last_ms.max()) if self._can_expire(trip) else math.inf
@@ -184,6 +195,7 @@ class IdealPlatform(Platform):
         start_ms = self._timeline.now_ms
         if server != trip.source:
             start_ms += self._accounts.uplinks.wait_ms(trip.source, start_ms)
+            bid = self._net_bid(trip, bid)
         return self._asks[server] <= bid and start_ms <= self._last_start_ms(trip, server)
 
     def _expire(self, trip: Trip) -> None:
@@ -195,7 +207,7 @@ class IdealPlatform(Platform):
             self._give_up(trip)
 
     def _give_up(self, trip: Trip) -> None:
-        self._dequeue(trip)
+        self._accounts.prices.unsold(trip.part, self._dequeue(trip), trip.source)
         trip.outcome.queue_ms = trip.lap(self._timeline.now_ms)
         self.on_failure(trip)
 
@@ -207,6 +219,7 @@ class IdealPlatform(Platform):
         outcome.value_gwei = self._accounts.value_gwei(part.fuel, part.input_bytes, bid, trip.source, server)
         self._accounts.computed(outcome, server, trip.fuel_used, speed)
         there_ms = now_ms + self._accounts.devices.wire_ms(trip.source, server, part.input_bytes, now_ms)
+        self._accounts.prices.computes(server, trip.fuel_used, there_ms, outcome.compute_ms)
         done_ms = there_ms + outcome.compute_ms
         self._timeline.at(done_ms, self._finish, trip, server)
 
@@ -286,5 +299,9 @@ class IdealPlatform(Platform):
         for task, executor in proposal.pairs:
             trip = self._asked[task]
             self._start(trip, self._dequeue(trip), executor)
+        for trip in self._asked if any(self._free) else ():
+            bid = self._queues[trip.only_server].get(trip)
+            if bid is not None and not trip.outcome.reason and self._able_servers(trip, bid).any():
+                trip.outcome.reason = LEFT_BY_POLICY
         if proposal.pairs and len(self._asked) == MAX_ROUND_TASKS:
             self._plan_round(0)

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 import numpy as np
 
+from edgora.city.notes import warn_once
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.stakes import required_stake_gwei
 from edgora.deploy.virtual.consensus import PRIMARY, Block, Consensus, Transaction
@@ -62,6 +63,7 @@ class Ledger:
         self._consensus = Consensus(scenario, timeline, self._execute)
         self.link_ms = self._consensus.links.delay_ms
         """The one-way delay between each two servers."""
+        self._has_stated_gap = "block_gap_ms" in scenario.consensus
         self._warmup_ms = 1000 * scenario.city.warmup_s
         self._setup_txs: list[Transaction] | None = []
         """What waits for a block before the run. None once the run has begun."""
@@ -109,6 +111,7 @@ class Ledger:
         times_ms = [took_ms for submitted_ms, took_ms in consensus.finality_ms if submitted_ms >= self._warmup_ms]
         return {
             "ledger_blocks": consensus.blocks,
+            "ledger_interval_ms": self._timeline.now_ms / consensus.blocks if consensus.blocks else None,
             "ledger_txs": len(consensus.finality_ms),
             "ledger_bytes": consensus.links.sent_bytes,
             "finality_mean_ms": float(np.mean(times_ms)) if times_ms else None,
@@ -118,12 +121,21 @@ class Ledger:
     def warn_of_timeouts(self) -> None:
         stall_ms, timeout_ms = self._consensus.longest_stall_ms, self.genesis.consensus.timeout_ms
         if stall_ms > timeout_ms:
-            _log.warning(
-                "a commit took %d ms, and consensus.timeout_ms is %d: real validators would replace their primary, "
-                "which virtual time leaves out. Raise that key, or lower consensus.block_txs",
-                stall_ms,
-                timeout_ms,
+            text = (
+                f"a commit took {stall_ms:.0f} ms, and consensus.timeout_ms is {timeout_ms}: real validators would replace their "
+                "primary, which virtual time leaves out. Raise that key, or lower consensus.block_txs"
             )
+            warn_once(_log, text, ("consensus.timeout_ms", timeout_ms))
+
+    def warn_of_short_gaps(self) -> None:
+        gap_ms, blocks = self.genesis.consensus.block_gap_ms, self._consensus.blocks
+        if self._has_stated_gap and (blocks - 1) * gap_ms > self._timeline.now_ms:
+            text = (
+                f"consensus.block_gap_ms is {gap_ms}, but a block came every {self._timeline.now_ms / blocks:.0f} ms "
+                "(ledger_interval_ms): a full block or a lone transaction does not wait for it. "
+                "To delay lone ones too, set consensus.first_tx_delay_ms"
+            )
+            warn_once(_log, text, ("consensus.block_gap_ms", gap_ms))
 
     def _signer_of(self, _digest: bytes, signature: bytes) -> Address:
         self._block.checks += 1

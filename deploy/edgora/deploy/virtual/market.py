@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from edgora.city.city import City
 from edgora.city.jobs import DecidedTask
 from edgora.deploy.accounts import Accounts
+from edgora.deploy.misses import LEFT_BY_POLICY, passed_over
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.virtual.chain import Chain
 from edgora.deploy.virtual.channels import Channels
@@ -23,7 +24,7 @@ from edgora.ue.plan import Fleet
 from edgora.ue.workload import air_bits
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import ResultFiled, RoundClosed, RoundOpened, TaskAssigned, TaskOpened, TermsFiled
-from edgora.wire.market.transactions import Allocation, Cancel, Offer, OfferFlag
+from edgora.wire.market.transactions import Allocation, Cancel, Offer, OfferFlag, RoundInstance
 
 __all__ = ["MarketPlatform"]
 
@@ -58,6 +59,7 @@ class MarketPlatform(Platform):
         self._channels = Channels(self, scenario.virtual, city, accounts, timeline, ledger, self._offers, self.servers)
         work = scenario.work_params()
         self._races = None if work is None else Races(scenario, work, ledger, timeline)
+        self._round: RoundInstance | None = None
         ledger.on(RoundOpened, self._on_opened)
         ledger.on(RoundClosed, self._on_closed)
         ledger.on(TermsFiled, self._on_terms)
@@ -72,8 +74,11 @@ class MarketPlatform(Platform):
         if trip.errand.fate == "expire":
             part = part._replace(deadline_ms=_EXPIRES_AFTER_MS)
         bid, flags = trip.errand.fine_price(asks), 0 if trip.only_server is None else OfferFlag.AT_SOURCE
-        # The ledger would also count the unchanged asks of validators that sell nothing.
-        if (flags and bid < asks[trip.source]) or (self.accounts.prices.deciders and bid < min(asks)):
+        prices = self.accounts.prices
+        # The ledger refuses a bid below all asks. But it overlooks the fee for forwarding, and would count the
+        # unchanged asks of validators that sell nothing.
+        is_for_ledger = trip.errand.fate != "settle" or (bid < min(asks) and not (flags or prices.deciders))
+        if not (is_for_ledger or prices.affordable(part, bid, trip.source, at_source=bool(flags)).any()):
             trip.outcome.reason = "PRICE_TOO_LOW"
             self.on_failure(trip)
         elif part.is_call:
@@ -116,9 +121,11 @@ class MarketPlatform(Platform):
     def close(self) -> dict[str, float | None]:
         self._offers.warn_of_refusals()
         self.ledger.warn_of_timeouts()
+        self.ledger.warn_of_short_gaps()
         return self.ledger.figures() | ({} if self._races is None else self._races.figures())
 
     def _on_opened(self, event: RoundOpened) -> None:
+        self._round = event.instance
         round_ = self.ledger.market.execution.state.round
         if round_ is not None and round_.instance.round == event.instance.round:  # else it has closed at once
             self.open_round = event.instance
@@ -127,6 +134,10 @@ class MarketPlatform(Platform):
     def _on_closed(self, event: RoundClosed) -> None:
         self.rounds += 1
         self.rounds_decided += event.winner is not None and event.policy == self._policy
+        if self._policy and self._round is not None:  # the plans of competing servers are always filled up
+            for offer_id in passed_over(self._round, event.choices):
+                if isinstance(task := self._offers.by_id.get(offer_id), _Task):
+                    task.outcome.reason = LEFT_BY_POLICY
 
 
 class _Task:
@@ -137,6 +148,7 @@ class _Task:
     def __init__(self, platform: MarketPlatform, trip: Trip) -> None:
         self._platform, self._trip, self._ledger, self._timeline = platform, trip, platform.ledger, platform.timeline
         self.fuel_used, self.output_bytes = trip.fuel_used, trip.part.output_bytes
+        self.outcome, self._changes = trip.outcome, platform.accounts.prices.changes
         self._stage: str | None = "order_ms"
         """None once the result is on its way."""
 
@@ -166,7 +178,9 @@ class _Task:
         pace = platform.plans.pace_of(outcome.user, server, task, self._ledger.now_ms)
         outcome.compute_ms = platform.servers.compute_ms(server, self.fuel_used, pace)
         platform.accounts.computed(outcome, server, self.fuel_used, pace)
-        platform.servers.file(server, task.offer_id, self, platform.servers.take_lane(server, outcome.compute_ms))
+        ends_ms = platform.servers.take_lane(server, outcome.compute_ms)
+        platform.accounts.prices.computes(server, self.fuel_used, ends_ms - outcome.compute_ms, outcome.compute_ms)
+        platform.servers.file(server, task.offer_id, self, ends_ms)
 
     def filed(self, event: ResultFiled) -> None:
         if event.done_ms <= self._offer.deadline_ms:  # no server hands out a late result, and the task ends unpaid
@@ -176,7 +190,12 @@ class _Task:
     def ended(self, rule: str) -> None:
         if self._stage is not None:
             self._enter(None)
-            self._trip.outcome.reason = rule
+            if rule:
+                self.outcome.reason = rule
+            else:
+                self._platform.accounts.prices.unsold(
+                    self._trip.part, self._offer.fine_price, self._offer.source, self._changes
+                )
             self._platform.on_failure(self._trip)
 
     def _fetch(self, holders: tuple[int, ...]) -> None:

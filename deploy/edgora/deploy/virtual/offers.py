@@ -9,6 +9,7 @@ from typing import Protocol
 
 from edgora.city.city import City
 from edgora.city.jobs import DecidedTask
+from edgora.city.notes import warn_once
 from edgora.city.settings import MIN_FUEL
 from edgora.deploy.virtual.ledger import START_MS, Ledger, signature_of
 from edgora.deploy.virtual.servers import TaskFacts
@@ -108,7 +109,7 @@ class Offers:
         """Name the rules by which the ledger refused tasks. Those were missed, and no policy could have helped."""
         for code, tasks in sorted(self._refusals.items()):
             if code != Code.DEADLINE_TOO_SOON:  # an ordinary fate behind a slow link, which the task's row has
-                _log.warning("the ledger refused %d tasks by its rule %s", tasks, code_name(code))
+                warn_once(_log, f"the ledger refused {tasks} tasks by its rule {code_name(code)}", code_name(code))
 
     def _on_outcome(self, nonce: int, code: int) -> None:
         if code:

@@ -8,6 +8,7 @@ from edgora.allocator.columns import server_ids
 from edgora.allocator.outcomes import RunOutcome, TaskOutcome
 from edgora.allocator.view import Surroundings
 from edgora.city.choices import Answer, DeviceView
+from edgora.city.notes import warn_once
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.scenario.effects import unused_keys
@@ -38,15 +39,17 @@ def run_virtual(scenario: Scenario) -> RunOutcome:
     Raises Refused or NotFound for a model or a policy that cannot be made, and PolicyError if a policy fails.
     """
     warn_of_unused_keys(scenario)
-    outcome = VirtualRun(scenario).finish()
+    run = VirtualRun(scenario)
+    run.warn_of_rows()
+    outcome = run.finish()
     if outcome.why:
-        _log.warning("%s", outcome.why)
+        warn_once(_log, outcome.why)
     return outcome
 
 
 def warn_of_unused_keys(scenario: Scenario) -> None:
     for line in unused_keys(scenario, "simulated"):
-        _log.warning("%s", line)
+        warn_once(_log, line)
 
 
 class VirtualRun:
@@ -95,6 +98,13 @@ class VirtualRun:
     def ended(self) -> list[TaskOutcome]:
         """The tasks whose fate is known so far, in the order in which it became known."""
         return self._phones.ended
+
+    def warn_of_rows(self) -> None:
+        """Name each file of tasks whose rows are left out, repeated or shifted in time."""
+        for count in self.city.row_counts:
+            if count.used < count.read or count.remark:
+                reasons = (reason for reason, rows in count.left_out.items() if rows)
+                warn_once(_log, count.describe(), (count.field, count.file, count.read, *reasons))
 
     def next_round(self) -> RoundInstance | None:
         """Run until a round takes proposals, and return it. Return None once the run is over."""

@@ -11,6 +11,7 @@ import msgspec
 import pytest
 
 from edgora.allocator.experiment import sweep
+from edgora.city.notes import forget_warnings
 from edgora.city.settings import Group, Workload
 from edgora.deploy.load import Load
 from edgora.deploy.scenario import Scenario, Server, override, parse
@@ -177,6 +178,7 @@ def test_a_sweep_names_what_changed_nothing(
 
 
 def test_a_single_run_names_its_unused_keys_too(caplog: pytest.LogCaptureFixture) -> None:
+    forget_warnings()
     scenario = parse({**PLAIN, "chaos": {"seconds": 3}, "virtual": {"commit_ms": 1}})
     run_virtual(scenario)
     assert [line.split()[0] for line in caplog.messages if "no effect" in line] == ["chaos.seconds"]

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from edgora.city.notes import forget_warnings
 from edgora.deploy.scenario import Scenario, parse
 from edgora.deploy.scenario.effects import unused_keys
 from edgora.deploy.virtual import VirtualRun, run_virtual
@@ -58,6 +59,7 @@ def test_validators_that_a_run_cannot_have_are_refused_or_named() -> None:
 
 
 def test_a_commit_that_outlasts_the_timeout_is_named(caplog: pytest.LogCaptureFixture) -> None:
+    forget_warnings()
     figures(virtual={"commit_ms": 900})
     assert "consensus.timeout_ms" not in caplog.text
     figures(virtual={"commit_ms": 1_000})

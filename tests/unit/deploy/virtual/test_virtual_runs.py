@@ -14,6 +14,7 @@ from gymnasium.utils.env_checker import check_env
 
 from edgora.allocator.outcomes import RunOutcome
 from edgora.allocator.registry import PolicyError
+from edgora.city.notes import forget_warnings
 from edgora.deploy.scenario import Scenario, load, parse
 from edgora.deploy.virtual import VirtualRun, run_virtual
 from edgora.deploy.virtual.env import AgentPolicy
@@ -110,6 +111,7 @@ def test_hundreds_of_phones_get_their_deposits_over_slow_links() -> None:
 
 
 def test_what_the_ledger_refuses_is_missed_and_said(caplog: pytest.LogCaptureFixture) -> None:
+    forget_warnings()
     with caplog.at_level(logging.WARNING):
         assert run_virtual(small(workload={"price": 9})).tasks[0].missed
     assert "refused 1 tasks by its rule PRICE_TOO_LOW" in caplog.text
