@@ -5,6 +5,7 @@ DER-encoded SubjectPublicKeyInfo.
 """
 
 from functools import lru_cache
+from math import lcm
 from typing import Self
 
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -99,7 +100,9 @@ class SealingKey:
     def from_pem(cls, pem: bytes, passphrase: bytes | None = None) -> Self:
         """Read what `to_pem` wrote, or any PKCS #8 or PKCS #1 PEM. Raises BadKey."""
         try:
-            key = serialization.load_pem_private_key(pem, passphrase)
+            key = serialization.load_pem_private_key(pem, passphrase, unsafe_skip_rsa_key_validation=True)
+            if not (isinstance(key, rsa.RSAPrivateKey) and _is_sound(key)):
+                key = serialization.load_pem_private_key(pem, passphrase)
         except (ValueError, TypeError, UnsupportedAlgorithm):
             expected = (
                 "an unencrypted PEM private key" if passphrase is None else "a PEM private key of this passphrase"
@@ -125,6 +128,22 @@ class SealingKey:
 
     def __repr__(self) -> str:
         return f"SealingKey({self.public.kid})"
+
+
+def _is_sound(key: rsa.RSAPrivateKey) -> bool:
+    """Return whether the numbers of the user's own key fit together, and its factors pass Fermat's test.
+
+    OpenSSL checks the same, but with 64 rounds for each factor, which would delay every command by a quarter second.
+    """
+    numbers = key.private_numbers()
+    p, q, d, public = numbers.p, numbers.q, numbers.d, numbers.public_numbers
+    return (
+        min(p, q) > 2
+        and p * q == public.n < 2**_MAX_BITS
+        and d * public.e % lcm(p - 1, q - 1) == 1
+        and (numbers.dmp1, numbers.dmq1, numbers.iqmp) == (d % (p - 1), d % (q - 1), pow(q, -1, p))
+        and all(pow(2, factor - 1, factor) == 1 for factor in (p, q))
+    )
 
 
 def _spki(key: rsa.RSAPublicKey) -> bytes:

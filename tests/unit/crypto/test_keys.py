@@ -1,5 +1,7 @@
 """RSA keys: names, forms, refusals."""
 
+import base64
+
 import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -27,6 +29,16 @@ def test_pem_round_trip_keeps_the_key(key):
     again = SealingKey.from_pem(key.to_pem())
     assert again.public.spki == key.public.spki
     assert again.unwrap(key.public.wrap(b"secret")) == b"secret"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("part", ["d", "p", "q", "dmp1", "dmq1", "iqmp"])
+def test_a_private_key_with_one_wrong_bit_is_refused(key, part):
+    first, *lines, last = key.to_pem().splitlines()
+    right = getattr(key._key.private_numbers(), part) % 2**128
+    damaged = base64.b64decode(b"".join(lines)).replace(right.to_bytes(16), (right ^ 2).to_bytes(16))
+    with pytest.raises(BadKey):
+        SealingKey.from_pem(first + b"\n" + base64.encodebytes(damaged) + last)
 
 
 def test_public_half_from_bytes_wraps_for_the_private_half(key):

@@ -19,6 +19,7 @@ from collections.abc import Awaitable, Callable
 from functools import cache
 from typing import Any, BinaryIO, Self, TypeVar
 
+from edgora.gc_at_start import collect_seldom
 from edgora.wire.errors import EdgoraError, Unavailable
 
 __all__ = ["ChildDied", "ChildProcess", "send_to_parent", "serve"]
@@ -111,6 +112,7 @@ def send_to_parent(value: object, kind: str = "told") -> None:
 def serve() -> None:
     """Answer calls until stdin ends."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
+    collect_seldom()
     _reply_stream()  # redirect stdout before any call can print
     while True:
         try:

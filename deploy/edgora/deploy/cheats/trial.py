@@ -28,6 +28,7 @@ from edgora.deploy.simulated.idle_time import ForkableLoop
 from edgora.deploy.simulated.memory_disks import MemoryDisks
 from edgora.deploy.simulated.platform import ADVERT, EARLIER_AUDITORS, Hooks
 from edgora.market.model.records import UNFINISHED
+from edgora.node.api.routes.lazy import LazyRoute
 from edgora.node.host.settings import AdvertSettings, NodeSettings
 from edgora.node.view.member import wait_at_most
 from edgora.simulation.market.restarts import ComparedMarket
@@ -104,7 +105,10 @@ class Trials:
         for user in (self._user, *self._neighbours):
             await user.fund(_DEPOSIT_WEI)
         for client in platform.clients:
-            await client.get("/v1/no-such-route")  # the first search for a route builds them all
+            await client.get("/v1/no-such-route")  # the first request builds the middleware
+        for route in (route for node in platform.nodes for route in node.app.routes):
+            if isinstance(route, LazyRoute):
+                route.build()
 
     def run(
         self, deviations: Sequence[Deviation], branch: Branch, *, until_drawn: bool = False, pauses: bool = True

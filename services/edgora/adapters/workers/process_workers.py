@@ -10,6 +10,7 @@ from contextlib import suppress
 from multiprocessing.connection import Connection, wait
 from typing import Any, TypeVar
 
+from edgora.gc_at_start import collect_seldom
 from edgora.ports.workers import MAX_ATTEMPTS, PieceLost
 
 __all__ = ["ProcessWorkers"]
@@ -105,6 +106,7 @@ def _serve(connection: Connection) -> None:
     """The main loop of a worker process: run tasks until the parent closes the pipe."""
     # Ctrl-C goes to all processes of a terminal. The parent handles it.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    collect_seldom()
     with suppress(EOFError, OSError):
         while True:
             task, item = pickle.loads(connection.recv_bytes())  # noqa: S301 - from our parent

@@ -63,7 +63,7 @@ _BODY_ERRORS = (408,)
 @cache
 def prepare_schemas() -> None:
     """Cache the pydantic schema of each REST resource on its class. Otherwise every route would rebuild it."""
-    for resource in vars(rest).values():
+    for resource in (getattr(rest, name) for name in rest.__all__):
         if isinstance(resource, type) and is_dataclass(resource):
             setattr(resource, "__pydantic_core_schema__", TypeAdapter(resource).core_schema)  # noqa: B010 - for mypy
 
@@ -94,19 +94,16 @@ def build_app(
         redoc_url=None,
         redirect_slashes=False,
         description="Edge servers trade compute without trusting each other. Errors are problem documents (RFC 9457).",
-        responses=errors(*_COMMON_ERRORS),
         separate_input_output_schemas=False,
     )
     traffic = TrafficLimits(_BODY_RULES, _MAX_BODY_OCTETS, limits.traffic_octets, upload_folder)
     routers = [*routers, link.router(traffic.received_bytes), api_pages(app.title, _ABOUT, _LINKS)]
     for router in routers:
-        app.include_router(router)
+        app.router.routes += router.routes  # `include_router` would build each of them, and twice
     install(app)
     # Middleware is added from the inside out: a request passes the last one first.
     app.add_middleware(CompressionMiddleware)
-    app.add_middleware(  # FastAPI may wrap an included router as one entry of `app.routes`, so its routes are added too
-        HttpMethodsMiddleware, routes=[*app.routes, *(route for router in routers for route in router.routes)]
-    )
+    app.add_middleware(HttpMethodsMiddleware, routes=app.routes)
     app.add_middleware(
         IngressMiddleware,
         traffic=traffic,
@@ -118,14 +115,17 @@ def build_app(
         app.add_middleware(CorsMiddleware, origins=origins)
     if hosts is not None:
         app.add_middleware(OwnHostsMiddleware, hosts=hosts)
-    setattr(app, "openapi", lambda: _openapi(app))  # noqa: B010 - FastAPI's own way to extend the document
+    setattr(app, "openapi", lambda: _openapi(app, routers))  # noqa: B010 - FastAPI's own way to extend the document
     return app
 
 
-def _openapi(app: FastAPI) -> dict[str, Any]:
+def _openapi(app: FastAPI, routers: Sequence[APIRouter]) -> dict[str, Any]:
     """Return FastAPI's OpenAPI document without FastAPI's validation error schemas, which this API never sends."""
     if app.openapi_schema is None:
-        document = get_openapi(title=app.title, version=app.version, description=app.description, routes=app.routes)
+        whole = APIRouter(responses=errors(*_COMMON_ERRORS))
+        for router in routers:
+            whole.include_router(router)
+        document = get_openapi(title=app.title, version=app.version, description=app.description, routes=whole.routes)
         for path, operations in document["paths"].items():
             for method, operation in operations.items():
                 _correct_statuses(path, method, operation)

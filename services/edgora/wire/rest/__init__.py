@@ -130,133 +130,8 @@ A new body goes into the module of its route, and is exported here. The names an
 the OpenAPI document (tests/api/openapi.json).
 """
 
-from edgora.wire.rest.consortium import Consortium, Permit, Preference, SellerPermit, WalletPermit
-from edgora.wire.rest.contract import Contract, TaskEvidence, evidence_body
-from edgora.wire.rest.development import FaucetOrder, FaucetReceipt, PaperPart, Position, PositionList, PositionReport
-from edgora.wire.rest.explorer import Audit, AuditPage, ChainTx, Match, Matches, Totals, Transfer, TransferPage
-from edgora.wire.rest.files import StoredFile
-from edgora.wire.rest.joining import Joining
-from edgora.wire.rest.kernels import Kernel, KernelPage
-from edgora.wire.rest.ledger import (
-    Block,
-    BlockPage,
-    BlockSummary,
-    Checkpoint,
-    CheckpointList,
-    EpochInfo,
-    EvidenceItem,
-    EvidenceList,
-    Header,
-    HeaderList,
-    Health,
-    HeldEvidence,
-    Proof,
-    Receipt,
-    StateValue,
-    Status,
-    Tx,
-    TxOrder,
-    TxOrders,
-    TxOutcome,
-    TxOutcomes,
-    TxStatus,
-    ViewHistory,
-    ViewStep,
-    Voter,
-)
-from edgora.wire.rest.market import (
-    Allocation,
-    AllocationPage,
-    Alternative,
-    Batch,
-    BatchPage,
-    Choice,
-    Event,
-    Pair,
-    Proposal,
-    SkippedRound,
-)
-from edgora.wire.rest.offers import limits_body, offer_body, offer_of, request_json, terms_body, terms_of
-from edgora.wire.rest.papers import (
-    MAX_INSTANCE_CHARS,
-    MAX_REPORTED,
-    Credit,
-    Credits,
-    Decision,
-    DecisionInstance,
-    DecisionPage,
-    FleetReport,
-    FollowedChoice,
-    Paper,
-    PaperPage,
-    Placement,
-)
-from edgora.wire.rest.platform import (
-    Account,
-    Advert,
-    ConsensusParams,
-    Exit,
-    ExitOrder,
-    Info,
-    Installation,
-    KeyDocument,
-    Lane,
-    Limits,
-    MarketParams,
-    Membership,
-    MoveOrder,
-    NextValidators,
-    OwnModel,
-    Reputation,
-    Rules,
-    Runtime,
-    Server,
-    ServerList,
-    TariffTerm,
-    TaskLimits,
-    Terms,
-    Upgrade,
-    Validator,
-    Voucher,
-)
-from edgora.wire.rest.shapes import (
-    Hex,
-    Hex20,
-    Hex32,
-    Hex65,
-    JweEnvelope,
-    JweRecipient,
-    JweRecipientHeader,
-    LedgerLevel,
-    LongOfferPart,
-    OfferBody,
-    OfferFile,
-    Problem,
-    ReasonBody,
-    TaskStateName,
-    VoucherBody,
-    WaitLevel,
-    Wei,
-)
-from edgora.wire.rest.tasks import (
-    CancelOrder,
-    InputUpload,
-    Module,
-    RefuteOrder,
-    Result,
-    SealedResult,
-    StoredInput,
-    Task,
-    TaskAccepted,
-    TaskDelivery,
-    TaskPage,
-    TaskProgress,
-    TaskProofs,
-    TaskSubmission,
-    Why,
-)
-from edgora.wire.rest.tolerance import Tolerance, tolerance_of
-from edgora.wire.rest.work import Grant, GrantsProposal, Miner, WorkPage, WorkRound
+from importlib import import_module
+from typing import TYPE_CHECKING
 
 __all__ = [
     "MAX_INSTANCE_CHARS",
@@ -404,3 +279,155 @@ __all__ = [
     "terms_of",
     "tolerance_of",
 ]
+
+_HOMES = "shapes papers files ledger tasks platform offers market contract kernels development tolerance work explorer consortium joining"
+"""The modules that export these names, in the order in which they are searched. Each is loaded only when the search reaches it."""
+
+if TYPE_CHECKING:
+    from edgora.wire.rest.consortium import Consortium, Permit, Preference, SellerPermit, WalletPermit
+    from edgora.wire.rest.contract import Contract, TaskEvidence, evidence_body
+    from edgora.wire.rest.development import (
+        FaucetOrder,
+        FaucetReceipt,
+        PaperPart,
+        Position,
+        PositionList,
+        PositionReport,
+    )
+    from edgora.wire.rest.explorer import Audit, AuditPage, ChainTx, Match, Matches, Totals, Transfer, TransferPage
+    from edgora.wire.rest.files import StoredFile
+    from edgora.wire.rest.joining import Joining
+    from edgora.wire.rest.kernels import Kernel, KernelPage
+    from edgora.wire.rest.ledger import (
+        Block,
+        BlockPage,
+        BlockSummary,
+        Checkpoint,
+        CheckpointList,
+        EpochInfo,
+        EvidenceItem,
+        EvidenceList,
+        Header,
+        HeaderList,
+        Health,
+        HeldEvidence,
+        Proof,
+        Receipt,
+        StateValue,
+        Status,
+        Tx,
+        TxOrder,
+        TxOrders,
+        TxOutcome,
+        TxOutcomes,
+        TxStatus,
+        ViewHistory,
+        ViewStep,
+        Voter,
+    )
+    from edgora.wire.rest.market import (
+        Allocation,
+        AllocationPage,
+        Alternative,
+        Batch,
+        BatchPage,
+        Choice,
+        Event,
+        Pair,
+        Proposal,
+        SkippedRound,
+    )
+    from edgora.wire.rest.offers import limits_body, offer_body, offer_of, request_json, terms_body, terms_of
+    from edgora.wire.rest.papers import (
+        MAX_INSTANCE_CHARS,
+        MAX_REPORTED,
+        Credit,
+        Credits,
+        Decision,
+        DecisionInstance,
+        DecisionPage,
+        FleetReport,
+        FollowedChoice,
+        Paper,
+        PaperPage,
+        Placement,
+    )
+    from edgora.wire.rest.platform import (
+        Account,
+        Advert,
+        ConsensusParams,
+        Exit,
+        ExitOrder,
+        Info,
+        Installation,
+        KeyDocument,
+        Lane,
+        Limits,
+        MarketParams,
+        Membership,
+        MoveOrder,
+        NextValidators,
+        OwnModel,
+        Reputation,
+        Rules,
+        Runtime,
+        Server,
+        ServerList,
+        TariffTerm,
+        TaskLimits,
+        Terms,
+        Upgrade,
+        Validator,
+        Voucher,
+    )
+    from edgora.wire.rest.shapes import (
+        Hex,
+        Hex20,
+        Hex32,
+        Hex65,
+        JweEnvelope,
+        JweRecipient,
+        JweRecipientHeader,
+        LedgerLevel,
+        LongOfferPart,
+        OfferBody,
+        OfferFile,
+        Problem,
+        ReasonBody,
+        TaskStateName,
+        VoucherBody,
+        WaitLevel,
+        Wei,
+    )
+    from edgora.wire.rest.tasks import (
+        CancelOrder,
+        InputUpload,
+        Module,
+        RefuteOrder,
+        Result,
+        SealedResult,
+        StoredInput,
+        Task,
+        TaskAccepted,
+        TaskDelivery,
+        TaskPage,
+        TaskProgress,
+        TaskProofs,
+        TaskSubmission,
+        Why,
+    )
+    from edgora.wire.rest.tolerance import Tolerance, tolerance_of
+    from edgora.wire.rest.work import Grant, GrantsProposal, Miner, WorkPage, WorkRound
+else:  # to make all these classes would take a third of the start of a process that needs few of them
+
+    def __getattr__(name: str) -> object:
+        if name in _HOMES.split():
+            return import_module(f"{__name__}.{name}")
+        for home in _HOMES.split() if name in __all__ else ():
+            module = import_module(f"{__name__}.{home}")
+            if name in module.__all__:
+                return globals().setdefault(name, getattr(module, name))
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *__all__})

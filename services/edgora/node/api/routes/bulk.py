@@ -11,6 +11,7 @@ from fastapi import APIRouter, Query, Request, Response
 from edgora.node.api.middleware.disconnects import unless_disconnected
 from edgora.node.api.middleware.problems import errors, extra_response
 from edgora.node.api.middleware.uploaders import UPLOADER_PARAMETERS, uploader_of
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.parameters import DEFAULT_TIMEOUT_MS, Hash, TimeoutMs
 from edgora.node.data.bulk import Bulk
 from edgora.node.data.deliveries import Deliveries
@@ -46,7 +47,7 @@ _RANGE = re.compile("bytes=([0-9]{1,12})-([0-9]{1,12})")
 
 
 def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, uploads: Uploads) -> APIRouter:
-    routes = APIRouter(prefix="/v1", tags=["tasks"])
+    routes = lazy_router(prefix="/v1", tags=["tasks"])
 
     @routes.put(
         "/inputs/{digest}",

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 from fastapi import APIRouter, WebSocket, WebSocketDisconnect
 
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.runs.channels.executor import OpenPack
 from edgora.node.runs.runs import Runs
 from edgora.node.view.member import Member
@@ -23,7 +24,7 @@ _LAST_ANSWERS_S = 5.0
 
 
 def router(member: Member, runs: Runs) -> APIRouter:
-    routes = APIRouter()
+    routes = lazy_router()
 
     async def find(offer_id: bytes) -> OpenPack | Greeting:
         while True:

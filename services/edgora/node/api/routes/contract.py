@@ -4,6 +4,7 @@ from fastapi import APIRouter
 
 from edgora import contracts
 from edgora.node.api.middleware.problems import errors
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.parameters import Hash
 from edgora.node.view import resources
 from edgora.node.view.proofs import Proofs
@@ -15,7 +16,7 @@ __all__ = ["router"]
 
 
 def router(genesis: Genesis, proofs: Proofs) -> APIRouter:
-    routes = APIRouter(prefix="/v1")
+    routes = lazy_router(prefix="/v1")
 
     @routes.get("/contract", tags=["market"])
     async def get_contract() -> rest.Contract:

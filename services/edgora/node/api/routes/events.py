@@ -8,6 +8,7 @@ from starlette.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
 from edgora.node.api.middleware.ingress import client_address
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.serving.stream import EventStreams
 from edgora.wire.errors import Refused
 
@@ -58,7 +59,7 @@ def event_stream(streams: EventStreams, frames: AsyncIterator[bytes]) -> Respons
 
 def router(streams: EventStreams) -> APIRouter:
     """Build the route that streams all events."""
-    routes = APIRouter(prefix="/v1", tags=["events"])
+    routes = lazy_router(prefix="/v1", tags=["events"])
 
     @routes.get("/events", responses=EVENT_STREAM, response_class=Response)
     async def get_events(

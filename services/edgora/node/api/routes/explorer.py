@@ -6,6 +6,7 @@ from typing import Annotated
 from fastapi import APIRouter, Query
 
 from edgora.node.api.middleware.problems import errors
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.lists import known_query
 from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Address, Cursor, Hash, Height, Limit
 from edgora.node.chain.receipts import Receipts
@@ -21,7 +22,7 @@ __all__ = ["router"]
 
 
 def router(member: Member, queries: Queries, receipts: Receipts) -> APIRouter:
-    routes = APIRouter(prefix="/v1", tags=["market"], dependencies=known_query())
+    routes = lazy_router(prefix="/v1", tags=["market"], dependencies=known_query())
     follower, archive = member.follower, member.follower.archive
 
     @routes.get("/totals")

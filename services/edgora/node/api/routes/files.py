@@ -10,6 +10,7 @@ from fastapi import APIRouter, Path, Query, Request, Response
 
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.middleware.uploaders import UPLOADER_PARAMETERS, uploader_of
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.parameters import Hash
 from edgora.node.data.files import Files, KeptFile
 from edgora.node.view.resources import hex_of, unhex
@@ -27,7 +28,7 @@ _Count = Annotated[int, Query(ge=1, le=MAX_RUN_CHUNKS, description="the most con
 
 
 def router(files: Files) -> APIRouter:
-    routes = APIRouter(prefix="/v1/files", tags=["files"])
+    routes = lazy_router(prefix="/v1/files", tags=["files"])
 
     @routes.put(
         "/{id}", openapi_extra=_BODY | {"parameters": [UPLOADER_PARAMETERS["signature"]]}, responses=errors(413, 507)

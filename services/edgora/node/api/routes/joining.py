@@ -4,6 +4,7 @@ from fastapi import APIRouter
 
 from edgora.compute.generations import generation_of
 from edgora.node.api.middleware.problems import errors
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.host.settings import NodeSettings
 from edgora.node.view.consortium import consortium_resource
 from edgora.node.view.member import Member
@@ -19,7 +20,7 @@ __all__ = ["router"]
 
 
 def router(member: Member, consensus: Consensus, settings: NodeSettings) -> APIRouter:
-    routes = APIRouter(prefix="/v1", tags=["operations"])
+    routes = lazy_router(prefix="/v1", tags=["operations"])
     genesis = member.genesis
 
     @routes.get("/consortium")

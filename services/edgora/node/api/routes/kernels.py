@@ -6,6 +6,7 @@ from fastapi import APIRouter, Response
 from edgora import kernels
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.bulk import WASM_CONTENT, WASM_MEDIA_TYPE
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.lists import known_query, page_if_asked
 from edgora.node.api.routes.parameters import Cursor, OptionalLimit
 from edgora.wire import rest
@@ -14,7 +15,7 @@ __all__ = ["router"]
 
 
 def router() -> APIRouter:
-    routes = APIRouter(prefix="/v1", tags=["kernels"])
+    routes = lazy_router(prefix="/v1", tags=["kernels"])
 
     @routes.get("/kernels", dependencies=known_query())
     async def list_kernels(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.KernelPage:

@@ -8,6 +8,7 @@ from fastapi import APIRouter, Path, Query
 
 from edgora.ledger.execution.proofs import prove_value
 from edgora.node.api.middleware.problems import errors
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.lists import PAGING, known_query, page_if_asked
 from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Hash, Height, Limit, OptionalLimit
 from edgora.node.data.peers import Peers
@@ -38,7 +39,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
 
     `follower` is the API's copy of the ledger state. It applies the blocks that the consensus process stores.
     """
-    routes = APIRouter(prefix="/v1", tags=["ledger"])
+    routes = lazy_router(prefix="/v1", tags=["ledger"])
     store = follower.store
     linear_reads = LinearReads(follower, Peers(consensus))
 

@@ -5,6 +5,7 @@ from typing import Annotated
 
 from fastapi import APIRouter, Query, Response
 
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.wire.rest.files import LinkProbe
 
 __all__ = ["router"]
@@ -13,7 +14,7 @@ _Path = Annotated[str, Query(max_length=256, description="the path of a PUT that
 
 
 def router(received_bytes: Callable[[str], int | None]) -> APIRouter:
-    routes = APIRouter(prefix="/v1", tags=["operations"])
+    routes = lazy_router(prefix="/v1", tags=["operations"])
 
     @routes.get("/link")
     async def get_link(response: Response, upload: _Path = "") -> LinkProbe:

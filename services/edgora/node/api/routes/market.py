@@ -13,6 +13,7 @@ from edgora.market.model.records import Server
 from edgora.market.reasons import explain_winner, reason_sentence, skipped_sentence
 from edgora.market.tasks.permits import may_sell
 from edgora.node.api.middleware.problems import errors
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.lists import PAGING, known_query, page_if_asked
 from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Height, Limit, OptionalLimit
 from edgora.node.api.routes.tx import MAX_TXS
@@ -65,7 +66,7 @@ def router(
 
     `resources.build(Type, source, **overrides)` copies every field that is not overridden from `source`.
     """
-    routes = APIRouter(prefix="/v1", tags=["market"])
+    routes = lazy_router(prefix="/v1", tags=["market"])
     genesis, follower, archive = member.genesis, member.follower, member.follower.archive
 
     @routes.get("/info")

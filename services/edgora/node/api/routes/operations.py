@@ -6,6 +6,7 @@ from typing import Annotated
 from fastapi import APIRouter, Query, Response
 
 from edgora.node.api.middleware.problems import errors
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.lists import PAGING, known_query, page_if_asked
 from edgora.node.api.routes.parameters import Cursor, IdempotencyKey, OptionalLimit
 from edgora.node.runs.builds import Builds
@@ -30,7 +31,7 @@ def router(
     development: bool = False,
 ) -> APIRouter:
     """Build the operations routes. On a `development` chain, a node may have a `faucet`."""
-    routes = APIRouter(tags=["operations"])
+    routes = lazy_router(tags=["operations"])
     positions = Positions()
 
     @routes.get("/healthz")
@@ -104,7 +105,7 @@ def router(
 
 def tolerance_router(roll_call: RollCall) -> APIRouter:
     """Build the route for the health of the whole consortium."""
-    routes = APIRouter(tags=["operations"])
+    routes = lazy_router(tags=["operations"])
 
     @routes.get("/v1/tolerance", responses=errors(503))
     async def get_tolerance() -> rest.Tolerance:

@@ -6,6 +6,7 @@ from typing import Annotated, Literal
 from fastapi import APIRouter, Path, Query
 
 from edgora.node.api.middleware.problems import errors
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.lists import known_query, page_if_asked
 from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Limit, OptionalLimit
 from edgora.node.duties.decisions import DecisionLog
@@ -19,7 +20,7 @@ PaperName = Annotated[str, Path(pattern=r"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,199}$", 
 
 
 def router(log: DecisionLog, *, development: bool) -> APIRouter:
-    routes = APIRouter(prefix="/v1", tags=["market"])
+    routes = lazy_router(prefix="/v1", tags=["market"])
 
     def papers_at_work() -> list[rest.Paper]:
         newest = {name: next(log.in_effect(name), None) for name in log.papers()}

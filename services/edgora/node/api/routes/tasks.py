@@ -8,6 +8,7 @@ from fastapi import APIRouter, Header, Query, Request, Response
 from edgora.node.api.middleware.ingress import client_address
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.events import EVENT_STREAM, MAX_EVENT_ID, event_stream, resume_from
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.lists import known_query
 from edgora.node.api.routes.parameters import (
     DEFAULT_LIMIT,
@@ -38,7 +39,7 @@ __all__ = ["progress_router", "router"]
 
 
 def progress_router(member: Member, progresses: Progresses) -> APIRouter:
-    routes = APIRouter(prefix="/v1", tags=["tasks"])
+    routes = lazy_router(prefix="/v1", tags=["tasks"])
 
     @routes.get("/tasks/{id}/progress", responses=errors(404))
     async def get_progress(id: Hash) -> rest.TaskProgress:
@@ -59,7 +60,7 @@ def router(
     decisions: DecisionLog | None = None,
 ) -> APIRouter:
     """Build the task and account routes. `tx_limit` is the rate limit on transactions per client address."""
-    routes = APIRouter(prefix="/v1", tags=["tasks"])
+    routes = lazy_router(prefix="/v1", tags=["tasks"])
     follower, archive = member.follower, member.follower.archive
 
     @routes.post("/tasks", status_code=202, responses=errors(401, 409, 413, 422, 504))

@@ -17,6 +17,7 @@ from starlette.types import Receive, Scope, Send
 
 from edgora.node.api.middleware.ingress import client_address
 from edgora.node.api.middleware.problems import errors, extra_response, from_validation, problem, problem_response
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.parameters import MAX_TIMEOUT_MS
 from edgora.node.limits.rate_limits import TokenBuckets
 from edgora.node.serving.gateway import Gateway, Level, TxProgress
@@ -149,7 +150,7 @@ _ADMITTED_RESPONSE = extra_response(202, rest.TxOutcome, "admitted to this node'
 
 def router(gateway: Gateway, tx_limit: TokenBuckets) -> APIRouter:
     """Build the routes of PostTx and PostTxs. The functions below are never called: they exist for OpenAPI."""
-    routes = APIRouter(tags=["ledger"])
+    routes = lazy_router(tags=["ledger"])
     routes.routes += [  # the first match wins, so these hide the functions below
         Route("/v1/tx", PostTx(gateway, tx_limit), methods=["POST"]),
         Route("/v1/txs", PostTxs(gateway, tx_limit), methods=["POST"]),

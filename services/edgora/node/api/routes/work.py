@@ -10,6 +10,7 @@ from fastapi import APIRouter
 from edgora.market.mining.grants import power_limit
 from edgora.market.mining.reputation import miner_of, reputation_ppm
 from edgora.market.model.work_records import LatencySample
+from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Limit
 from edgora.node.view import resources
 from edgora.node.view.archive_records import WorkRoundRecord
@@ -23,7 +24,7 @@ __all__ = ["router"]
 
 
 def router(member: Member) -> APIRouter:
-    routes = APIRouter(prefix="/v1", tags=["market"])
+    routes = lazy_router(prefix="/v1", tags=["market"])
     archive = member.follower.archive
 
     def miners() -> list[rest.Miner]:

@@ -1,0 +1,31 @@
+"""Routes that FastAPI builds at their first request. Most are never asked for, and all would slow a node's start."""
+
+from collections.abc import Callable, Collection
+from typing import Any
+
+from fastapi import APIRouter
+from fastapi.routing import APIRoute
+from starlette.routing import compile_path
+
+__all__ = ["LazyRoute", "lazy_router"]
+
+
+class LazyRoute(APIRoute):
+    """A route that has only what the search for a route reads, until anything else of it is read."""
+
+    def __init__(self, path: str, endpoint: Callable[..., Any], *, methods: Collection[str], **options: Any) -> None:
+        self.path, self.endpoint, self.methods = path, endpoint, set(methods)
+        self.path_regex, self.path_format, self.param_convertors = compile_path(path)
+        self._options = options
+
+    def build(self) -> None:
+        if (options := vars(self).pop("_options", None)) is not None:
+            super().__init__(self.path, self.endpoint, methods=self.methods, **options)
+
+    def __getattr__(self, name: str) -> Any:
+        self.build()
+        return object.__getattribute__(self, name)
+
+
+def lazy_router(**options: Any) -> APIRouter:
+    return APIRouter(route_class=LazyRoute, **options)
