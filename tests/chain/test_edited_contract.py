@@ -12,6 +12,12 @@ import pytest
 from edgora.adapters.chain.anvil_chain import start_anvil
 
 ROOT = Path(__file__).parents[2]
+PUBLIC = "    // ---- public\n"
+# Their selectors come after that of `depositFor`, so the contract finds it for the gas that the guide shows.
+ADDED = """
+    function tipNode(uint16 id) external payable { _earned[id].balance += uint96(msg.value); }
+    function tipFounder() external payable { _earned[0].balance += uint96(msg.value); }
+"""
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
@@ -32,9 +38,13 @@ def test_an_edit_is_measured_as_the_guide_shows_and_never_deployed_stale(tmp_pat
     original = source.read_text()
     source.write_text(original.replace(kept, kept + "oops"))
     assert "src/TaskMarket.sol:" in edgora("gas", code=2)
-    source.write_text(original.replace(kept, kept + added))
+    source.write_text(original.replace(kept, kept + added).replace(PUBLIC, ADDED + PUBLIC))
+    (tmp_path / "calls.toml").write_text(re.search(r"```toml\n(.*?)```", guide, re.DOTALL)[1])
     edgora("genesis")
     with start_anvil() as anvil:
         assert "is stale" in edgora("deploy", "--rpc", anvil.url, code=2)
-        assert set(shown.splitlines()) <= set(edgora("gas", "--rpc", anvil.url).splitlines())
+        printed = edgora("gas", "--rpc", anvil.url, "--calls", "calls.toml")
+        assert re.search(r"(?m)^tip +2\d,\d{3} +new  tipNode\(uint16\)$", printed), printed
+        assert re.findall(r"tip\w+", re.search(r"(?m)^not measured: .*", printed)[0]) == ["tipFounder"]
+        assert set(shown.splitlines()) <= set(printed.splitlines()), printed
         edgora("deploy", "--rpc", anvil.url)

@@ -7,13 +7,16 @@ from pathlib import Path
 import pytest
 
 from edgora.adapters.chain.anvil_chain import find_anvil
+from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.contracts import gas_table
 from edgora.gas.compare import compare_trades
+from edgora.gas.functions import MEASURED, functions_of
 from edgora.gas.limits import GOALS, PAPER_FUNCTIONS, PAPER_GAS, ratios
 from edgora.gas.measure import BUDGETS, gas_json, measure_on_fresh_anvil
 from edgora.gas.paper_trading import measure_paper_trading
 from edgora.gas.rows import MEANINGS
 from edgora.wire.chain.settlement import MAX_GAS, Line, LockLine, Payload, Section, ServerRow, payload_gas
+from edgora.wire.encoding.hashing import keccak
 
 pytestmark = pytest.mark.slow
 
@@ -63,11 +66,20 @@ def test_model_of_the_market_core_fits_the_table(name: str, shape: tuple[int, in
     assert MAX_GAS * 1.035 < 2**24  # EIP-7825
 
 
-def test_anvil_measures_the_reviewed_table() -> None:
+def test_anvil_measures_the_reviewed_table(monkeypatch: pytest.MonkeyPatch) -> None:
     if find_anvil() is None:
         pytest.skip("no anvil")
     spent: dict[str, dict[str, int]] = {}
+    sent, send = set(), RpcChain._send
+
+    def noting(chain, key, to, data, *more, **named):
+        sent.add(data[:4])
+        return send(chain, key, to, data, *more, **named)
+
+    monkeypatch.setattr(RpcChain, "_send", noting)
     table = measure_on_fresh_anvil(spent)
+    called = {signature for signature in functions_of(region=True) if keccak(signature.encode())[:4] in sent}
+    assert {signature.partition("(")[0] for signature in called ^ MEASURED} == {"found", "verifyTask"}  # inner calls
     assert table == dict(gas_table())
     assert {name: sum(parts.values()) for name, parts in spent.items()} == {name: table[name] for name in spent}
     # Known prices: an order for an exit changes one word, and three validators and one UE signed a batch of one task.

@@ -2,7 +2,7 @@
 
 Anvil is Foundry's local EVM chain. This package serves `edgora gas` and the contract's tests. It may import `adapters`
 and the layers below, but no node, client or allocator. A new measurement goes into `measure`, its budget into `limits`,
-and its meaning into `rows`.
+its meaning into `rows`, and its function into `functions`.
 
 Measuring:
 
@@ -10,6 +10,9 @@ certified      valid headers, receipts and certificates, built without a ledger
 testbed        a deployed contract with registered servers and a fixed clock
 measure        the gas of each contract call: the committed gas table
 rows           what each row of that table means
+functions      which functions that table leaves out
+call_file      the file in which a user adds calls
+own_calls      the gas of those calls
 paper_trading  the gas of a plain implementation of the BaaS paper's two functions
 
 Judging the figures:

@@ -26,6 +26,7 @@ __all__ = [
     "check_usable",
     "contract_parameters",
     "open_testbed",
+    "validator_key",
 ]
 
 START_TIME_S = 2_000_000_000
@@ -142,6 +143,11 @@ async def check_usable(url: str) -> None:
         await chain.close()
 
 
+def validator_key(index: int) -> SigningKey:
+    """Return the key of a testbed's validator, which also owns the server of that number."""
+    return SigningKey.derived(f"gas validator {index}")
+
+
 def contract_parameters(keys: Sequence[SigningKey], genesis: bytes = _GENESIS_ID) -> ContractParameters:
     addresses = tuple(key.address for key in keys)
     unbond_delay_s = 2 * EXIT_DELAY_S
@@ -157,7 +163,7 @@ async def open_testbed(url: str, validators: int, *, region: bool = False) -> As
     With `region`, deploy the contract that consortia share instead, and begin a region, one consortium's part of it.
     """
     deployer = SigningKey.derived(f"gas deployer {validators}")
-    keys = tuple(SigningKey.derived(f"gas validator {index}") for index in range(validators))
+    keys = tuple(map(validator_key, range(validators)))
     address = market_address(deployer.address)
     chain = RpcChain(url, region_address(address, contract_parameters(keys)) if region else address)
     chain_id = await chain.chain_id()

@@ -1,11 +1,13 @@
 """`edgora gas`: what the contract's functions cost on a chain."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from edgora.cli.options import Json
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.gas.rows import MEANINGS
 from edgora.wire.errors import Refused
@@ -41,11 +43,19 @@ def gas(
         str | None,
         typer.Option("--node", metavar="URL", help="Show what this node's platform has spent on paying its batches."),
     ] = None,
+    calls: Annotated[
+        Path | None, typer.Option("--calls", metavar="FILE", help="Also measure the calls in this TOML file.")
+    ] = None,
+    as_json: Json = False,
 ) -> CommandResult:
     """Measure the gas cost of each contract function on a temporary chain.
 
     In a checkout, this first compiles the Solidity that has changed, and shows each figure before and after.
+    Functions that no row measures are named below the table.
     """
+    if calls and (compare or least_task or save or node is not None):
+        detail = "--calls adds rows only to the plain table and to --profile, and they are not saved"
+        raise Refused(detail, field="--calls", fix="leave out --compare, --least-task, --save and --node")
     if node is not None:
         from edgora.cli.measure.gas_spent import gas_spent
 
@@ -55,7 +65,9 @@ def gas(
     from edgora.contracts import gas_table
     from edgora.contracts.build import rebuild
     from edgora.contracts.sources import ARTIFACTS, ROOT, SOURCES, stale_contracts
+    from edgora.gas.call_file import read_calls
     from edgora.gas.measure import gas_json, measure_gas, measure_on_fresh_anvil
+    from edgora.gas.own_calls import measure_calls
 
     if [compare, profile, least_task].count(True) > 1:
         raise Refused(
@@ -72,30 +84,45 @@ def gas(
     if stale := stale_contracts():
         progress.out(f"compiling what has changed: {', '.join(stale)}", highlight=False)
         rebuild(stale)
+    own = read_calls(calls) if calls else None
+    signatures = {name: call.signature for name, call in own.rows.items()} if own else {}
     url = with_scheme(rpc) if rpc else ""
     gas_by_cause: dict[str, dict[str, int]] | None = {} if profile else None  # the measurement fills it in
     with progress.status(f"measuring on {shown_url(url) if url else 'anvil'}"):
+        own_gas = measure_calls(own, url, gas_by_cause) if own else {}  # first, because one of them may be refused
         gas_used = asyncio.run(measure_gas(url, gas_by_cause)) if url else measure_on_fresh_anvil(gas_by_cause)
         if compare:
             return _comparison_result(gas_used, url)
+    notes = _unmeasured_lines(signatures.values())
+    if as_json:  # the document has only figures
+        progress.out("\n".join(notes), highlight=False)
     if gas_by_cause is not None:
-        return _profile_result(gas_by_cause)
+        return _profile_result(gas_by_cause, notes)
     before = gas_table()
     if save:
         (ARTIFACTS.parent / "gas.json").write_text(gas_json(gas_used), "utf-8")
+    table, meanings = gas_used | own_gas, {**MEANINGS, **signatures}
     if stale or gas_used != before:
-        return CommandResult(gas_used, *_difference_lines(before, gas_used))
-    rows = [(name, f"{value:,}", MEANINGS.get(name, "")) for name, value in gas_used.items()]
-    return CommandResult(gas_used, build_table("gas", "what | gas | what it does", rows))
+        return CommandResult(table, *_difference_lines(before, table, meanings), *notes)
+    rows = [(name, f"{value:,}", meanings.get(name, "")) for name, value in table.items()]
+    return CommandResult(table, build_table("gas", "what | gas | what it does", rows), *notes)
 
 
-def _difference_lines(before: Mapping[str, int], after: Mapping[str, int]) -> list[str]:
+def _unmeasured_lines(own: Collection[str]) -> list[str]:
+    from edgora.gas.functions import unmeasured
+
+    kinds = zip(("not measured", "not measured, and only reading"), unmeasured(own), strict=True)
+    lines = [f"{kind}: {', '.join(signatures)}" for kind, signatures in kinds if signatures]
+    return [*lines, "to measure one, give its call in a file: `edgora gas --calls FILE`"] if lines else []
+
+
+def _difference_lines(before: Mapping[str, int], after: Mapping[str, int], meanings: Mapping[str, str]) -> list[str]:
     """Return a line for each row. In a table of 80 columns, names and figures would be broken."""
     line = "{:<32} {:>9} {:>9} {:>10}  {}".format
     lines = [line("what", "before", "after", "difference", "what it does")]
     for name, used in after.items():
         old, change = (f"{before[name]:,}", f"{used - before[name]:+,}") if name in before else ("", "new")
-        lines.append(line(name, old, f"{used:,}", "0" if change == "+0" else change, MEANINGS.get(name, "")))
+        lines.append(line(name, old, f"{used:,}", "0" if change == "+0" else change, meanings.get(name, "")))
     return [*lines, "before: on anvil, at the last `edgora gas --save`"]
 
 
@@ -140,11 +167,11 @@ def _break_even_result() -> CommandResult:
     return CommandResult([row._asdict() for row in minimums], build_table("least task", columns, rows))
 
 
-def _profile_result(profile: Mapping[str, Mapping[str, int]]) -> CommandResult:
+def _profile_result(profile: Mapping[str, Mapping[str, int]], notes: Sequence[str]) -> CommandResult:
     from edgora.gas.profile import CAUSES
 
     rows = [
         (name, *(f"{spent.get(cause, 0):,}" for cause in CAUSES), f"{sum(spent.values()):,}")
         for name, spent in profile.items()
     ]
-    return CommandResult(profile, build_table("gas by cause", ("what", *CAUSES, "sum"), rows))
+    return CommandResult(profile, build_table("gas by cause", ("what", *CAUSES, "sum"), rows), *notes)

@@ -158,6 +158,10 @@ class ContractChain(ABC):
         """Call any function of the contract in a transaction, by its Solidity name."""
         return await self._send(key, self.market, interface().call(function, *arguments), wei)
 
+    async def send_calldata(self, key: SigningKey, data: bytes, wei: int = 0) -> Mined:
+        """Send the contract a call that is already encoded."""
+        return await self._send(key, self.market, data, wei)
+
     async def transfer(self, key: SigningKey, to: bytes, wei: int) -> Mined:
         """Send ether to an address."""
         return await self._send(key, to, b"", wei)
