@@ -22,6 +22,7 @@ import typer
 from pydantic import BaseModel
 
 import edgora
+from edgora import testing
 from edgora.city import settings as city
 from edgora.cli import app
 from edgora.client import model_tools, tools
@@ -30,6 +31,7 @@ from edgora.client.models.ready import Vectors
 from edgora.client.models.results import Answer
 from edgora.deploy import scenario
 from edgora.node.host import settings
+from edgora.testing.hosted import Hosted
 from edgora.ue import plan
 from edgora.wire import codes, reasons
 from edgora.wire import errors as wire_errors
@@ -62,9 +64,10 @@ INTERNAL_MEMBERS = {
     edgora.Program: {"has_files", "given", "stdin_bytes", "plaintext", "fingerprint", "known_needs"},
     edgora.Outputs: {"__init__", "trust", "is_shared"},
     Model: {"__init__"},
+    testing.Platform: {"__init__", "entered"},
 }
 """What only the SDK uses of these classes. Whatever the reference lists has to keep working."""
-INTERNAL_BASES = {Model: [ModelBase], edgora.Outputs: [Answer]}
+INTERNAL_BASES = {Model: [ModelBase], edgora.Outputs: [Answer], testing.Platform: [Hosted]}
 """Their members are listed with the class."""
 
 TOOL_VALUES = {
@@ -442,6 +445,16 @@ def allocator_api_page() -> Iterator[str]:
     yield ", ".join(f"`{name}`" for name in importlib.import_module("edgora.allocator.envs").ENV_CLASSES) + "."
 
 
+def testing_api_page() -> Iterator[str]:
+    yield "# Platforms for tests"
+    yield (
+        "The classes of `edgora.testing`. [pytest's fixtures](../testing.md) `edgora_processes` and `edgora_virtual` "
+        "yield the last two, which have all members of the first. The marker `edgora` takes their arguments."
+    )
+    for name in testing.__all__:
+        yield from class_section(getattr(testing, name))
+
+
 def class_section(kind: type, heading: str = "##") -> Iterator[str]:
     """The docstring of a class, its constructor unless that takes the fields, its fields, and its methods."""
     yield f"{heading} {kind.__name__}"
@@ -575,7 +588,16 @@ def elide_values(template: str) -> str:
     return re.sub(r"\{\w+[^}]*\}", "…", template)
 
 
-PAGES = (configuration_page, cli_page, sdk_page, sdk_tools_page, allocator_api_page, rest_page, reasons_page)
+PAGES = (
+    configuration_page,
+    cli_page,
+    sdk_page,
+    sdk_tools_page,
+    allocator_api_page,
+    testing_api_page,
+    rest_page,
+    reasons_page,
+)
 """Each yields the paragraphs of one page: `cli_page` those of cli.md."""
 
 

@@ -1,6 +1,5 @@
 """On real processes, all calls succeed while the cheapest seller hangs and the next is killed."""
 
-import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
@@ -8,10 +7,10 @@ import httpx2
 import psutil
 import pytest
 
-from e2e.local_platform import platform
 from e2e.test_sellers import OWNER, Machine
 from edgora import Client, Program
 from edgora.client import Wallet
+from edgora.testing import ProcessPlatform
 from embedded import binary
 from sizes import sized
 from waiting import until
@@ -27,8 +26,8 @@ def test_all_calls_succeed_while_one_seller_hangs_and_another_is_killed(tmp_path
         return httpx2.get(f"{seller.node}/v1/servers/{seller.number}", timeout=60).json()
 
     with ExitStack() as stack:
-        _, urls = stack.enter_context(platform(tmp_path / "run", tmp_path / "log", "--no-allocators"))
-        chain = f"http://127.0.0.1:{json.loads((tmp_path / 'run/scenario.json').read_text())['ports']['chain']}"
+        platform = stack.enter_context(ProcessPlatform())
+        urls, chain = platform.urls, platform.chain_url
         gift = {"method": "anvil_setBalance", "params": [f"0x{OWNER.address.hex()}", hex(10**18)]}
         httpx2.post(chain, json={"jsonrpc": "2.0", "id": 1, **gift}, timeout=60)
         sellers = hanging, killed = [Machine(tmp_path / ask, urls[0], chain, ask) for ask in ("0.002", "0.003")]

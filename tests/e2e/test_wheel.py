@@ -4,7 +4,9 @@ Packages come from the index that pip and uv are set to.
 """
 
 import os
+import re
 import shlex
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -13,8 +15,10 @@ import msgspec
 import pytest
 
 from e2e.bytecode import lend_bytecode
+from edgora.adapters.chain.anvil_chain import find_anvil
+from python_runtime import INSTALL_S
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]  # it downloads and installs
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400 + INSTALL_S)]  # it downloads and installs
 
 ROOT = Path(__file__).parents[2]
 DEMO = (
@@ -35,7 +39,7 @@ DEMO = (
 
 
 def test_a_wheel_installs_what_it_needs_and_settles_tasks(tmp_path: Path) -> None:
-    path = os.pathsep.join((str(Path(sys.executable).parent), os.environ["PATH"]))
+    path = os.pathsep.join((str(tmp_path / "env/bin"), str(Path(sys.executable).parent), os.environ["PATH"]))
     given = {name: value for name, value in os.environ.items() if name not in {"PYTHONPATH", "VIRTUAL_ENV"}}
 
     def run(*command: str | Path, status: int = 0) -> str:
@@ -47,14 +51,27 @@ def test_a_wheel_installs_what_it_needs_and_settles_tasks(tmp_path: Path) -> Non
     run("uv", "build", "--out-dir", "dist", ROOT)  # the wheel from the sdist: what that lacks, a stranger lacks
     [wheel] = (tmp_path / "dist").glob("*.whl")
     run("uv", "venv", "--python", sys.executable, "env")
-    run("uv", "pip", "install", "--python", "env", wheel)
+    run("uv", "pip", "install", "--python", "env", wheel, "pytest")
     edgora = tmp_path / "env/bin/edgora"
     assert run(edgora, "--version") == run(edgora, "version")
 
     refused = msgspec.json.decode(run(edgora, "demo", "--json", status=2))
     assert "needs more than the client" in refused["error"]["detail"]
+    shutil.copytree(ROOT / "examples/testing", tmp_path / "mine", ignore=shutil.ignore_patterns("__pycache__"))
+    assert "'edgora[lab]'" in run(tmp_path / "env/bin/pytest", "mine", "-x", status=1)
     run(*shlex.split(refused["error"]["fix"]))
     lend_bytecode(tmp_path / "env")
     settings = [part for key in DEMO for part in ("--set", key)]
     report = msgspec.json.decode(run(edgora, "demo", "--scenario", "faults", "--json", *settings))
     assert (report["problems"], report["settled"], report["chain"]) == ([], 2, "evm")
+
+    page = re.findall(r"```python\n(.*?)```", (ROOT / "docs/testing.md").read_text(), re.DOTALL)
+    (tmp_path / "mine/test_page.py").write_text("\n".join(page))
+    del given["EDGORA_RUNTIMES"]
+    if anvil := find_anvil():  # spares a download
+        given["EDGORA_ANVIL"] = str(anvil)
+    assert "4 passed" in run(tmp_path / "env/bin/pytest", "mine")
+    assert not (tmp_path / "home/ue.key").exists()
+    assert not list(tmp_path.glob("env/lib/*/site-packages/edgora/**/*-pytest-*.pyc")), (
+        "pytest has compiled Edgora anew"
+    )

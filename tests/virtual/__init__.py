@@ -4,10 +4,8 @@
         edge.compute(spin())
         platform.run(platform.simulated.reboot(1, 30))
 
-platform      what a test calls
-loop          when time passes
-surroundings  the clock, random bytes and network that clients in this process meet
-users         how a test acts as a user
+platform  `edgora.testing.VirtualPlatform`, with access to its parts
+users     how a test acts as a user
 
 The tests in this folder use it.
 """

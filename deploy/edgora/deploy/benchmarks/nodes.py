@@ -1,4 +1,4 @@
-"""Run nodes as processes for benchmarks and chaos runs: start, kill and restart them, and read their CPU time."""
+"""Run nodes as processes for benchmarks, chaos runs and tests: start, kill and restart them, and read their CPU time."""
 
 import asyncio
 import tempfile
@@ -54,6 +54,7 @@ class NodeProcesses:
         }
         """The position of each server, in metres."""
         self.chain_url = services.chain_url
+        self.allocator_url = services.allocator_url
         self._folder = folder
         self._services = services
         self._settings = settings
@@ -137,7 +138,7 @@ class NodeProcesses:
 
         The node has caught up when its API serves every block that the others had committed at the restart.
         """
-        height = max(status.committed_height for status in await self.statuses())
+        height = max((status.committed_height for status in await self.statuses()), default=0)
         began = time.monotonic()
         await self.start(f"node {index}")
         while not any(s.server == index and s.follower_height >= height for s in await self.statuses()):

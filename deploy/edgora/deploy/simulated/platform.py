@@ -96,6 +96,8 @@ class Hooks:
     """Its answers over HTTP."""
     task_runner: TaskRunnerFactory = TaskRunner
     """Its runs and audits."""
+    runner: Callable[[Runner], Runner] = _unchanged
+    """What its sandbox returns."""
 
 
 class _Settings(NodeSettings):
@@ -269,7 +271,7 @@ class SimulatedPlatform:
             self.ledger.store,
             cast("Chain", self.chain),  # it lacks what only users and operators call
             self.bus,
-            runner,
+            hooks.runner(runner),
             self.clock,
             self.engines[index],
             builds,

@@ -7,21 +7,23 @@ event loop in the place of its own.
 import asyncio
 import os
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Coroutine, Iterator
+from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from importlib import import_module
 from queue import SimpleQueue
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 from unittest import mock
 
 import httpx2
 
+from edgora.deploy.simulated import SimulatedPlatform
 from edgora.deploy.simulated.seeds import Entropy
+from edgora.timeouts import within
 
-if TYPE_CHECKING:
-    from virtual.platform import Virtual
+__all__ = ["surroundings_of"]
 
 _MODULES = (
     "edgora.client.deadlines",
@@ -36,8 +38,18 @@ _MODULES = (
 """Those that wait or read the clock. Others compare it with the dates of files, and keep the real one."""
 
 
+class _Platform(Protocol):
+    simulated: SimulatedPlatform
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop: ...
+    def run(self, work: Coroutine[Any, Any, Any]) -> Any: ...
+    def start(self, work: Coroutine[Any, Any, Any]) -> Future[Any]: ...
+    def sleep(self, seconds: float) -> None: ...
+
+
 @contextmanager
-def surroundings_of(platform: "Virtual") -> Iterator[None]:
+def surroundings_of(platform: _Platform) -> Iterator[None]:
     stand_ins = {
         "time": _clock(platform),
         "SimpleQueue": type("Queue", (_Queue,), {"platform": platform}),
@@ -71,7 +83,7 @@ def surroundings_of(platform: "Virtual") -> Iterator[None]:
         yield
 
 
-def _clock(platform: "Virtual") -> SimpleNamespace:
+def _clock(platform: _Platform) -> SimpleNamespace:
     clock, now_ms = SimpleNamespace(**vars(time)), platform.simulated.clock.now_ms
     clock.time, clock.time_ns = lambda: now_ms() / 1000, lambda: now_ms() * 10**6
     clock.monotonic, clock.monotonic_ns = platform.loop.time, lambda: round(platform.loop.time() * 10**9)
@@ -80,7 +92,7 @@ def _clock(platform: "Virtual") -> SimpleNamespace:
 
 
 class _Loop:
-    def __init__(self, platform: "Virtual") -> None:
+    def __init__(self, platform: _Platform) -> None:
         self.start, self.call_soon = platform.start, platform.loop.call_soon_threadsafe
 
     async def others_ended(self) -> None:
@@ -90,18 +102,18 @@ class _Loop:
         pass
 
 
-class _Queue(SimpleQueue):
+class _Queue(SimpleQueue[Any]):
     """For one reader, whose time-out is virtual."""
 
-    platform: "Virtual"
+    platform: _Platform
     _filled: asyncio.Event | None = None
 
-    def put(self, item: Any) -> None:
+    def put(self, item: Any) -> None:  # type: ignore[override]
         super().put(item)
         if (filled := self._filled) is not None:
             self.platform.loop.call_soon_threadsafe(filled.set)
 
-    def get(self, timeout: float) -> Any:
+    def get(self, timeout: float) -> Any:  # type: ignore[override]
         if self.empty():
             self.platform.run(self._wait(timeout))
         return self.get_nowait()
@@ -118,15 +130,15 @@ class _Queue(SimpleQueue):
                 self._filled = None
 
 
-def _read(platform: "Virtual", seconds: float | None, work: Any) -> Any:
+def _read(platform: _Platform, seconds: float | None, work: Any) -> Any:
     try:
-        return platform.run(asyncio.wait_for(work, seconds))
+        return platform.run(work if seconds is None else within(work, seconds))
     except TimeoutError:
         raise httpx2.ReadTimeout("timed out") from None
 
 
 class _Body(httpx2.SyncByteStream):
-    def __init__(self, platform: "Virtual", read: Any, stream: httpx2.AsyncByteStream) -> None:
+    def __init__(self, platform: _Platform, read: Any, stream: httpx2.AsyncByteStream) -> None:
         self._loop, self._read, self._stream = platform.loop, read, stream
 
     def __iter__(self) -> Iterator[bytes]:

@@ -17,6 +17,8 @@ from edgora.compute.limits import RunResult
 from edgora.deploy.simulated import IdleTimeLoop
 from edgora.ports.runner import Job
 
+__all__ = ["SharedLoop"]
+
 _LOOK_S = 0.002
 _ACTIVITY = re.compile(rb"\n(?:State|voluntary_ctxt_switches):\s+(\w+)")
 
@@ -31,6 +33,8 @@ def _status_of(thread: int | None) -> bytes:
 
 
 class SharedLoop(IdleTimeLoop):
+    """An event loop in virtual time that other threads can wait for."""
+
     def __init__(self) -> None:
         super().__init__()
         self.waiters = 0
@@ -49,7 +53,7 @@ class SharedLoop(IdleTimeLoop):
             del self._jobs[id(job)]
             self._began_s.pop(id(job), None)
 
-    def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> Any:
+    def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> Any:  # type: ignore[override]
         def work() -> Any:
             self._own_threads.add(threading.current_thread())
             return func(*args)
@@ -63,7 +67,8 @@ class SharedLoop(IdleTimeLoop):
             return 10 * _LOOK_S
         if not self._others_sleep():
             return _LOOK_S
-        if not self._selector.select(0):  # a thread may have asked for something just before it fell asleep
+        # A thread may have asked for something just before it fell asleep.
+        if not self._selector.select(0):  # type: ignore[attr-defined]
             self._now_s += timeout
         return 0
 
