@@ -47,9 +47,11 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Workers take files in this order. The long ones come first, so that all end at about the same time.
 
     The search for cheats forks for each trial, which costs least before other tests have made the worker large.
+    The platform that `integration` shares computes until that folder ends, so the files that use it come last there.
     """
     first = "test_cheats.py", "e2e", "integration", "virtual", "test_exports.py"
-    items.sort(key=lambda item: [name not in item.path.parts for name in first])
+    sharing = {item.path for item in items if "spans" in getattr(item, "fixturenames", ())}
+    items.sort(key=lambda item: [*(name not in item.path.parts for name in first), item.path in sharing])
 
 
 def pytest_collection_finish() -> None:
@@ -57,6 +59,12 @@ def pytest_collection_finish() -> None:
     gc.freeze()
     collect_seldom()
     gc.enable()
+
+
+def pytest_sessionfinish() -> None:
+    """pytest and Python would now search a large heap for garbage many times. One search shows what is raised there."""
+    gc.collect()
+    gc.freeze()
 
 
 # Nodes would measure this machine at their start, and sell what it gives today.

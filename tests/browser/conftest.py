@@ -29,6 +29,7 @@ from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_play
 import small_models
 from board_platform import SHOTS, BoardPlatform, wait_for_classes
 from browser import chromium
+from sizes import sized
 
 ENDLESS_MS = 120_000
 """Ends a wait that would be endless; nothing is judged by how long it takes."""
@@ -153,8 +154,12 @@ def _at(message: Any) -> str:
 
 
 @pytest.fixture
-def context(browser: Browser) -> Iterator[BrowserContext]:
-    made = browser.new_context(viewport={"width": 1280, "height": 800}, timezone_id="Europe/Vienna", locale="en-GB")
+def context(browser: Browser, request: pytest.FixtureRequest) -> Iterator[BrowserContext]:
+    """Without a graphics card an animation keeps a core busy, so in CI only the city's own tests see any."""
+    motion = "no-preference" if sized(request.path.name == "test_board_city.py", True) else "reduce"
+    made = browser.new_context(
+        viewport={"width": 1280, "height": 800}, timezone_id="Europe/Vienna", locale="en-GB", reduced_motion=motion
+    )
     made.set_default_timeout(ENDLESS_MS)
     yield made
     made.close()

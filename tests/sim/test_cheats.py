@@ -25,7 +25,7 @@ from sizes import sized
 
 pytestmark = pytest.mark.slow
 FORMER_HOLES = "honest/audit:made-up", "validator/run:made-up,audit-input:rubbish-result-key"
-ONE_FOR_EACH_PROPERTY = list({mutant.broken: name for name, mutant in reversed(MUTANTS.items())}.values())
+IN_MARKET_AND_NODE = "an auditor's proof of its run is ignored", "an auditor ignores the user's signature on a call"
 
 
 def case_of(text: str):
@@ -52,7 +52,7 @@ def test_the_quick_search_finds_nothing(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("name", sized(ONE_FOR_EACH_PROPERTY, MUTANTS))
+@pytest.mark.parametrize("name", sized(IN_MARKET_AND_NODE, MUTANTS))
 def test_the_quick_search_finds_a_planted_regression(name: str) -> None:
     assert MUTANTS[name].broken in hunt_all([name], broken_by, str, jobs=1)[name]
 

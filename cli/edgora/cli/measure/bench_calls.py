@@ -151,7 +151,7 @@ def _crowds(calls: int, release: Path | None, *, quick: bool) -> CommandResult:
     from edgora.deploy.benchmarks.work.crowds import bench_crowds
     from edgora.deploy.benchmarks.work.crowds_run import CrowdSizes
 
-    sizes = CrowdSizes(5, 20, 2, 1, 200) if quick else CrowdSizes(lone_calls=max(5, calls))
+    sizes = CrowdSizes(5, 20, 2, 1, 200, has_allocators=False) if quick else CrowdSizes(lone_calls=max(5, calls))
     rows = bench_crowds(sizes, 1 if quick else 3, release, progress)
     figures = [(r.what, *(f"{x:,.1f}" if x else "" for x in (r.edgora, r.release, r.dask, r.ray))) for r in rows]
     kinds = list(rows[0].cpu_ms)
@@ -167,7 +167,8 @@ def _paired(release: Path, turns: int, *, quick: bool) -> CommandResult:
     from edgora.deploy.benchmarks.work.crowds_run import CrowdSizes
     from edgora.deploy.benchmarks.work.paired import bench_paired
 
-    sizes = CrowdSizes(lone_calls=3, clients=2, seconds=0.5) if quick else CrowdSizes(lone_calls=15, seconds=3)
+    small = CrowdSizes(lone_calls=3, clients=2, seconds=0.5, has_allocators=False)
+    sizes = small if quick else CrowdSizes(lone_calls=15, seconds=3)
     rows = bench_paired(sizes, 2 if quick else turns, release, progress)
     cells = [(r.what, f"{r.edgora:.1f}", f"{r.release:.1f}", f"{r.ratio:.2f} ± {r.error:.2f}") for r in rows]
     return CommandResult({"paired": rows}, build_table("in turns", "median | Edgora | release | ratio", cells))

@@ -44,6 +44,7 @@ class CrowdSizes(NamedTuple):
     clients: int = 32
     seconds: float = 10
     channel_calls: int = 5_000
+    has_allocators: bool = True
 
 
 class Apart(Scenario, frozen=True):
@@ -61,9 +62,10 @@ def trivial_in(folder: Path) -> Callable[[int], int]:
 
 
 @contextmanager
-def _platform(folder: Path) -> Iterator[list[str]]:
+def _platform(folder: Path, sizes: CrowdSizes) -> Iterator[list[str]]:
     free_ports = [f"--set=ports.{name}=0" for name in ("api", "board", "gateway")]
     words = [*_COMMAND, "up", "--json", "--folder", str(folder / "run"), *free_ports]
+    words += [] if sizes.has_allocators else ["--no-allocators"]
     with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as up:
         try:
             printed = ""
@@ -177,8 +179,9 @@ async def _in_turns(urls: list[str], folder: Path, sizes: CrowdSizes) -> None:
 
 
 async def _far_apart(folder: Path, sizes: CrowdSizes) -> dict[str, Any]:
+    scenario = Apart(**msgspec.structs.asdict(load(None, [])))
     async with (
-        node_processes(Apart(**msgspec.structs.asdict(load(None, []))), Console(stderr=True)) as nodes,
+        node_processes(scenario, Console(stderr=True), allocators=sizes.has_allocators) as nodes,
         AsyncClient(list(nodes.urls.values()), new_wallets(1)[0]) as edge,
     ):
         await edge.fund(_DEPOSIT_WEI)
@@ -196,7 +199,7 @@ def _help_ms() -> float:
 def _main(sizes: CrowdSizes) -> None:
     rows: dict[str, Any] = {"help": {"figure": median(_help_ms() for _ in range(3)), "cpu_ms": {}}}
     with tempfile.TemporaryDirectory(prefix="edgora-bench-") as name:
-        with _platform(Path(name)) as urls:
+        with _platform(Path(name), sizes) as urls:
             rows |= asyncio.run(_one_user(urls, Path(name), sizes))
             rows |= asyncio.run(_many_users(urls, Path(name), sizes))
         rows |= asyncio.run(_far_apart(Path(name), sizes))
@@ -204,7 +207,7 @@ def _main(sizes: CrowdSizes) -> None:
 
 
 def _main_in_turns(sizes: CrowdSizes) -> None:
-    with tempfile.TemporaryDirectory(prefix="edgora-bench-") as name, _platform(Path(name)) as urls:
+    with tempfile.TemporaryDirectory(prefix="edgora-bench-") as name, _platform(Path(name), sizes) as urls:
         asyncio.run(_in_turns(urls, Path(name), sizes))
 
 
