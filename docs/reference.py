@@ -101,6 +101,7 @@ ALLOCATOR_INTERFACES = {
 ONLY_PASSED_ON = (edgora.Journal, edgora.Trust)
 """A program makes these and gives them to the client. Their methods are the client's business."""
 OTHER_VARIABLES = {
+    "EDGORA_JOBS_DIR": ("run/jobs", "the allocator's jobs, for a scenario that names `job:ID`; platforms set it"),
     "EDGORA_HOME": ("~/.edgora", "where the command line keeps your keys and journal"),
     "EDGORA_NODE": ("", "URLs of nodes that the command line asks if no `--node` is given, with spaces"),
     "EDGORA_ONLY_GIVEN_NODES": ("false", "`true`: no other server takes the place of the given nodes when they fail"),

@@ -69,6 +69,12 @@ async def test_a_search_finds_each_kind_as_people_write_it(platform):
     for text, match in {
         task["id"]: ("task", task["id"]),
         f' "{task["id"][2:].upper()}",\n': ("task", task["id"]),
+        task["trace_id"]: ("task", task["id"]),
+        task["offer"]["input_digest"]: ("task", task["id"]),
+        task["result"]["cipher_digest"]: ("task", task["id"]),
+        batch["batch_hash"]: ("batch", str(batch["id"])),
+        (await get(platform, "/v1/blocks/3"))["header"]["hash"]: ("block", "3"),
+        (await get(platform, f"/v1/allocations/{task['round']}"))["digest"]: ("round", str(task["round"])),
         task["tx_hash"]: ("tx", task["tx_hash"]),
         batch["chain_tx"]: ("chain_tx", batch["chain_tx"]),
         to_checksum_address(ue): ("account", ue),

@@ -249,7 +249,7 @@ def test_a_node_that_is_gone_is_said_and_left(own_platform: BoardPlatform, page:
     own_platform.stop_node(left)
     try:
         banner = page.locator("#banner")
-        gone = rf"node {left} has been gone since \d\d:\d\d:\d\d\.\d{{3}}: reading from node \d"
+        gone = rf"node {left} has not answered this page since \d\d:\d\d:\d\d\.\d{{3}}: reading from node \d"
         expect(banner).to_contain_text(re.compile(gone))
         expect(page.locator("#link-state")).to_have_text(re.compile(f"node [^{left}]"))
         expect(page.locator(f'.server[data-id="{left}"]')).to_have_attribute("data-state", "gone")

@@ -63,6 +63,41 @@ def backups(platform: BoardPlatform) -> list[int]:
     return [node for node in (1, 2, 3) if node != primary]
 
 
+def test_a_stopped_primary_shows_as_a_view_change_and_the_next_task_shows_its_evidence(
+    own_platform: BoardPlatform, payer: Wallet, page: Page, watched: Any, shot: Callable[[str], Path]
+) -> None:
+    watched.expect("status of 502")
+    primary = own_platform.json("/v1/status")["primary"]
+    others = [node for node in range(4) if node != primary]
+    page.goto(own_platform.url + "/#/faults")
+    do(page, primary, "kill", says="the 3 others are enough")
+    expect(card(page, primary).locator(".fault-state")).to_contain_text("killed")
+    with own_platform.client(payer, nodes=[own_platform.urls[node] for node in others]) as ue:
+        task = ue.finish(ue.submit(spin(source=others[0], patience_ms=300_000)).task)
+
+    page.goto(own_platform.url + "/#/ledger")
+    entered = page.locator('.views tr[data-step="ENTERED"]').filter(has=page.locator(f'a[href="#/server/{others[0]}"]'))
+    entered.first.locator('a[href^="#/block/"]').click()
+    expect(page.locator(".phases figcaption")).to_contain_text("A view change came first")
+    expect(page.locator(".phases figcaption")).to_contain_text("This is the record of node")
+    expect(page.locator(".phase-node")).to_have_count(4)
+    for phase in ("VIEW_CHANGE", "NEW_VIEW", "PREPARE", "COMMIT"):
+        expect(page.locator(f'.phase[data-phase="{phase}"]').first).to_be_visible()
+    expect(page.locator(f'.phase[data-phase="VIEW_CHANGE"][data-node="{primary}"]')).to_have_count(0)
+    shot("phases")
+
+    page.goto(f"{own_platform.url}/#/search?q={task.offer.input_digest}")
+    envelope = page.locator("#task-envelope")
+    expect(envelope).to_contain_text(f"server {task.offer.source}, whose public key today is RSA-3072")
+    expect(envelope).to_contain_text(f"{task.offer.input_octets} bytes")
+    shot("envelope")
+    page.locator('#task-summary a[href^="#/chain_tx/"]').click()
+    expect(page.locator(".contract-events")).to_contain_text(f"batchId: {task.batch}")
+    expect(page.locator("#view")).to_contain_text("Functionsettle")
+    expect(page.locator("#view")).to_contain_text("gas is free on this chain. At 1 gwei")
+    shot("ethereum")
+
+
 def test_a_killed_node_and_a_paying_users_task(
     own_platform: BoardPlatform, payer: Wallet, page: Page, watched: Any, shot: Callable[[str], Path]
 ) -> None:

@@ -124,7 +124,19 @@ class Stack:
     ) -> subprocess.CompletedProcess[bytes]:
         """As `compose`, with status and standard error."""
         command = ("docker", "compose", "--project-name", self.project, "--file", str(ROOT / "docker-compose.yml"))
+        if arguments[0] == "up":
+            arguments = ("up", "--no-build", *arguments[1:])  # `build` has made the images
         return run(*command, *arguments, data=data, check=check, env=self.env)
+
+    def typed(self, line: str, **variables: str) -> str:
+        """Run a line of the manual as it stands there, and return all that it printed."""
+        project = {"COMPOSE_PROJECT_NAME": self.project, "COMPOSE_FILE": str(ROOT / "docker-compose.yml")}
+        done = run("sh", "-ec", line, data=b"", env=self.env | project | variables)
+        return (done.stdout + done.stderr).decode()
+
+    def logs(self, *options: str) -> bytes:
+        """Of all containers, also those that stay out of the terminal."""
+        return self.compose("logs", "--no-color", *options, *self.containers(), check=False)
 
     def build(self, services=("genesis", "allocator", "fleet", "science")) -> None:
         """One image after the other: an engine without BuildKit would make the shared layers twice at a time."""
@@ -149,7 +161,7 @@ class Stack:
         path = ROOT / "run" / f"{self.project}.log"
         path.parent.mkdir(exist_ok=True)
         states = json.dumps({name: found["State"] for name, found in self.containers().items()}, indent=1).encode()
-        path.write_bytes(states + b"\n" + self.compose("logs", "--no-color", "--timestamps", check=False))
+        path.write_bytes(states + b"\n" + self.logs("--timestamps"))
         return path
 
     # ---- containers

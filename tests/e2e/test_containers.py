@@ -248,6 +248,11 @@ async def test_the_fleet_ends_its_tasks(stack: Stack) -> None:
     words = stack.compose("logs", "--no-color", "fleet").decode()
     assert stack.containers()["fleet"]["State"]["ExitCode"] == 0, words
     assert re.search(r"(\d+) of \1 tasks settled or refunded", words), words
+    for port in (stack.board_port, stack.gateway_port, stack.allocator_port, stack.ports[0], stack.chain_port):
+        assert f"http://127.0.0.1:{port}" in words
+    assert re.search(r"1\. Sealed .* RSA .*\n.*2\. Ordered .* PBFT(.*\n){5}.*7\. Paid +the contract", words), words
+    assert "staged" in words
+    assert (await eventually(lambda: httpx2.get(f"{stack.urls[1]}/v1/batches/1", timeout=60).json()["gas_fee"])) == "0"
 
 
 async def test_the_papers_own_algorithms_decide_and_the_city_lives_on(stack: Stack) -> None:
@@ -282,10 +287,13 @@ async def test_the_papers_own_algorithms_decide_and_the_city_lives_on(stack: Sta
         assert again.json()["value"] == pytest.approx(slot["value"])
         parts = (await http.get(f"{stack.urls[3]}/v1/positions")).json()["parts"]
         assert {part["paper"] for part in parts} == {"tcr", "dpe", "privacy"}, "as the page says it"
-        placed = [p["task"] for r in await items(f"{allocator}/papers/mta/decisions") for p in r["placements"]]
+        placed = [
+            p["task"] for r in await items(f"{allocator}/papers/mta/decisions?limit=200") for p in r["placements"]
+        ]
         credits = [(await http.get(f"{allocator}/tasks/{task}/why")).json()["decided_by"] for task in placed]
         authors = {(c["server"]["paper"], c["share"]["paper"]) for c in credits if c["server"]}
-        assert authors & {("mta", "tcr"), ("mta", "dpe")}
+        assert ("mta", None) in authors, "some phones compete in rounds"
+        assert authors & {("tcr", "tcr"), ("dpe", "dpe")}, "and some keep to their plans"
 
     script = re.search(r"## All five at once.*?```sh(.*?)```", (ROOT / "docs/papers.md").read_text(), re.DOTALL)[1]
     said = await asyncio.to_thread(run, "sh", "-ec", script.replace("8100", str(stack.ports[0])))
@@ -365,7 +373,7 @@ async def test_what_a_task_is_about_is_found_nowhere(stack: Stack) -> None:
         assert volumes_tell(volumes, marker) == []
     finally:
         control_volume.remove()
-    assert not told(stack.compose("logs", "--no-color"), marker)
+    assert not told(stack.logs(), marker)
 
     # Redis keeps nothing on disk; what is in its streams now is all there is.
     every_entry = """

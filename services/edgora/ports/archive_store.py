@@ -46,8 +46,17 @@ class ArchiveStore(Protocol):
         """
         ...
 
-    def save(self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes) -> None:
-        """Insert or replace records and store `summary`, in one atomic write. The previous summary is dropped."""
+    def keys_naming(self, kind: RecordKind, part: bytes, newest: int, limit: int) -> Sequence[bytes]:
+        """Return the keys of up to `limit` records that contain these bytes. Only so many of the `newest` are read."""
+        ...
+
+    def save(
+        self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes, *, renumbers: bool = False
+    ) -> None:
+        """Insert or replace records and store `summary`, in one atomic write. The previous summary is dropped.
+
+        With `renumbers`, a record may have the number that another had.
+        """
         ...
 
     def delete_below(self, kind: RecordKind, below: int) -> None:

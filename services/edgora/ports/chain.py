@@ -28,6 +28,7 @@ from edgora.wire.ledger.blocks import ReceiptProof
 from edgora.wire.ledger.members import Handover
 from edgora.wire.ledger.pbft import SignedVote
 from edgora.wire.market.transactions import ChainFact
+from edgora.wire.rest.explorer import ContractCall
 
 __all__ = [
     "DEVELOPMENT_CHAIN_ID",
@@ -239,6 +240,10 @@ class Chain(Protocol):
 
     async def mined_at(self, block_hash: bytes, tx_index: int) -> Mined | None:
         """The transaction at the position of a fact; None if the provider does not have it."""
+        ...
+
+    async def call_of(self, mined: Mined) -> ContractCall | None:
+        """The sender, function, arguments and events of a transaction; None if the provider does not have it."""
         ...
 
     async def storage_root(self, block: ChainBlock) -> bytes | None:

@@ -5,11 +5,12 @@ consensus process orders, executes and stores blocks. The API process reads the 
 own copy of the state up to date.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Protocol
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from typing import Literal, Protocol
 
 import msgspec
 
+from edgora.ports.store import PastBlock
 from edgora.wire.ledger.blocks import SignedTx
 
 __all__ = [
@@ -19,6 +20,7 @@ __all__ = [
     "ConsensusStatus",
     "EvidenceView",
     "PeerHandler",
+    "PhaseMark",
     "ViewStep",
     "VoterView",
 ]
@@ -68,6 +70,20 @@ class ViewStep(msgspec.Struct, frozen=True):
     """The reason for leaving; empty if `entered` is true."""
     asked: tuple[int, ...]
     """The validators whose VIEW_CHANGE messages established the view; empty unless `entered` is true."""
+    height: int | None = None
+    """The block that the replica was waiting for."""
+
+
+class PhaseMark(msgspec.Struct, frozen=True, array_like=True):
+    """The moment at which this replica sent or got one message of PBFT, or executed a block."""
+
+    phase: Literal["VIEW_CHANGE", "NEW_VIEW", "PRE_PREPARE", "PREPARE", "COMMIT", "EXECUTE"]
+    server: int | None
+    """The sender, or None for this replica."""
+    view: int | None
+    at_ms: int
+    height: int
+    block_hash: bytes | None = None
 
 
 class CheckpointView(msgspec.Struct, frozen=True):
@@ -153,6 +169,14 @@ class Consensus(Protocol):
         ...
 
     async def status(self) -> ConsensusStatus: ...
+
+    async def phases(self, first: int, last: int) -> Sequence[PhaseMark]:
+        """Return what the replica has recorded of these heights. It remembers only recent ones."""
+        ...
+
+    async def store_history(self, blocks: Sequence[PastBlock]) -> None:
+        """Add blocks to the store that a snapshot has let the replica skip. The caller must have checked them."""
+        ...
 
     def heights(self) -> AsyncIterator[int]:
         """Yield the current height, then each height once it is executed and stored.

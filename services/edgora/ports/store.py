@@ -19,6 +19,7 @@ __all__ = [
     "BlockReader",
     "BlockStore",
     "Changes",
+    "PastBlock",
     "StoredBlock",
     "StoredEvent",
     "Unrepairable",
@@ -54,6 +55,13 @@ class StoredBlock(NamedTuple):
     receipts: tuple[Receipt, ...]
     state_root: bytes
     """The state root after this block. The header holds the root after an earlier block, its `exec_height`."""
+
+
+class PastBlock(NamedTuple):
+    """All that a store keeps of a block for good."""
+
+    stored: StoredBlock
+    events: tuple[bytes, ...]
 
 
 class StoredEvent(NamedTuple):
@@ -103,6 +111,10 @@ class BlockReader(Protocol):
         """Return the block height and the index in that block of an executed transaction; None if it is unknown."""
         ...
 
+    def height_naming(self, digest: bytes, newest: int) -> int | None:
+        """Return the block that has this hash or root, if it is among so many of the newest."""
+        ...
+
     def events(self, after: int, limit: int) -> Sequence[StoredEvent]: ...
 
     def changes(self, height: int) -> Changes | None:
@@ -116,7 +128,7 @@ class BlockReader(Protocol):
 
 class BlockStore(BlockReader, Protocol):
     def append(self, stored: StoredBlock, events: Sequence[bytes], writes: Writes | None = None) -> None:
-        """Store the next block, unless its height is already stored. Without `writes`, readers must execute it."""
+        """Store a block, unless its height is already stored. Without `writes`, readers must execute it."""
         ...
 
     def sync_to_disk(self) -> None:

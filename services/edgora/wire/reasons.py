@@ -266,8 +266,9 @@ def _fill(template: str, reason: Reason) -> str:
     """Format a template. Its field {rest} lists all numbers but the first."""
     numbers: list[int | str] = [*map(_Number, reason.numbers)]
     if reason.code in _WORTH_CODES and (wei := reason.numbers[template.count("{") :]):
-        template = template.replace(":,}", "}")
-        numbers[-2 * len(wei) :] = (f"{Decimal(value) / _GWEI:f}" for value in wei)
+        is_tiny = max(wei) < _GWEI // 1_000  # clients and the board show such amounts in wei
+        template = template.replace(":,}", "}").replace(" gwei", " wei" if is_tiny else " gwei")
+        numbers[-2 * len(wei) :] = (f"{value:,}" if is_tiny else f"{Decimal(value) / _GWEI:f}" for value in wei)
     try:
         return template.format(*numbers, rest=", ".join(map(str, reason.numbers[1:])))
     except IndexError:

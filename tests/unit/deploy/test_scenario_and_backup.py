@@ -104,7 +104,7 @@ def test_a_folder_keeps_its_scenario_though_a_later_release_ships_other_values(l
 def test_a_folder_of_another_scenario_is_refused(laid_out) -> None:
     folder, _, endpoints, _ = laid_out
     with pytest.raises(Refused, match="another scenario"):
-        ensure_setup(load(None, ["seed=8"]), endpoints, folder, 0)
+        ensure_setup(load(None, ["name=other"]), endpoints, folder, 0)
 
 
 def test_nodes_at_other_urls_are_refused_with_those_that_the_folder_has(laid_out) -> None:

@@ -29,6 +29,7 @@ A work round, the servers' race by proof of work (market.md 11), is one slot tha
 import numpy as np
 
 from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Params, Slots, grant
+from edgora.allocator.baas.padded_rounds import PaddedPolicy
 from edgora.allocator.baas.policies import SOLVERS, WEIGHTS, FlatPolicy, Policy, Solver, TablePolicy
 from edgora.allocator.baas.problem import UserPolicy
 from edgora.allocator.baas.small_rounds import SmallPolicy
@@ -71,7 +72,7 @@ class BaasRounds:
     def search(self, solver: Solver, instance: object, search: Search) -> Found:
         """Grant hash power in a work round. Otherwise play slots until one assigns nothing or time runs out."""
         policy = solver.policy(search.seed)
-        policy = SmallPolicy.of(policy) or policy
+        policy = SmallPolicy.of(policy) or PaddedPolicy.of(policy) or policy
         if isinstance(instance, GrantsInstance):
             return Found(powers(instance, policy))
         return _build_plan(instance, policy, search)

@@ -97,7 +97,8 @@ def fleet(
 
     async def tell_story(record: TaskRecord) -> None:
         async with AsyncClient(list(urls.values()), genesis_id=genesis_id, inside=inside) as client:
-            progress.out("\n".join(await story_of(client, record)), highlight=False)
+            for line in await story_of(client, record):
+                progress.out(line, highlight=False)
 
     own_policies.add_folder_to_path()
     follow_scenario(scenario, own_policies.FOLDER)
@@ -114,8 +115,8 @@ def fleet(
         if planned.accounts.prices.deciders:
             progress.out("servers.N.pricing has no effect: running nodes keep their own asks", highlight=False)
         positions = await await_servers()
-        if tour:
-            progress.out(tour, highlight=False)
+        for line in tour.splitlines():
+            progress.out(line, highlight=False)
         if scenario is not None and (scenario / PENDING_EDITS).is_file():  # a detached start has shown them to nobody
             for line in (scenario / PENDING_EDITS).read_text("utf-8").splitlines():
                 progress.out(line, highlight=False)

@@ -227,15 +227,18 @@ class Jobs:
         return None
 
     async def _through_outages(self, job: GatewayJob, work: Callable[[], Awaitable[None]]) -> None:
-        """Repeat work that finds no node or quorum before it has paid. The SDK's calls wait by themselves, but its queries fail."""
+        """Repeat work that finds no node before it has paid. The SDK's calls wait by themselves, but its queries fail.
+
+        Work that finds no quorum is repeated in any case: the journal gives it the tasks that it has signed.
+        """
         clock = asyncio.get_running_loop().time
         until_s, earlier_tasks = clock() + _MAX_OFFLINE_S, set(job.bill.costs)
         while True:
             try:
                 return await work()
             except (NoAnswer, NoQuorum) as error:
-                may_have_paid = job.bill.costs.keys() - earlier_tasks or job.output.in_channel.has_begun
-                if may_have_paid or not self._is_connected or clock() >= until_s:
+                has_signed = isinstance(error, NoAnswer) and job.bill.costs.keys() - earlier_tasks
+                if has_signed or job.output.in_channel.has_begun or not self._is_connected or clock() >= until_s:
                     raise
                 silence = "no node answers; it goes on by itself once one does"
                 job.tell("waiting", error.detail if isinstance(error, NoQuorum) else silence)

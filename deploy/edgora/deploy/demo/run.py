@@ -185,7 +185,8 @@ async def run_scenario(
             await asyncio.gather(calling, return_exceptions=True)
         if with_call and (paid := next((record for record in run.records if record.state == "SETTLED"), None)):
             async with AsyncClient(list(cluster.urls.values()), wallets[0]) as reader:
-                progress.out("\n".join(["", *await story_of(reader, paid), ""]), highlight=False)
+                for line in ("", *await story_of(reader, paid), ""):
+                    progress.out(line, highlight=False)
         report = await report_run(
             cluster.setup.genesis,
             name=scenario.name,

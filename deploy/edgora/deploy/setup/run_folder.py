@@ -223,7 +223,7 @@ def check_identity(folder: Path, stored: Scenario, wanted: Scenario, fix: str) -
 
 def _flatten(table: object, prefix: str = "") -> dict[str, object]:
     """Flatten nested tables and lists into a dict with dotted keys."""
-    if not isinstance(table, dict | list):
+    if not isinstance(table, dict | list | tuple):
         return {prefix: table}
     parts = table.items() if isinstance(table, dict) else enumerate(table)
     return {name: value for key, part in parts for name, value in _flatten(part, f"{prefix}.{key}".lstrip(".")).items()}

@@ -73,6 +73,9 @@ class FakeChain:
         self._up()
         return self._mined.get((block_hash, tx_index))
 
+    async def call_of(self, mined: Mined) -> None:
+        """No calldata exists here."""
+
     async def chain_id(self) -> int:
         self._up()
         return self.genesis.chain_id

@@ -23,10 +23,11 @@ from edgora.ports.consensus import (
     ConsensusStatus,
     EvidenceView,
     PeerHandler,
+    PhaseMark,
     ViewStep,
     VoterView,
 )
-from edgora.ports.store import Changes, StoredBlock, StoredEvent
+from edgora.ports.store import Changes, PastBlock, StoredBlock, StoredEvent
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import merkle_root
@@ -68,6 +69,10 @@ class MemoryStore:
 
     def place_of(self, tx_hash: bytes) -> tuple[int, int] | None:
         return self.places.get(tx_hash)
+
+    def height_naming(self, digest: bytes, newest: int) -> int | None:
+        headers = self.headers(max(1, self.height() - newest + 1), self.height())
+        return next((header.height for header in headers if digest in header.hash + header.packed()), None)
 
     def events(self, after: int, limit: int) -> Sequence[StoredEvent]:
         return [event for event in self.stored_events if event.id > after][:limit]
@@ -289,6 +294,13 @@ class FakeConsensus:
             self.evidence,
             linked=tuple(filter(ledger.reaches, ledger.handlers)),
         )
+
+    async def phases(self, first: int, last: int) -> Sequence[PhaseMark]:  # noqa: ARG002
+        """Nobody votes here."""
+        return ()
+
+    async def store_history(self, blocks: Sequence[PastBlock]) -> None:
+        """All nodes share one store, so none lacks what another has."""
 
     async def heights(self) -> AsyncIterator[int]:
         seen = -1

@@ -51,6 +51,7 @@ class Interface:
         self._errors = {selector(entry): entry for entry in abi if entry["type"] == "error"}
         functions = [entry for entry in abi if entry["type"] == "function"]
         names = [entry["name"] for entry in functions]
+        self._by_selector = {selector(entry): entry for entry in functions if "inputs" in entry}
         self._functions = {
             entry["name"]: (selector(entry), _types(entry["inputs"]))
             for entry in functions
@@ -66,6 +67,23 @@ class Interface:
             return selector + self._codec.encode(types, arguments)
         # This also takes hex text and overloads, and explains a mismatch. But it checks the whole ABI each time.
         return bytes.fromhex(self._contract.encode_abi(name, arguments)[2:])
+
+    def read_call(self, data: bytes) -> tuple[str, dict[str, Any]] | None:
+        """Return the function that calldata names, and its arguments by name; None if the ABI has no such call."""
+        from edgora.adapters.chain.libraries import DecodingError
+
+        with suppress(KeyError, DecodingError):
+            entry = self._by_selector[data[:_SELECTOR_BYTES]]
+            values = self._codec.decode(_types(entry["inputs"]), data[_SELECTOR_BYTES:], strict=False)
+            return entry["name"], _by_name(entry["inputs"], values)
+        return None
+
+    def named_event(self, log: Log) -> tuple[str, dict[str, Any]] | None:
+        """Like `event`, with the arguments by name."""
+        if (found := self.event(log)) is None:
+            return None
+        inputs = self._events[log.topics[0]].abi["inputs"]
+        return found[0], _by_name(inputs, found[1])
 
     def result(self, name: str, data: bytes) -> tuple[Any, ...]:
         """Decode the return values of the function `name`. Addresses become 20 bytes. Raises Unavailable."""
@@ -98,6 +116,15 @@ class Interface:
         values = event.process_log(entry)["args"]
         inputs = event.abi["inputs"]
         return event.event_name, tuple(_address_to_bytes(one["type"], values[one["name"]]) for one in inputs)
+
+
+def _by_name(parameters: Iterable[Any], values: Iterable[Any], prefix: str = "") -> dict[str, Any]:
+    """Name decoded values. A struct's members get dotted names."""
+    named: dict[str, Any] = {}
+    for parameter, value in zip(parameters, values, strict=True):
+        name = prefix + parameter["name"]
+        named |= _by_name(parameter["components"], value, f"{name}.") if parameter["type"] == "tuple" else {name: value}
+    return named
 
 
 def _types(parameters: Iterable[Any]) -> list[str]:

@@ -18,6 +18,7 @@ from eth_tester.backends.pyevm.main import PyEVMBackend
 from eth_utils.exceptions import ValidationError as EvmRefused
 
 from edgora.adapters.chain.contract_abi import Log, interface
+from edgora.adapters.chain.contract_calls import describe_call
 from edgora.adapters.chain.contract_chain import ContractChain
 from edgora.adapters.chain.eth_keys_backend import use_libsecp256k1
 from edgora.adapters.chain.json_rpc import NonceTaken
@@ -26,6 +27,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import ChainBlock, Mined
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused, RuleRefused
+from edgora.wire.rest.explorer import ContractCall
 from edgora.wire.units import ZERO_ADDRESS
 
 __all__ = ["EvmChain"]
@@ -104,6 +106,15 @@ class EvmChain(ContractChain):
 
     async def mined_at(self, block_hash: bytes, tx_index: int) -> Mined | None:
         return await self._in_evm_thread(self._mined_at, block_hash, tx_index)
+
+    async def call_of(self, mined: Mined) -> ContractCall | None:
+        def read() -> ContractCall:
+            tx = self._backend.chain.get_block_by_hash(mined.block_hash).transactions[mined.tx_index]
+            in_block = self._read_logs(mined.block_number, mined.block_number)
+            logs = [log for log in in_block if log.tx_index == mined.tx_index]
+            return describe_call(tx.sender, tx.value, tx.data if tx.to == self.market else b"", logs)
+
+        return await self._in_evm_thread(read)
 
     async def balance(self, address: bytes, block: int | None = None) -> int:
         return int(await self._in_evm_thread(self._backend.get_balance, address, "latest" if block is None else block))
@@ -210,7 +221,17 @@ class EvmChain(ContractChain):
                 outcomes.append(_refusal(computation))
             else:
                 new_contract = computation.msg.storage_address if computation.msg.is_create else None
-                outcomes.append(Mined(keccak(tx.raw), block.number, block.hash, tx_index, gas_used, new_contract))
+                outcomes.append(
+                    Mined(
+                        keccak(tx.raw),
+                        block.number,
+                        block.hash,
+                        tx_index,
+                        gas_used,
+                        new_contract,
+                        block.header.base_fee_per_gas,
+                    )
+                )
         return outcomes
 
     def _mine_if_idle(self) -> ChainBlock:
@@ -245,7 +266,8 @@ class EvmChain(ContractChain):
             return None
         sums = [0, *(receipt.gas_used for receipt in block.get_receipts(chain.chaindb))]
         gas_used = sums[tx_index + 1] - sums[tx_index]
-        return Mined(block.transactions[tx_index].hash, block.number, block_hash, tx_index, gas_used, None)
+        price = block.header.base_fee_per_gas  # nobody tips here
+        return Mined(block.transactions[tx_index].hash, block.number, block_hash, tx_index, gas_used, None, price)
 
     def _dry_run(self, data: bytes, sender: bytes, wei: int, block: int | None) -> bytes:
         chain = self._backend.chain

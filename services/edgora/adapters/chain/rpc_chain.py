@@ -16,6 +16,7 @@ from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.chain import fees, history
 from edgora.adapters.chain.block_logs import logs_in_block, matching_logs
 from edgora.adapters.chain.contract_abi import Log, facts_from_logs, interface
+from edgora.adapters.chain.contract_calls import describe_call
 from edgora.adapters.chain.contract_chain import ContractChain
 from edgora.adapters.chain.gas_search import search_gas
 from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken, Unclassified
@@ -27,6 +28,7 @@ from edgora.wire.chain.development import DEV_CHAINS, GANACHE_CHAIN_ID
 from edgora.wire.chain.settlement import TX_GAS_CAP
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, Unavailable, Unknown
+from edgora.wire.rest.explorer import ContractCall
 from edgora.wire.units import ZERO_ADDRESS
 
 __all__ = ["MAX_GAS_PRICE_GWEI", "RpcChain"]
@@ -201,6 +203,25 @@ class RpcChain(ContractChain):
                 return None
             receipt = await self.rpc("eth_getTransactionReceipt", block["transactions"][tx_index], tries=1)
             return None if receipt is None else _mined(receipt)
+
+        return await self._ask(read, tries=1)
+
+    async def call_of(self, mined: Mined) -> ContractCall | None:
+        def raw(text: str | None) -> bytes:
+            return bytes.fromhex((text or "0x")[2:])
+
+        async def read() -> ContractCall | None:
+            tx = await self.rpc("eth_getTransactionByHash", _hex(mined.tx_hash), tries=1)
+            receipt = await self.rpc("eth_getTransactionReceipt", _hex(mined.tx_hash), tries=1)
+            if tx is None or receipt is None:
+                return None
+            place = mined.block_number, mined.block_hash, mined.tx_index
+            ours = [log for log in receipt["logs"] if raw(log["address"]) == self.market]
+            logs = [
+                Log(*place, _int(log["logIndex"]), tuple(map(raw, log["topics"])), raw(log["data"])) for log in ours
+            ]
+            data = raw(tx["input"]) if raw(tx.get("to")) == self.market else b""
+            return describe_call(raw(tx["from"]), _int(tx["value"]), data, logs)
 
         return await self._ask(read, tries=1)
 

@@ -100,20 +100,29 @@ class ArchiveDb:
         query = f"SELECT number, data FROM {kind} WHERE {' AND '.join(conditions)} ORDER BY number DESC LIMIT ?"
         return [(number, bytes(data)) for number, data in self._execute(query, *values, limit)]
 
-    def save(self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes) -> None:
+    def keys_naming(self, kind: RecordKind, part: bytes, newest: int, limit: int) -> Sequence[bytes]:
+        is_recent = f"number > (SELECT max(number) FROM {kind}) - ?"
+        query = f"SELECT key FROM {kind} WHERE {is_recent} AND instr(data, ?) ORDER BY number DESC LIMIT ?"
+        return [bytes(key) for (key,) in self._execute(query, newest, part, limit)]
+
+    def save(
+        self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes, *, renumbers: bool = False
+    ) -> None:
         try:
-            self._save(records, summary)
+            self._save(records, summary, renumbers)
         except sqlite3.OperationalError as error:
             raise Broken(
                 f"the archive of tasks cannot be written: {error}",
                 fix="free some space on the disk; the node goes on where it was when it starts again",
             ) from error
 
-    def _save(self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes) -> None:
+    def _save(self, records: Iterable[tuple[RecordKind, ArchiveRecord]], summary: bytes, renumbers: bool) -> None:
         with self._guard, self._db:
             self._db.execute("BEGIN")
             changes_before = self._db.total_changes
             for (kind, labels), rows in _group_by_statement(records).items():
+                if renumbers:
+                    self._db.executemany(f"DELETE FROM {kind} WHERE key = ?", [(row[1],) for row in rows])
                 names = ("number", "key", "data", *labels)
                 assignments = ", ".join(f"{name} = excluded.{name}" for name in names)
                 self._db.executemany(  # REPLACE would rewrite every index entry and take twice as long

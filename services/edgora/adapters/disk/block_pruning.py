@@ -19,7 +19,7 @@ from edgora.wire.encoding.codec import decode, decoder
 from edgora.wire.ledger.blocks import Header, Kind, Receipt
 from edgora.wire.market.events import AdvertFiled, Event
 
-__all__ = ["BlockPruning"]
+__all__ = ["BlockPruning", "only_renews_adverts"]
 
 PROOF_BLOCKS = 64
 """The proof of a receipt reads blocks on both sides of its own, but none further away: execution never lags that far."""
@@ -29,7 +29,8 @@ MAX_PRUNED = 512
 _event_decoder = decoder(Event)
 
 
-def _only_renews_adverts(stored: StoredBlock, events: Sequence[bytes]) -> bool:
+def only_renews_adverts(stored: StoredBlock, events: Sequence[bytes]) -> bool:
+    """Whether rule 2 may delete this block."""
     if any(signed.tx.kind != Kind.ADVERT for signed in stored.block.txs):
         return False
     try:
@@ -49,11 +50,14 @@ class BlockPruning:
     def note(self, stored: StoredBlock, events: Sequence[bytes]) -> None:
         """Take note of a block that is being stored."""
         height = stored.block.header.height
-        if not _only_renews_adverts(stored, events):
+        if not only_renews_adverts(stored, events):
             self._last_busy = max(self._last_busy, height)
         outcomes = zip(stored.block.txs, stored.receipts, strict=False)
         if any(signed.tx.kind == Kind.SETTLEMENT and not receipt.code for signed, receipt in outcomes):
-            self._db.execute("INSERT OR REPLACE INTO meta VALUES ('settlement', ?)", (height,))
+            self._db.execute(  # a block that was skipped comes after newer ones
+                "INSERT INTO meta VALUES ('settlement', ?) ON CONFLICT (key) DO UPDATE SET value = max(value, excluded.value)",
+                (height,),
+            )
 
     def prune(self) -> None:
         """Apply the rules. Call this after a snapshot was stored."""

@@ -164,6 +164,16 @@ class SqliteReader:
         )
         return height_and_index
 
+    def height_naming(self, digest: bytes, newest: int) -> int | None:
+        # The lowest, because later headers repeat a block's hash and state root.
+        row = self._fetch_one(
+            "SELECT height FROM blocks WHERE height > ? AND (? IN (hash, state_root) OR instr(header, ?)) ORDER BY height LIMIT 1",
+            self.height() - newest,
+            digest,
+            digest,
+        )
+        return None if row is None else int(row[0])
+
     def events(self, after: int, limit: int) -> Sequence[StoredEvent]:
         rows = self._fetch_all(
             "SELECT id, height, time_ms, data FROM events WHERE id > ? ORDER BY id LIMIT ?", after, limit

@@ -33,7 +33,9 @@ async def connect(host: str, port: int, attempt: int = 0) -> socket.socket:
     try:
         addresses = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as error:
-        raise ConnectionError(f"the name {host} has no address here ({error})") from None
+        raise ConnectionError(
+            f"the name {host} has no address here ({getattr(error, 'strerror', None) or error})"
+        ) from None
     family, kind, protocol, _, address = addresses[attempt % len(addresses)]
     sock = socket.socket(family, kind, protocol)
     try:

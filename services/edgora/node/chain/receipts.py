@@ -7,6 +7,7 @@ client asks for it. Clients only add to a queue, so they cannot make the node as
 import asyncio
 from bisect import bisect_left
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import NamedTuple
 
 from edgora.node.limits.bounded_map import BoundedMap
@@ -22,7 +23,7 @@ from edgora.wire.market.events import BatchClosed, FactApplied
 __all__ = ["Receipts"]
 
 _PAUSE_S = 0.2
-"""The pause after a look-up, which takes two requests."""
+"""The pause after a look-up, which takes four requests."""
 _BUSY_PAUSE_S = 5
 """The same while tasks run, and nobody waits for a receipt. A look-up costs a node as much as a small task does."""
 _FAILURE_PAUSE_S = 10
@@ -142,9 +143,15 @@ class Receipts:
         mined = await self._chain.mined_at(*position)
         if mined is None:
             raise NotFound(f"the provider has no transaction {position[1]} in block 0x{position[0].hex()}")
-        if (record := self._record(subject)) is not None:  # again, because a save may have come between
+        call = None
+        with suppress(EdgoraError):  # the receipt is of use without it
+            call = await self._chain.call_of(mined)
+        record = self._record(subject)  # again, because a save or a repair of the archive may have come between
+        if record is not None and record.chain_position in {None, position}:
             fee = None if mined.gas_price is None else str(mined.gas_used * mined.gas_price)
-            self._archive.add_receipt(record, ChainReceipt(mined.tx_hash, mined.block_number, mined.gas_used, fee))
+            self._archive.add_receipt(
+                record, ChainReceipt(mined.tx_hash, mined.block_number, mined.gas_used, fee), call
+            )
 
 
 def _stored_position(store: BlockReader, record: BatchRecord) -> tuple[bytes, int] | None:

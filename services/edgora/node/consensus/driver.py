@@ -39,10 +39,11 @@ from edgora.ledger.progress.status import ReplicaStatus
 from edgora.node.consensus.driver_threads import SignatureChecks, StoreJob, StoreWriter
 from edgora.node.consensus.follower_time import FollowerTime
 from edgora.node.consensus.inbox import Frame, Inbox
+from edgora.node.consensus.phase_log import PhaseLog
 from edgora.ports.clock import Alarm, Clock
 from edgora.ports.consensus import Admission, CheckpointView, PeerHandler, ViewStep
 from edgora.ports.log import Log
-from edgora.ports.store import BlockStore
+from edgora.ports.store import BlockStore, PastBlock
 from edgora.ports.transport import Registration, Transport
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
@@ -131,6 +132,7 @@ class Driver:
         self.checkpoints: deque[CheckpointView] = deque(maxlen=_KEPT_CHECKPOINTS)
         """The last checkpoints that became stable here."""
         self.stored_height = store.height()
+        self.phases = PhaseLog(self.stored_height)
         self._last_stored_ms: int = clock.now_ms()
         self._inbox = Inbox()
         self._timers: dict[str, Alarm] = {}
@@ -253,6 +255,13 @@ class Driver:
             else:
                 await asyncio.shield(self._height_changed)  # a cancelled reader must not cancel the shared future
 
+    async def store_history(self, blocks: Sequence[PastBlock]) -> None:
+        """Queue skipped blocks for the store, as one job, so that they do not count as a backlog of the replica."""
+        await self._writer.wait_for_space()
+        self._writer.put(
+            [StoreJob(history=[past for past in blocks if past.stored.block.header.height <= self.stored_height])]
+        )
+
     def ms_since_block(self) -> int:
         """Return the time since this node last stored a block."""
         return max(0, self._clock.now_ms() - self._last_stored_ms)
@@ -296,7 +305,8 @@ class Driver:
 
     def _step(self, event: Input, *, more: bool = False) -> None:
         """Step the replica and hold its output for `_release`. `more` tells it that another input follows at once."""
-        effects = self._core.step(self._clock.now_ms(), event, more=more)
+        now_ms = self._clock.now_ms()
+        effects = self._core.step(now_ms, event, more=more)
         first_record = self._appended_end
         if effects.persist:
             self._appended_end = self._log.append(effects.persist, compacted=effects.compacted)
@@ -307,6 +317,7 @@ class Driver:
             self.later_members.add(member.server)
             self._transport.add_peer(member)
         self._record_history(effects)
+        self._record_phases(event, effects, now_ms)
         if effects.send or effects.executed or effects.answers or effects.snapshot or effects.compacted:
             self._held.append(_HeldEffects(effects, first_record))
         for timer in effects.timers:
@@ -321,6 +332,15 @@ class Driver:
             self.alarm = effects.alarm
             _log.critical("voting has stopped for good: %s", effects.alarm)
             self._on_alarm(effects.alarm)
+
+    def _record_phases(self, event: Input, effects: Effects, now_ms: int) -> None:
+        if isinstance(event, Recv):
+            self.phases.note(event.peer, event.message, now_ms)
+        for send in effects.send:
+            if send.dest == ALL:  # what goes to one peer repeats or forwards a message
+                self.phases.note(None, send.message, now_ms)
+        for executed in effects.executed:
+            self.phases.note_executed(executed.block.header.height, now_ms)
 
     def _record_history(self, effects: Effects) -> None:
         """Record view transitions and stable checkpoints for later status queries."""
@@ -338,6 +358,7 @@ class Driver:
                     left=transition.view,
                     why=transition.why,
                     asked=(),
+                    height=self.phases.height + 1,
                 )
             else:
                 step = ViewStep(
@@ -348,6 +369,7 @@ class Driver:
                     left=None,
                     why="",
                     asked=transition.asked,
+                    height=self.phases.height + 1,
                 )
             self.steps.append(step)
         if effects.stable is not None:

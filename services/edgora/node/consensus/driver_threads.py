@@ -12,7 +12,7 @@ from typing import NamedTuple
 from edgora.crypto.sign import recover
 from edgora.ledger.effects import Executed, Send, SnapshotImage, Verified, Verify
 from edgora.ports.log import Log
-from edgora.ports.store import BlockStore, StoredBlock
+from edgora.ports.store import BlockStore, PastBlock, StoredBlock
 from edgora.wire.encoding.codec import encode
 
 __all__ = ["SignatureChecks", "StoreJob", "StoreWriter"]
@@ -100,6 +100,8 @@ class StoreJob(NamedTuple):
     snapshot: SnapshotImage | None = None
     send: Sequence[Send] = ()
     drop_before: int | None = None
+    history: Sequence[PastBlock] = ()
+    """Blocks that the replica has skipped."""
 
 
 class StoreWriter:
@@ -162,6 +164,8 @@ class StoreWriter:
                 block, certificate, receipts, events, root, writes = job.executed
                 stored = StoredBlock(block, certificate, receipts, root)
                 self._store.append(stored, [encode(event) for event in events], writes)
+            for past in job.history:
+                self._store.append(past.stored, past.events)
             if job.snapshot is not None:
                 self._store.save_snapshot(job.snapshot)
             if job.drop_before is not None:

@@ -5,7 +5,8 @@ from functools import partial
 
 from edgora.node.consensus.driver import Driver
 from edgora.node.consensus.relay import Relay
-from edgora.ports.consensus import Admission, ConsensusStatus, EvidenceView, PeerHandler, VoterView
+from edgora.ports.consensus import Admission, ConsensusStatus, EvidenceView, PeerHandler, PhaseMark, VoterView
+from edgora.ports.store import PastBlock
 from edgora.ports.transport import Transport
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import decode, encode
@@ -109,6 +110,12 @@ class LocalConsensus:
             linked=tuple(link.peer for link in all_links if link.connected),
             link_addresses=self._transport.endpoints(),
         )
+
+    async def phases(self, first: int, last: int) -> Sequence[PhaseMark]:
+        return self._driver.phases.between(first, last)
+
+    async def store_history(self, blocks: Sequence[PastBlock]) -> None:
+        await self._driver.store_history(blocks)
 
     def heights(self) -> AsyncIterator[int]:
         return self._driver.heights()

@@ -24,6 +24,7 @@ from edgora.node.data.peers import MAX_SEALED_RESULT, decode_request
 from edgora.node.data.records import InputRecord, ResultRecord, held_log
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.member import Member
+from edgora.node.view.past_blocks import history_for_peer
 from edgora.ports.blobs import StorageArea
 from edgora.ports.consensus import Consensus
 from edgora.wire.consortium.key_document import ServerMetadata
@@ -112,6 +113,8 @@ class PeerAnswers:
                 return await self._hold_result(caller, request)
             case peer.GetResult():
                 return await self._serve_result(caller, request)
+            case peer.GetHistory():
+                return history_for_peer(self._member.follower, request)
             case peer.GetProgress():
                 return self.progress_of(request.offer_id)
             case peer.GetPrepared():

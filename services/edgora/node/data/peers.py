@@ -130,6 +130,9 @@ class Peers:
     async def describe(self, server: int) -> peer.Description:
         return await self._call(server, peer.Describe(), peer.Description)
 
+    async def history(self, server: int, first: int, last: int) -> peer.History:
+        return await self._call(server, peer.GetHistory(first, last), peer.History)
+
     async def reaches_us(self, server: int) -> bool:
         """Ask a validator whether this node answers at its URL."""
         return (await self._call(server, peer.CallBack(), peer.CalledBack)).reached

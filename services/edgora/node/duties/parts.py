@@ -13,6 +13,7 @@ from edgora.node.duties.decisions import DecisionLog
 from edgora.node.duties.duty import Duty
 from edgora.node.duties.endorsing import Endorsing
 from edgora.node.duties.forwards import Forwards
+from edgora.node.duties.history import History
 from edgora.node.duties.mining import MiningDuty
 from edgora.node.duties.old_keys import OldKeyCleanup
 from edgora.node.duties.own_reach import OwnReach
@@ -61,6 +62,7 @@ class MarketParts:
             self.rounds,
             PolicyNotices(member, bus),
             DecisionLog(member, bus),
+            History(member, data.peers),
             AbsenceDuty(member, consensus),
             Reach(member, data.directory, data.peer_api),
             Silences(member, data.peers),

@@ -56,6 +56,7 @@ from edgora.wire.market.transactions import (
     audit_digest,
     refusal_numbers,
 )
+from edgora.wire.rest.explorer import ContractCall
 
 __all__ = [
     "CACHED_RECORDS",
@@ -103,6 +104,8 @@ class _Summary(msgspec.Struct, frozen=True, array_like=True):
     evidence: list[EvidenceRecord]
     totals: Totals | None = None
     """None in the archives of version 0.4 and earlier."""
+    gaps: list[tuple[int, int]] = []
+    before_gaps: bytes | None = None
 
 
 _EMPTY_SUMMARY = _Summary(height=0, last_event=0, tasks_opened=0, earned={}, evidence=[])
@@ -142,16 +145,33 @@ class Archive:
         """Wei by server id, earned from settled tasks, work round rewards and payments for settling batches."""
         self.evidence: deque[EvidenceRecord] = deque(summary.evidence, maxlen=KEPT_EVIDENCE)
         self.totals = summary.totals or Totals(since_height=self.height)
+        self.gaps = list(summary.gaps)
+        """The first and last height of each stretch of blocks that a snapshot has let this node skip."""
+        self.before_gaps = summary.before_gaps
+        """What `gap_repair` needs to fold the history again from before the gaps that can still be filled."""
         self._saved_height = self.height
         self._closed = False
 
-    def save(self) -> None:
+    def save(self, *, renumbers: bool = False) -> None:
         """Save all changes. Call this only between blocks."""
         tables: list[RecordsByKey[Any, Any]] = [self.tasks, self.rounds, self.batches, self.work_rounds]
         tables += [self.audits, self.transfers, self.chain_txs]
         earned = {server: wei.to_bytes(16, "big") for server, wei in self.earned.items()}
-        summary = _Summary(self.height, self.last_event, self.opened, earned, list(self.evidence), self.totals)
-        self._store.save(chain.from_iterable(table.changed() for table in tables), msgspec.msgpack.encode(summary))
+        summary = _Summary(
+            self.height,
+            self.last_event,
+            self.opened,
+            earned,
+            list(self.evidence),
+            self.totals,
+            self.gaps,
+            self.before_gaps,
+        )
+        self._store.save(
+            chain.from_iterable(table.changed() for table in tables),
+            msgspec.msgpack.encode(summary),
+            renumbers=renumbers,
+        )
         for table in tables:
             table.mark_saved()
         self._saved_height = self.height
@@ -196,7 +216,9 @@ class Archive:
             )
         return record
 
-    def add_receipt(self, record: BatchRecord | TransferRecord, receipt: ChainReceipt) -> None:
+    def add_receipt(
+        self, record: BatchRecord | TransferRecord, receipt: ChainReceipt, call: ContractCall | None = None
+    ) -> None:
         """Give a record that was just looked up its Ethereum transaction, by whose hash it can then be found."""
         if record.receipt is not None:
             return
@@ -204,7 +226,7 @@ class Archive:
         tx = self.chain_txs.get(receipt.tx_hash)
         if tx is None:
             self.totals.chain_txs += 1
-            tx = self.chain_txs[receipt.tx_hash] = ChainTxRecord(self.totals.chain_txs, receipt)
+            tx = self.chain_txs[receipt.tx_hash] = ChainTxRecord(self.totals.chain_txs, receipt, call=call)
         if isinstance(record, TransferRecord):
             tx.transfers.append(record.number)
             return
@@ -431,7 +453,7 @@ class Archive:
     def adopt(self, market: Market) -> None:
         """Update the task records from a restored state, because the skipped blocks left no events here.
 
-        The skipped blocks' transactions and rounds stay unknown, and so does each task's `choice`.
+        The skipped blocks' transactions and rounds stay unknown until `gap_repair`, and so does each task's `choice`.
         """
         for task in market.tasks():
             record = self.tasks.get(task.offer_id)

@@ -18,6 +18,7 @@ from edgora.wire.market.events import (
 from edgora.wire.market.instances import AnyInstance
 from edgora.wire.market.transactions import AnyOffer, BatchSettled, Reason, TaskState
 from edgora.wire.market.work import BatchPublisher, GrantsProposed, WorkRoundOpened, WorkWon
+from edgora.wire.rest.explorer import ContractCall
 
 __all__ = [
     "ArchivedEvent",
@@ -178,6 +179,7 @@ class ChainTxRecord:
     receipt: ChainReceipt
     batches: list[int] = field(default_factory=list)
     transfers: list[int] = field(default_factory=list)
+    call: ContractCall | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ Rule 4: a header commits to the execution results of an earlier block, the one a
 
 A follower starts from the newest snapshot. The archive, which keeps the records of tasks, rounds and batches, covers
 the history before the snapshot; events that it lacks are read from the block store. After a state transfer, the
-consensus process never stores the skipped blocks, so the follower restarts from the newest snapshot.
+follower restarts from the newest snapshot, and the duty `history` fetches the skipped blocks later.
 """
 
 import asyncio
@@ -27,6 +27,7 @@ from edgora.market.machine import Market
 from edgora.market.model.records import Server
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.archive import Archive, ArchivedEvent, decode_event
+from edgora.node.view.gap_repair import note_gap
 from edgora.node.view.recent_blocks import RecentBlocks
 from edgora.ports.archive_store import ArchiveStore
 from edgora.ports.consensus import Consensus
@@ -158,6 +159,8 @@ class Follower:
         )  # `market.duties` needs it at once
         self.header_time_ms, self.certified_height = snapshot.header.time_ms, snapshot.header.exec_height
         if self.archive.height < height:
+            if self._has_skipped(height):
+                note_gap(self.archive, height)
             self._archive_stored_events(height)
             self.archive.adopt(self.market)
             self._archive_open_batch()
@@ -168,6 +171,12 @@ class Follower:
         for _, wakeup in chain.from_iterable(self._wakeups.values()):
             wakeup.set()
         _log.info("following from a snapshot", extra={"height": height})
+
+    def _has_skipped(self, height: int) -> bool:
+        """Whether the store lacks a block between the archive's height and this one."""
+        count = height - self.archive.height
+        heights = self.store.newest_heights(height, count)
+        return len(heights) < count or heights[-1] <= self.archive.height
 
     async def run(self, consensus: Consensus) -> None:
         """Apply blocks as they are stored, until cancelled. Raises Broken if the state roots of the halves differ."""

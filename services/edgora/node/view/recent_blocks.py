@@ -60,6 +60,9 @@ class RecentBlocks:
     def place_of(self, tx_hash: bytes) -> tuple[int, int] | None:
         return self._tx_positions.get(tx_hash) or self._store.place_of(tx_hash)
 
+    def height_naming(self, digest: bytes, newest: int) -> int | None:
+        return self._store.height_naming(digest, newest)
+
     def events(self, after: int, limit: int) -> Sequence[StoredEvent]:
         return self._store.events(after, limit)
 

@@ -1,7 +1,7 @@
 """A node's archived records of one kind, such as tasks, with a write-back cache of the most recently used ones."""
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Generic, TypeVar
 
 import msgspec
@@ -87,6 +87,10 @@ class RecordsByKey(Generic[K, V]):
             for number, data in page:
                 yield number, self._decode(data)
             below, _ = page[-1]
+
+    def keys_naming(self, part: bytes, newest: int, limit: int) -> Sequence[bytes]:
+        """Return the stored keys of the saved records that contain these bytes, as `ArchiveStore.keys_naming` does."""
+        return self._store.keys_naming(self._kind, part, newest, limit)
 
     def changed(self) -> Iterator[tuple[RecordKind, ArchiveRecord]]:
         """Yield the records that need saving."""

@@ -65,6 +65,7 @@ ledger.py: transactions, blocks, proofs, state, status
     GET    /v1/receipt/{hash}/proof       Proof (of the transaction's receipt)
     GET    /v1/blocks                     BlockPage; ?cursor&limit, newest first
     GET    /v1/blocks/{height}            Block
+    GET    /v1/blocks/{height}/phases     BlockPhases
     GET    /v1/headers                    HeaderList; ?from&to (<= 256)
     GET    /v1/epochs/{epoch}             EpochInfo
     GET    /v1/state/{key}                StateValue; ?read=local|certified|linear
@@ -147,6 +148,7 @@ __all__ = [
     "BatchPage",
     "Block",
     "BlockPage",
+    "BlockPhases",
     "BlockSummary",
     "CancelOrder",
     "ChainTx",
@@ -156,6 +158,8 @@ __all__ = [
     "ConsensusParams",
     "Consortium",
     "Contract",
+    "ContractCall",
+    "ContractEvent",
     "Credit",
     "Credits",
     "Decision",
@@ -211,6 +215,7 @@ __all__ = [
     "PaperPage",
     "PaperPart",
     "Permit",
+    "PhaseMark",
     "Placement",
     "Position",
     "PositionList",
@@ -294,13 +299,25 @@ if TYPE_CHECKING:
         PositionList,
         PositionReport,
     )
-    from edgora.wire.rest.explorer import Audit, AuditPage, ChainTx, Match, Matches, Totals, Transfer, TransferPage
+    from edgora.wire.rest.explorer import (
+        Audit,
+        AuditPage,
+        ChainTx,
+        ContractCall,
+        ContractEvent,
+        Match,
+        Matches,
+        Totals,
+        Transfer,
+        TransferPage,
+    )
     from edgora.wire.rest.files import StoredFile
     from edgora.wire.rest.joining import Joining
     from edgora.wire.rest.kernels import Kernel, KernelPage
     from edgora.wire.rest.ledger import (
         Block,
         BlockPage,
+        BlockPhases,
         BlockSummary,
         Checkpoint,
         CheckpointList,
@@ -311,6 +328,7 @@ if TYPE_CHECKING:
         HeaderList,
         Health,
         HeldEvidence,
+        PhaseMark,
         Proof,
         Receipt,
         StateValue,

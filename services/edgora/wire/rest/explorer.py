@@ -5,12 +5,23 @@ from typing import Literal
 
 from edgora.wire.rest.shapes import Hex20, Hex32, Wei
 
-__all__ = ["Audit", "AuditPage", "ChainTx", "Match", "Matches", "Totals", "Transfer", "TransferPage"]
+__all__ = [
+    "Audit",
+    "AuditPage",
+    "ChainTx",
+    "ContractCall",
+    "ContractEvent",
+    "Match",
+    "Matches",
+    "Totals",
+    "Transfer",
+    "TransferPage",
+]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Totals:
-    """How much has passed each step of a task. A node does not count the blocks that it skipped by a snapshot."""
+    """How much has passed each step of a task."""
 
     since_height: int
     """Counting began after this block. It is 0 unless the node's history comes from version 0.4 or earlier."""
@@ -35,6 +46,10 @@ class Totals:
     """The tasks in those batches."""
     latency_ms: int | None
     """The median time from a task's block to its result, over the last 100 results."""
+    missing_blocks: int = 0
+    """The blocks that this node has skipped by a snapshot, and does not count. With any, the figures need not add up."""
+    is_fetching: bool = False
+    """Whether the node is fetching such blocks."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,6 +105,26 @@ class TransferPage:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ContractEvent:
+    name: str
+    arguments: dict[str, str]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ContractCall:
+    """An Ethereum transaction as the contract's ABI reads it. Long values are cut, and their size is named."""
+
+    sender: Hex20
+    wei: Wei
+    function: str | None
+    """Null if it went to another contract, which then called ours."""
+    arguments: dict[str, str]
+    events: list[ContractEvent]
+    """The first 16 of our contract's."""
+    event_count: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ChainTx:
     """An Ethereum transaction that paid batches or made transfers."""
 
@@ -99,3 +134,5 @@ class ChainTx:
     gas_fee: Wei | None
     batches: list[int]
     transfers: list[Transfer]
+    call: ContractCall | None = None
+    """Null if the provider did not tell it, or an earlier release has found the transaction."""

@@ -8,6 +8,7 @@ from edgora.wire.rest.shapes import STRICT, U16, U32, U64, Hex, Hex20, Hex32, He
 __all__ = [
     "Block",
     "BlockPage",
+    "BlockPhases",
     "BlockSummary",
     "Checkpoint",
     "CheckpointList",
@@ -18,6 +19,7 @@ __all__ = [
     "HeaderList",
     "Health",
     "HeldEvidence",
+    "PhaseMark",
     "Proof",
     "Receipt",
     "StateValue",
@@ -262,6 +264,32 @@ class ViewStep:
     asked: list[int]
     """For ENTERED, the validators whose VIEW_CHANGE messages started the view."""
     sentence: str
+    height: int | None = None
+    """The block that the validator was waiting for."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PhaseMark:
+    """When the answering node sent or got a message of PBFT, by its own clock. EXECUTE is when it executed the block."""
+
+    phase: Literal["VIEW_CHANGE", "NEW_VIEW", "PRE_PREPARE", "PREPARE", "COMMIT", "EXECUTE"]
+    server: int
+    """The sender."""
+    view: int | None
+    at_ms: int
+    height: int
+    """The block that the message names. A vote for a later block counts for its ancestors too."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BlockPhases:
+    """One node's record of how a block was agreed on. No quorum certifies it."""
+
+    server: int
+    """Whose record it is."""
+    validators: list[int]
+    marks: list[PhaseMark]
+    """In the order of time. Empty if the block is not recent, or the node took no part in it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,12 +23,14 @@ __all__ = [
     "Documents",
     "GetCalls",
     "GetDocuments",
+    "GetHistory",
     "GetInput",
     "GetInputShared",
     "GetModule",
     "GetPrepared",
     "GetProgress",
     "GetResult",
+    "History",
     "HoldResult",
     "HoldWithLog",
     "InputAnswer",
@@ -147,12 +149,20 @@ class WantHead(msgspec.Struct, frozen=True, array_like=True, tag=19, forbid_unkn
     """A follower has a task that waits for the validators to report the chain's head. Answered by an empty Chunk."""
 
 
+class GetHistory(msgspec.Struct, frozen=True, array_like=True, tag=21, forbid_unknown_fields=True):
+    """Asks for the stored blocks of these heights, with their receipts and events."""
+
+    first: U48
+    last: U48
+
+
 _Push = Attestation | PushInput
 _OfFollower = GetDocuments | CallBack | WantHead
 Request = (
     _Push
     | _OfFollower
     | HoldWithLog
+    | GetHistory
     | (Describe | GetCalls | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress | GetPrepared)
 )
 
@@ -235,6 +245,13 @@ class CalledBack(msgspec.Struct, frozen=True, array_like=True, tag=9, forbid_unk
     reached: bool
 
 
-Answer = (
+class History(msgspec.Struct, frozen=True, array_like=True, tag=10, forbid_unknown_fields=True):
+    last: U48
+    """The height up to which this answers. It is lower than what was asked for if more would be too large."""
+    blocks: tuple[bytes, ...]
+    """Each is an encoded `ports.store.PastBlock`."""
+
+
+Answer = History | (
     Documents | CalledBack | Description | Chunk | InputAnswer | Kept | ResultAnswer | Refusal | Progress | Prepared
 )

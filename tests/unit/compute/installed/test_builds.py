@@ -4,7 +4,7 @@ import hashlib
 import io
 import itertools
 import json
-import re
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -203,12 +203,16 @@ def test_validators_end_on_one_build_if_two_of_them_begin_with_the_same():
         assert len(set(listed)) == 1 or max(installed.count(A), installed.count(B)) < 2, installed
 
 
-def test_the_installer_needs_only_the_packages_that_the_image_copies_for_it(tmp_path):
-    root = Path(__file__).parents[4]
-    (tmp_path / "edgora").mkdir()
-    for name in re.findall(r"^COPY services/edgora/(\S+) /src/", (root / "deploy/images/Dockerfile").read_text(), re.M):
-        (tmp_path / "edgora" / name).symlink_to(root / "services/edgora" / name)
-    paths = {"PYTHONPATH": f"{tmp_path}:{sysconfig.get_path('platlib')}"}  # with -S, Edgora itself is not found there
-    subprocess.run(
-        [sys.executable, "-SPc", "import edgora.compute.runtimes.installed.installer"], env=paths, check=True
-    )
+def test_the_installer_works_from_the_few_modules_that_the_image_copies_for_it(tmp_path):
+    root, installer = Path(__file__).parents[4], "edgora.compute.runtimes.installed.installer"
+
+    def python(source, *arguments):
+        paths = {"PYTHONPATH": f"{source}:{sysconfig.get_path('platlib')}"}  # with -S, Edgora is not found there
+        subprocess.run([sys.executable, "-SP", *arguments], env=paths, check=True)
+
+    python(root / "services", root / "deploy/images/copy_imported.py", tmp_path, installer)
+    guest = "edgora/compute/runtimes/installed/python"
+    shutil.copytree(root / "services" / guest, tmp_path / guest, dirs_exist_ok=True)
+    python(tmp_path, "-c", f"import {installer}")
+    for edited in ("node", "market", "ledger", "wire/rest", "wire/reasons.py", "compute/sandbox.py"):
+        assert not (tmp_path / "edgora" / edited).exists(), "an edit there would build the runtimes again"

@@ -9,14 +9,15 @@ import { h, setChildren, setText, table, tableRow } from "./dom.js";
 export class LiveTable {
   #rows = new Map();
 
-  // `empty` is what is shown when there are no rows.
+  // `empty` is what is shown once `show` is called without rows. Until then the table asserts nothing.
   constructor(caption, headings, { empty = "nothing yet", ...attrs } = {}) {
     this.heads = headings.map((heading) => (typeof heading === "string" ? { text: heading } : heading));
     this.element = table(caption, this.heads, [], attrs);
     this.caption = this.element.querySelector("caption");
     this.body = this.element.querySelector("tbody");
-    this.empty = empty;
+    this.empty = "Asking the node.";
     this.show([]);
+    this.empty = empty;
   }
 
   show(rows) {

@@ -207,7 +207,7 @@ class Platform {
     const best = this.#rankedOthers().find((other) => this.statuses.get(other.index).ok === true);
     if (current.ok === false) {
       if (best) this.#switchTo(best);
-      else this.#setNotice("lost", `node ${node.index} has been gone since ${formatClock(current.gone_ms)}${this.nodes.length > 1 ? ", and no other node answers" : ""}: trying again each second`);
+      else this.#setNotice("lost", `node ${node.index} has not answered this page since ${formatClock(current.gone_ms)}${this.nodes.length > 1 ? ", and no other node answers" : ""}: trying again each second`);
       return;
     }
     const bestStatus = best && this.statuses.get(best.index).status;
@@ -233,7 +233,7 @@ class Platform {
     this.#previousNode = previous;
     this.node = node;
     const goneMs = this.statuses.get(previous.index).gone_ms ?? Date.now();
-    this.#setNotice("switched", sentence ?? `node ${previous.index} has been gone since ${formatClock(goneMs)}: reading from node ${node.index}`);
+    this.#setNotice("switched", sentence ?? `node ${previous.index} has not answered this page since ${formatClock(goneMs)}: reading from node ${node.index}`);
     this.#stream?.abort();
   }
 
@@ -263,7 +263,7 @@ class Platform {
     const entry = this.statuses.get(node.index);
     if (this.notice.kind === "connecting") this.#setNotice("connected", `connected to node ${node.index}`);
     else if (this.notice.kind === "lost") {
-      this.#setNotice("back", `node ${node.index} is back${entry.gone_ms ? ` (gone since ${formatClock(entry.gone_ms)})` : ""}: reading from it`);
+      this.#setNotice("back", `node ${node.index} is back${entry.gone_ms ? ` (it had not answered this page since ${formatClock(entry.gone_ms)})` : ""}: reading from it`);
     }
   }
 

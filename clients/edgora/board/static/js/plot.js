@@ -6,7 +6,7 @@
 //
 // With `time`, x values are times in ms. With `zero: false`, the y axis need not include 0. With `whole`, the y axis
 // has only integer ticks. With `step`, a value holds until the next one. A series may set `style`, an index that fixes
-// its look when other series come and go. `empty` is the text for a plot without data.
+// its look when other series come and go. `empty` is the text for a plot that an update has left without data.
 //
 // The drawing is an ARIA slider over the x values. Hovering does not move the keyboard's position.
 // A plot draws Numbers. Exact values (wei) belong in `csv`, which feeds both the table and the file:
@@ -38,7 +38,7 @@ class Plot {
   keyboardIndex = null; // index selected by keyboard, while the plot has the focus
 
   constructor(spec) {
-    this.spec = { empty: "nothing yet", ...spec };
+    this.spec = { ...spec, empty: "Asking the node." };
     plotCount += 1;
     const id = `plot${plotCount}`;
     // On a resize, the readout may shrink again (see `select`).
@@ -59,11 +59,12 @@ class Plot {
       h("figcaption", { id: `${id}-title` }, this.title, " ", h("small", { class: "muted" }, `${spec.yLabel} ${spec.bars ? "by" : "over"} ${spec.xLabel}`)),
       this.slider, this.readout, this.legend, h("div", { class: "plot-data" }, this.csvLink, this.details));
     this.update({});
+    this.onceLoaded = { empty: spec.empty ?? "nothing yet" };
   }
 
   // Merge `changes` into the spec and redraw.
   update(changes) {
-    const spec = Object.assign(this.spec, changes);
+    const spec = Object.assign(this.spec, this.onceLoaded, changes);
     this.columns = spec.bars ? [spec.names, ...spec.series.map(({ values }) => values)] : lineColumns(spec);
     this.lastIndex = this.columns[0].length - 1;
     setText(this.title, spec.title);
@@ -140,7 +141,7 @@ class Plot {
   valueText(xIndex) {
     const { bars, time, xLabel, unit, series } = this.spec;
     const [x, ...ys] = this.columns.map((column) => column[xIndex]);
-    const values = series.flatMap(({ name }, index) => (Number.isFinite(ys[index]) ? [`${name} ${formatNumber(ys[index])}${unit ? ` ${unit}` : ""}`] : []));
+    const values = series.flatMap(({ name }, index) => (Number.isFinite(ys[index]) ? [`${name}${/\d$/.test(name) ? " has" : ""} ${formatNumber(ys[index])}${unit ? ` ${unit}` : ""}`] : []));
     return `${bars ? x : time ? formatPlotTime(x) : `${xLabel} ${formatNumber(x)}`}: ${values.join(", ") || "no value"}`;
   }
 }

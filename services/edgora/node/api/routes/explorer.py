@@ -32,6 +32,8 @@ def router(member: Member, queries: Queries, receipts: Receipts) -> APIRouter:
         return resources.build(
             rest.Totals,
             totals,
+            missing_blocks=sum(last - first + 1 for first, last in archive.gaps),
+            is_fetching=archive.before_gaps is not None,
             height=follower.height,
             certified=totals.results_up_to(follower.certified_height),
             latency_ms=median_low(totals.latencies_ms) if totals.latencies_ms else None,
@@ -80,6 +82,7 @@ def router(member: Member, queries: Queries, receipts: Receipts) -> APIRouter:
             block=record.receipt.block,
             gas_used=record.receipt.gas_used,
             gas_fee=record.receipt.fee,
+            call=record.call,
             batches=record.batches,
             transfers=[_transfer(found) for found in map(archive.transfers.peek, record.transfers) if found],
         )

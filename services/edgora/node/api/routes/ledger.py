@@ -15,10 +15,12 @@ from edgora.node.data.peers import Peers
 from edgora.node.serving.linear_reads import LinearReads
 from edgora.node.view import resources
 from edgora.node.view.follower import Follower
+from edgora.node.view.phases import block_phases
 from edgora.node.view.proofs import Proofs
 from edgora.node.view.queries import page
 from edgora.ports.clock import Clock
 from edgora.ports.consensus import Consensus, EvidenceView, ViewStep
+from edgora.ports.store import StoredBlock
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode
@@ -102,9 +104,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
                 items.append(summary)
         return rest.BlockPage(items=items, cursor=next_cursor)
 
-    @routes.get("/blocks/{height}", responses=errors(404))
-    async def get_block(height: Height) -> rest.Block:
-        """A block with its transactions and receipts."""
+    def stored_block(height: int) -> StoredBlock:
         stored = store.block(height) if 0 < height <= follower.height else None
         if stored is None:
             raise NotFound(
@@ -112,7 +112,17 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
                 field="height",
                 fix="wait for newer blocks; for older ones, ask a node that keeps more history (docs/observing.md)",
             )
-        return resources.block(stored, certified=store.certificate_from(height) is not None)
+        return stored
+
+    @routes.get("/blocks/{height}", responses=errors(404))
+    async def get_block(height: Height) -> rest.Block:
+        """A block with its transactions and receipts."""
+        return resources.block(stored_block(height), certified=store.certificate_from(height) is not None)
+
+    @routes.get("/blocks/{height}/phases", dependencies=known_query(), responses=errors(404, 503))
+    async def get_phases(height: Height) -> rest.BlockPhases:
+        """When this node sent or got each message of PBFT for one of its newest 1,024 blocks."""
+        return await block_phases(stored_block(height).block.header, follower, consensus, genesis.consensus.window)
 
     @routes.get("/headers", dependencies=known_query(*PAGING))
     async def list_headers(

@@ -44,12 +44,14 @@ def router(log: DecisionLog, *, development: bool) -> APIRouter:
         limit: Limit = DEFAULT_LIMIT,
         kind: Literal["round", "plan", "grants", "slot"] | None = None,
         instance: Annotated[bool, Query(description="whether the first item has its instance")] = False,
+        contested: Annotated[bool, Query(description="only rounds in which tasks competed for a server")] = False,
     ) -> rest.DecisionPage:
         """A paper's recent decisions, newest first, each with its measure beside that of the paper's baseline."""
         if paper not in log.papers():
             names = ", ".join(known.name for known in papers_at_work()) or "none so far"
             raise NotFound(f"no decision of {paper} is known here", field="path.paper", fix=f"papers at work: {names}")
-        items, next_cursor = page((e for e in log.in_effect(paper) if kind in {None, e[1].kind}), cursor, limit)
+        of_kind = (entry for entry in log.in_effect(paper) if kind in {None, entry[1].kind})
+        items, next_cursor = page((entry for entry in of_kind if entry[1].is_contested or not contested), cursor, limit)
         items = [item if instance and item is items[0] else replace(item, instance=None) for item in items]
         return rest.DecisionPage(items=items, cursor=next_cursor)
 

@@ -13,8 +13,9 @@ from typing import TypeVar
 
 from edgora.adapters.background import BackgroundTasks
 from edgora.node.consensus.link.connection import Connection, socket_address
-from edgora.node.consensus.link.frames import AskStatus, Call, Question, Serve, Stored, Submit
-from edgora.ports.consensus import Admission, ConsensusStatus, PeerHandler
+from edgora.node.consensus.link.frames import AskPhases, AskStatus, Call, Question, Serve, Stored, StoreHistory, Submit
+from edgora.ports.consensus import Admission, ConsensusStatus, PeerHandler, PhaseMark
+from edgora.ports.store import PastBlock
 from edgora.timeouts import within
 from edgora.wire.errors import Unavailable, WireError
 from edgora.wire.ledger.blocks import SignedTx
@@ -96,6 +97,12 @@ class SocketConsensus:
 
     async def status(self) -> ConsensusStatus:
         return await self._request(AskStatus(), ConsensusStatus)
+
+    async def phases(self, first: int, last: int) -> Sequence[PhaseMark]:
+        return await self._request(AskPhases(first, last), tuple[PhaseMark, ...])
+
+    async def store_history(self, blocks: Sequence[PastBlock]) -> None:
+        await self._request(StoreHistory(tuple(blocks)), type(None))
 
     async def heights(self) -> AsyncIterator[int]:
         seen = -1

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from edgora.adapters.background import BackgroundTasks
 from edgora.node.consensus.link.connection import Connection, socket_address
-from edgora.node.consensus.link.frames import AskStatus, Call, Question, Serve, Stored, Submit
+from edgora.node.consensus.link.frames import AskPhases, AskStatus, Call, Question, Serve, Stored, StoreHistory, Submit
 from edgora.ports.consensus import Consensus
 from edgora.wire.errors import Refused, Unavailable, WireError
 
@@ -79,6 +79,11 @@ class ConsensusSocket:
                 return await asyncio.gather(*(self._consensus.submit(tx, tx_hash) for tx, tx_hash in question.txs))
             case AskStatus():
                 return await self._consensus.status()
+            case AskPhases():
+                return await self._consensus.phases(question.first, question.last)
+            case StoreHistory():
+                await self._consensus.store_history(question.blocks)
+                return None
             case Call():
                 return await self._consensus.call(question.server, question.request, question.timeout_ms)
 

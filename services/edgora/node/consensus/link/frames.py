@@ -9,18 +9,21 @@ import asyncio
 
 import msgspec
 
+from edgora.ports.store import PastBlock
 from edgora.wire.encoding.codec import B32, U16, U32, U64
 from edgora.wire.errors import WireError
 from edgora.wire.ledger.blocks import SignedTx
 
 __all__ = [
     "Answer",
+    "AskPhases",
     "AskStatus",
     "Asked",
     "Call",
     "Message",
     "Question",
     "Serve",
+    "StoreHistory",
     "Stored",
     "Submit",
     "read_frame",
@@ -52,7 +55,20 @@ class Call(msgspec.Struct, frozen=True, array_like=True, tag=2):
     timeout_ms: U32
 
 
-Question = Submit | AskStatus | Call
+class AskPhases(msgspec.Struct, frozen=True, array_like=True, tag=7):
+    """Requests the replica's PhaseMarks of these heights."""
+
+    first: U64
+    last: U64
+
+
+class StoreHistory(msgspec.Struct, frozen=True, array_like=True, tag=8):
+    """Hands over blocks that the replica has skipped. The answer is empty."""
+
+    blocks: tuple[PastBlock, ...]
+
+
+Question = Submit | AskStatus | Call | AskPhases | StoreHistory
 
 
 class Asked(msgspec.Struct, frozen=True, array_like=True, tag=3):

@@ -167,7 +167,8 @@ export class Scene {
   // Draw coverage and links. Node statuses arrive every second but seldom move anything, so redraw only after a change.
   #drawNetwork() {
     const segments = [];
-    const servers = [...this.layout.servers.values()];
+    const sells = (id) => !["gone", "idle"].includes(this.#servers.get(id)?.element.dataset.state);
+    const servers = [...this.layout.servers].filter(([id]) => sells(id)).map(([, site]) => site);
     for (const [ue, source] of this.layout.world.sources) {
       const [from, to] = [this.layout.ues.get(ue), this.layout.servers.get(source)];
       if (from && to) segments.push([from, to, "access"]);

@@ -9,7 +9,7 @@ const STEPS = [
   ["Allocated", "market", (t) => [formatCount(t.allocated, "task"), `in ${formatCount(t.rounds, "round")}`]],
   ["Run", "servers", (t) => [formatCount(t.results, "run"), "on edge servers"]],
   ["Certified", "results", (t, info) => [formatCount(t.certified, "result"), info ? `by ${info.quorum} of ${info.validators.length} servers` : "by a quorum"]],
-  ["Audited", "audits", (t) => [formatCount(t.audits, "sample"), `${formatInteger(t.refuted)} overturned`]],
+  ["Audited", "audits", (t) => [formatCount(t.audits, "result"), `${formatInteger(t.refuted)} overturned`]],
   ["Paid by the contract", "batches", (t) => [formatCount(t.settled, "task"), "on Ethereum"]],
 ];
 const FIGURES = [
@@ -37,6 +37,7 @@ export class Steps {
       const texts = read(totals, platform.info);
       [figure, words].forEach((element, index) => setText(element, texts[index]));
     }
-    setText(this.note, `Totals are what node ${platform.node.index} has seen${totals.since_height ? ` since block ${formatInteger(totals.since_height)}` : ""}. A gwei is a billionth of an ether.`);
+    const missing = totals.missing_blocks ? ` It has skipped ${formatCount(totals.missing_blocks, "block")}${totals.is_fetching ? " and is fetching them" : ""}, so these totals are too low, and need not add up.` : "";
+    setText(this.note, `Totals are what node ${platform.node.index} has seen${totals.since_height ? ` since block ${formatInteger(totals.since_height)}` : ""}.${missing} A gwei is a billionth of an ether.`);
   }
 }

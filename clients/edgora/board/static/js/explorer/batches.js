@@ -2,6 +2,7 @@
 
 import { append, copyableHex, factList, formatInteger, h, link, money, timeElement } from "../dom.js";
 import { accountLink, batchLink, blockLink, chainTxLink, linkList, txLink } from "../links.js";
+import { gasFee } from "./gas.js";
 import { pageHead, sendOne, showList, showRecord, stopAll } from "./pages.js";
 import { TASK_TABLE } from "./tasks.js";
 
@@ -33,7 +34,7 @@ function mountBatch(root, platform, params) {
     showRecord(root, platform, path, (batch) => factList([
       ["State", stateTag(batch)], ["Tasks", batch.lines], ["Paid", batch.paid === null ? "not yet" : money(batch.paid)],
       ["Ethereum transaction", transaction(batch)], ["Ethereum block", batch.chain_block && formatInteger(batch.chain_block)],
-      ["Gas used", batch.gas_used && formatInteger(batch.gas_used)], ["Gas per task", gasPerTask(batch)], ["Fee for the gas", batch.gas_fee && [money(batch.gas_fee), ", paid by the server that sent it"]],
+      ["Gas used", batch.gas_used && formatInteger(batch.gas_used)], ["Gas per task", gasPerTask(batch)], ["Fee for the gas", gasFee(batch, "the server that sent it")],
       ["Collected", [timeElement(batch.frozen_ms), " in ", blockLink(batch.frozen_height)]], ["Why then", batch.reason.sentence],
       ["Ledger transaction", batch.settlement_tx && txLink(batch.settlement_tx)], ["Batch hash", copyableHex(batch.batch_hash, "batch hash")],
       ["Could not pay", batch.skipped_ues.length ? linkList(batch.skipped_ues, accountLink) : null],

@@ -40,7 +40,7 @@ function mountResults(root, platform, params) {
 function mountAudits(root, platform, params) {
   append(root, pageHead("Audits", "Other servers compute a sample of the results again. If they outvote a server, its user pays nothing and the server is fined."));
   return stopAll(
-    showRecord(root, platform, "/v1/info", ({ params: { audit_bps } }) => h("p", {}, `The ledger draws ${audit_bps / 100} % of the repeatable results at random. Native Python runs may differ without a lie: nobody is fined for them, and they are counted here only if confirmed.`)),
+    showRecord(root, platform, "/v1/info", ({ params: { audit_bps } }) => h("p", {}, `The ledger draws ${audit_bps / 100} % of the repeatable results at random, and more of a server whose stake is small for its work. A result is also audited if its user asks, or if its draw comes late, as it often does on a busy machine. Native Python runs may differ without a lie: nobody is fined for them, and they are counted here only if confirmed.`)),
     showList(root, platform, params, {
       name: "audits", path: "/v1/audits", caption: "Verdicts, newest first",
       empty: ["No audit yet. Send more tasks, or ask for one with ", h("code", {}, "edgora submit --verify"), "."],

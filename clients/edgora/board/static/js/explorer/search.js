@@ -42,7 +42,7 @@ export function mount(root, platform, params) {
       if (matches.length === 1) location.replace(pageOf(matches[0]));
       else if (matches.length) setChildren(body, h("ul", { class: "matches" }, matches.map((match) => h("li", {}, link(pageOf(match), `${KINDS[match.kind]} ${match.id}`)))));
       else {
-        setChildren(body, h("p", {}, `Node ${platform.node.index} knows no task or transaction by this name, and nothing by this number. Blocks and batches are found by number, not by hash. In case it is new, this page keeps asking.`));
+        setChildren(body, h("p", {}, `Node ${platform.node.index} knows nothing by this name or number. It finds any task or transaction by its id, and recent tasks, blocks and batches by their other hashes too. In case it is new, this page keeps asking.`));
         return;
       }
     } catch (error) {

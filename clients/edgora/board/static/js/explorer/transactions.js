@@ -4,6 +4,7 @@ import { append, copyableHex, factList, formatInteger, h, link, money, table } f
 import { KIND_DESCRIPTIONS, subjectLink } from "../ledger/block-page.js";
 import { addressLink, batchLink, blockLink, linkList } from "../links.js";
 import { TRANSFER_TABLE } from "./accounts.js";
+import { gasFee } from "./gas.js";
 import { pageHead, showRecord, stopAll } from "./pages.js";
 
 export function mount(root, platform, { route, id }) {
@@ -25,12 +26,28 @@ function ledgerTransaction({ tx, tx_hash, receipt, height, level }) {
   ]);
 }
 
-function chainTransaction({ hash, block, gas_used, gas_fee, batches, transfers }) {
+function contractCall({ sender, wei, function: name, arguments: given, events, event_count }) {
+  const shown = (text) => (/^0x[0-9a-f]{40}$/.test(text) ? addressLink(text) : /^0x[0-9a-f]{64}$/.test(text) ? copyableHex(text, "value") : h("code", {}, text));
+  const listed = (values) => Object.entries(values).map(([key, text]) => h("div", {}, `${key}: `, shown(text)));
+  return [
+    h("h2", {}, "The call"),
+    factList([
+      ["Sender", addressLink(sender)], ["Function", name ? h("code", {}, name) : "one of another contract, or none"],
+      ["Ether sent", BigInt(wei) ? money(wei) : null],
+    ]),
+    Object.keys(given).length ? table("Its arguments", ["Name", "Value"], Object.entries(given).map(([key, text]) => [key, shown(text)])) : null,
+    table(`The contract's events${event_count > events.length ? `: ${events.length} of ${event_count}` : ""}`, ["Event", "Arguments"],
+      events.map((event) => [h("code", {}, event.name), listed(event.arguments)]), { class: "contract-events" }),
+  ];
+}
+
+function chainTransaction({ hash, block, gas_used, gas_fee, batches, transfers, call }) {
   return [
     factList([
       ["Hash", copyableHex(hash, "hash")], ["Pays", batches.length ? linkList(batches, batchLink) : null], ["Ethereum block", formatInteger(block)],
-      ["Gas used", formatInteger(gas_used)], ["Fee for the gas", gas_fee && [money(gas_fee), ", paid by its sender"]],
+      ["Gas used", formatInteger(gas_used)], ["Fee for the gas", gasFee({ gas_used, gas_fee }, "its sender")],
     ]),
+    call ? contractCall(call) : h("p", { class: "muted" }, "This node has not kept the call and its events."),
     transfers.length ? table("The money that it moved", TRANSFER_TABLE.headings, transfers.map(TRANSFER_TABLE.cells)) : null,
   ];
 }

@@ -35,7 +35,7 @@ export class BlockList {
     this.pauseButton = h("button", { type: "button", onclick: () => this.#togglePause() }, "Hold the list");
     this.olderButton = h("button", { type: "button", onclick: () => this.#loadOlder() }, "Older blocks");
     this.emptyButton = h("button", { type: "button", "aria-pressed": "false", onclick: () => this.#toggleEmpty() }, "Show empty blocks");
-    this.note = h("p", { class: "muted" }, "A certificate holds only as many votes as are needed, so even a healthy node may not be in it. An empty block certifies the results of earlier ones.");
+    this.note = h("p", { class: "muted" }, "A certificate holds only as many votes as are needed, so even a healthy node may not be in it. An empty block certifies the results of earlier ones. A block's page draws its votes, and explains its kinds of transactions: a CHAIN_FACT, for one, reports what a validator saw on Ethereum.");
     this.element = append(h("div", {}), h("div", { class: "tools" }, this.pauseButton, this.olderButton, this.emptyButton), this.note, this.table.element);
   }
 

@@ -1,15 +1,16 @@
-// The page of one block: its header, its certificate's signers, and its transactions by kind with their outcomes.
+// The page of one block: PBFT's phases, its header, its certificate's signers, and its transactions by kind with their outcomes.
 
 import { append, copyableHex, factList, formatInteger, h, link, setChildren, table, taskLink, timeWithUtc } from "../dom.js";
 import { accountLink, addressLink, batchLink, linkList, nodeLink, roundLink, txLink } from "../links.js";
 import { Poller } from "../requests.js";
 import { kindCountsText } from "./block-list.js";
+import { drawPhases } from "./phases.js";
 import { fetchValidators, votersOf } from "./validators.js";
 
 const POLL_MS = 1_000;
 export const KIND_DESCRIPTIONS = {
   ADVERT: "servers' speeds and prices", TASK: "tasks offered", ALLOCATION: "plans proposed for a round", RESULT_HASH: "results filed", SETTLEMENT: "batches to be paid",
-  CHAIN_FACT: "what validators saw on the chain", RECONFIG: "changes of the validator set",
+  CHAIN_FACT: "what validators saw on Ethereum", RECONFIG: "changes of the validator set",
   EVIDENCE: "evidence of misbehaviour", NOOP: "nothing", DRAW: "audit draws", CANCEL: "tasks called off",
   DISPUTE: "results disputed", WORK: "proofs of work", ABSENT: "reports of servers that went away",
   UNREACHED: "reports of closed ports", RAISE: "votes for more credit",
@@ -32,10 +33,14 @@ export function mountBlock(root, platform, params) {
   const poller = new Poller(POLL_MS, async (signal) => {
     const block = await fetchBlock(platform, height, signal);
     const validators = block.notFoundMessage ? null : await fetchValidators(platform, block.header.epoch, signal);
-    const key = JSON.stringify([block.notFoundMessage, block.certified, block.signers, validators]);
+    const phases = block.notFoundMessage ? null : await platform.get(`/v1/blocks/${height}/phases`, { signal }).catch((error) => {
+      if (error.status !== 404) throw error; // a node of an earlier release has no such route
+      return null;
+    });
+    const key = JSON.stringify([block.notFoundMessage, block.certified, block.signers, validators, phases]);
     if (key === shownKey) return;
     shownKey = key;
-    setChildren(body, block.notFoundMessage ? h("p", {}, block.notFoundMessage) : blockSections(block, validators));
+    setChildren(body, block.notFoundMessage ? h("p", {}, block.notFoundMessage) : [h("h2", {}, "How the validators agreed"), drawPhases(phases, height), blockSections(block, validators)]);
     if (validators && block.signers.length) poller.stop(); // a block with its own certificate no longer changes
   });
   return () => poller.stop();

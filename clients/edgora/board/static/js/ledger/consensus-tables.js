@@ -2,7 +2,7 @@
 // Each `rest.X` is a reply type of wire/rest. `index` is the node that gave the reply.
 
 import { copyableHex, h, link, setChildren, setText, table, timeWithUtc } from "../dom.js";
-import { nodeLink } from "../links.js";
+import { blockLink, nodeLink } from "../links.js";
 import { LiveTable } from "../live-table.js";
 
 // A table of the views that each validator left and entered, merged over all nodes, newest first.
@@ -17,15 +17,14 @@ export class ViewChangeTable {
 
   // histories: [{index, value: rest.ViewHistory}]
   show(histories) {
-    if (histories.length) {
-      setText(this.summary, histories.map(({ value }) => `Node ${value.server} is in view ${value.view}${value.view_active ? "" : " (not active)"}, primary ${value.primary}`).join("; ") + ".");
-    }
+    if (!histories.length) return;
+    setText(this.summary, histories.map(({ value }) => `Node ${value.server} is in view ${value.view}${value.view_active ? "" : " (not active)"}, primary ${value.primary}`).join("; ") + ".");
     const steps = histories.flatMap(({ value }) => value.items.map((step) => ({ node: value.server, ...step })));
     steps.sort((a, b) => b.at_ms - a.at_ms || b.node - a.node);
     this.table.show(steps.map((step) => ({
       key: `${step.node} ${step.at_ms} ${step.step} ${step.view}`, version: "", attrs: { "data-step": step.step },
       cells: () => [timeWithUtc(step.at_ms), nodeLink(step.node), step.step === "LEFT" ? "left" : "entered",
-        step.reason || (step.asked.length ? `asked for by nodes ${step.asked.join(", ")}` : ""), step.sentence],
+        step.reason || (step.asked.length ? `asked for by nodes ${step.asked.join(", ")}` : ""), [step.sentence, step.height ? ["; drawn with ", blockLink(step.height)] : null]],
     })));
   }
 }

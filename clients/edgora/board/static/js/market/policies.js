@@ -1,7 +1,7 @@
 // The policies side by side, over all rounds in the cache. Plans for one round differ by too little to tell apart in a
 // plot of their values, so this shows what each gains or loses against greedy on the same tasks, summed.
 
-import { h, money, setText, table } from "../dom.js";
+import { h, link, money, setText, table } from "../dom.js";
 import { LiveTable } from "../live-table.js";
 import { lines } from "../plot.js";
 import { formatGainOverGreedy, formatPercent, weiToGwei } from "./amounts.js";
@@ -54,13 +54,15 @@ function rivalTable(rivals) {
 export class PolicyComparison {
   constructor(rounds, rivals = []) {
     this.rounds = rounds;
-    const empty = "No policy has had a valid plan yet. To let one decide every round, start with --set policy=qlearning, and send tasks.";
+    const empty = "No policy has had a valid plan yet. To let one decide every round, set the scenario's policy to qlearning, and send tasks.";
     this.plot = lines({ title: "Gain over greedy, summed", xLabel: "time of the close", yLabel: "utility, gwei", unit: "gwei", time: true, step: true, series: [], empty });
-    const numbers = ["Rounds", "Won", "Better", "Worse", "Utility", "Against greedy"].map((text) => ({ text, class: "num" }));
+    const numbers = ["Rounds", "Chosen", "Better", "Worse", "Utility", "Against greedy"].map((text) => ({ text, class: "num" }));
     this.table = new LiveTable("Each policy against greedy, in the rounds in which its plan was valid", ["Policy", ...numbers], { empty, class: "policies" });
     this.element = h("section", { "aria-labelledby": "policies-title" }, h("h2", { id: "policies-title" }, "Policies"),
       this.outcome = h("p", { id: "outcome" }), rivals.length ? rivalTable(rivals) : null,
-      h("div", { class: "plots" }, this.plot.element, this.table.element));
+      h("div", { class: "plots" }, this.plot.element, this.table.element),
+      h("p", { class: "muted" }, "A preferred policy is chosen even where its plan is worse. Greedy here is the ledger's own, which sorts all tasks by their worth. The ",
+        link("#/papers", "papers' pages"), " compare each algorithm with its paper's baseline."));
   }
 
   // A plan that is best for its round may fill the servers for the next ones. That shows only in how tasks end.

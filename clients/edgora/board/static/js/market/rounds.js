@@ -81,7 +81,7 @@ export class UtilityPlots {
     });
     this.share = lines({
       title: "Share of the proven bound", xLabel: "time of the close", yLabel: "share of the bound, %",
-      unit: "%", time: true, zero: false, series: [], empty: "No plan has proved a bound. The solvers exact and priced do: start with --set policy=exact.",
+      unit: "%", time: true, zero: false, series: [], empty: "No plan has proved a bound. The solvers exact and priced do: set the scenario's policy to one of them.",
       csv: { name: "bound.csv", headings: ["round", "closed_ms", "winner", "value_wei", "greedy_wei", "bound_wei"],
         rows: () => this.#roundsWithBound().map((r) => [r.round, r.closed_ms, r.winner, r.value, r.greedy_value, r.bound]) },
     });

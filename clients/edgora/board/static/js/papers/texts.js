@@ -36,7 +36,7 @@ export const solverName = (policy) => SOLVERS.get(policy.replace(/^\w+:/, "")) ?
 // What a visitor must know to read a decision of each kind.
 export const NOTES = {
   round: "Utility is what the servers earn above their lowest prices. Latency is what the market expects.",
-  plan: "Each phone sends a share of its work, which its server computes at the given speed. Fuel counts instructions. Values are as planned, by the paper's model.",
+  plan: "The plan gives each phone a server, a share of its work to send, and a speed there. A task keeps to its server only if the scenario makes plans binding, and the task's page says what held. Fuel counts instructions. Values are as planned, by the paper's model.",
   grants: "The winner of a race may send the next payment to Ethereum. The value is the reputation that the winner is expected to have.",
   slot: "The reward is privacy minus cost, for this slot alone. A policy may accept less now, so that less work waits later.",
 };

@@ -7,9 +7,10 @@ export function mountFooter(platform, container) {
   const ledgerTime = h("time", { id: "foot-ledger-time" }, "not known");
   const viewerTime = h("time", { id: "foot-your-time" }, "");
   const sentence = h("span", { id: "foot-sentence", class: "foot-sentence" }, "");
+  const docs = h("a", { rel: "noreferrer" }, "REST API");
   append(container,
     h("span", {}, "height ", height), h("span", {}, "last block ", ledgerTime),
-    h("span", {}, "you ", viewerTime, ` ${TIME_ZONE}`), sentence);
+    h("span", {}, "you ", viewerTime, ` ${TIME_ZONE}`), docs, sentence);
   const tick = () => {
     const status = platform.statuses.get(platform.node.index).status;
     if (status) {
@@ -18,6 +19,8 @@ export function mountFooter(platform, container) {
       ledgerTime.dateTime = new Date(status.header_time_ms).toISOString();
       setText(sentence, status.sentence.replace(/; since \d+ ms$/, ""));
     }
+    const address = `${platform.config.nodes.find(({ index }) => index === platform.node.index)?.url}/docs`;
+    if (docs.getAttribute("href") !== address) docs.setAttribute("href", address);
     const now = Date.now();
     setText(viewerTime, formatClockSeconds(now));
     viewerTime.dateTime = new Date(now).toISOString();

@@ -24,6 +24,7 @@ export class TaskLoader {
     this.task = null;
     this.why = null; // what the task waits for, from /v1/tasks/{id}/why
     this.progress = null; // how far a running task is, by its server's word
+    this.servers = null;
     this.tx = null;
     this.round = null;
     this.batch = null;
@@ -91,6 +92,7 @@ export class TaskLoader {
       const firstLoad = this.task === null;
       this.task = task;
       if (firstLoad) this.#fetchProofs(); // do not wait for the next poll
+      this.servers ??= (await this.#tryGet("/v1/servers"))?.items ?? null;
       if (this.tx === null && task.tx_hash) this.tx = await this.#tryGet(`/v1/tx/${task.tx_hash}`);
       if (task.round !== null && this.round?.round !== task.round) this.round = await this.#tryGet(`/v1/allocations/${task.round}`);
       if (task.batch !== null && (this.batch?.id !== task.batch || !this.batch.chain_tx)) await this.#fetchBatch(task.batch);

@@ -35,7 +35,7 @@ export function drawMoney({ task, events, round, info }) {
       executor && h("span", { class: "muted" }, `; server ${task.executor} asked ${formatFinePrice(fineAsk(executor))}`)]],
     ["Reserved", [amount(task.maximum),
       formulaLine(`${runs > 1 ? `${runs} runs x ` : ""}${productOf(offer.fuel_limit)}${gas ? ` + ${formatMoney(gas)} for gas` : ""}`, maxFuelCost + gas, task.maximum)]],
-    ["Cost", final ? [amount(final.amount), charged === null ? null : formulaLine(productOf(charged), costOf(charged), final.amount)] : "none yet"],
+    ["Cost", final ? [amount(final.amount), charged === null ? null : formulaLine(productOf(charged), costOf(charged), final.amount)] : BigInt(task.amount) ? amount(task.amount) : task.state === "REFUNDED" ? "nothing" : "none yet"],
     ["To the executor", final ? amount(final.executor_share) : null],
     ["To the executor's auditors", repaid.length ? amount(sumOf(repaid)) : null],
     ["To the source", final ? [amount(final.source_share),

@@ -43,7 +43,7 @@ function drawCredits(why) {
 // `why` is the answer of /v1/tasks/{id}/why. It and `round` may be null.
 export function drawServerChoice({ task, why, round }) {
   const choice = why?.choice ?? round?.choices.find((entry) => entry.task === task.id) ?? null;
-  if (!choice) return h("p", { class: "muted" }, task.round === null ? "No round has placed it yet." : "The round's choices are no longer known here.");
+  if (!choice) return h("p", { class: "muted" }, task.round === null ? "No round has placed it yet." : why ? "The round's choices are no longer known here." : "Asking the node.");
   const roundTask = round?.instance?.tasks.find((entry) => entry.offer_id === task.id);
   const servers = new Map((round?.instance?.servers ?? []).map((server) => [server.id, server]));
   const pairMetrics = (id) => {

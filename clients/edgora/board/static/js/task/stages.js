@@ -197,7 +197,7 @@ export function drawStages(stages, formatTime) {
       h("div", { class: "stage-head" }, h("h3", {}, stage.title),
         tookMs === null ? null : h("span", { class: "stage-took", title: "since the stage before" }, `+${formatDuration(tookMs)}`)),
       h("div", { class: "stage-when" },
-        stage.at === null ? h("span", { class: "muted" }, "the ledger has no instant for it") : formatTime(stage.at),
+        stage.at === null ? h("span", { class: "muted" }, "its time is not recorded") : formatTime(stage.at),
         stage.height === null ? null : link(`#/block/${stage.height}`, `block ${formatInteger(stage.height)}`, { class: "stage-block" })),
       tookMs === null ? null : h("div", { class: "stage-bar", "aria-hidden": "true" },
         h("span", { style: { "margin-left": `${(100 * offsetMs) / totalMs}%`, width: `${Math.max(0.4, (100 * tookMs) / totalMs)}%` } })),

@@ -37,9 +37,11 @@ function mountMarket(root, platform) {
       h("p", { class: "muted" }, "Charged: tasks that ended with pay. Reserved: the most that tasks still under way may cost. Servers' load, earnings and reputation stand under ",
         link("#/servers", "Servers"), "."),
       h("div", { class: "plots" }, spending.elements)));
+  let hasRounds = false;
   const pollers = [
     new Poller(ROUNDS_POLL_MS, async (signal) => {
       await rounds.refresh(signal);
+      hasRounds = true;
       plots.paint();
       policies.paint();
       list.paint();
@@ -47,7 +49,7 @@ function mountMarket(root, platform) {
     }),
     new Poller(SKIPPED_POLL_MS, async (signal) => {
       await rounds.fetchSkipped(signal);
-      refused.paint();
+      if (hasRounds) refused.paint();
     }),
     new Poller(ROUNDS_POLL_MS, (signal) => work.refresh(signal)),
     new Poller(SPENDING_POLL_MS, async (signal) => {

@@ -11,6 +11,7 @@ import { Poller } from "../requests.js";
 
 const POLL_MS = 2_000;
 const PLOTTED = 100;
+const CONTESTS = new Map([[true, " It is the newest round in which tasks competed for a server."], [false, " In no recent round did tasks compete for a server."]]);
 
 export const mount = (root, platform, params) => (params.route === "paper" ? mountPaper : mountPapers)(root, platform, params);
 
@@ -36,14 +37,14 @@ function mountPaper(root, platform, { id: name, query }) {
   let [newest, plot, seenKey] = [null, null, ""];
   const showNewest = () => {
     const number = newest.kind === "round" ? roundLink(newest.number) : `${KINDS.get(newest.kind)} ${newest.number}`;
-    setChildren(picture, h("p", {}, `${capitalize(solverName(newest.algorithm))} decided `, number, " at ", timeElement(newest.time_ms), "."), drawDecision(newest, servers),
+    setChildren(picture, h("p", {}, `${capitalize(solverName(newest.algorithm))} decided `, number, " at ", timeElement(newest.time_ms), ".", CONTESTS.get(newest.is_contested)), drawDecision(newest, servers),
       h("p", { class: "muted" }, NOTES[newest.kind]));
     trial.show(newest);
   };
   const trial = new Trial(platform.config.allocator, servers, showNewest);
   const others = h("p", { class: "tools" });
   const body = h("div", { class: "task-columns", hidden: true },
-    h("div", {}, h("h2", {}, "The newest decision"), picture, trial.picture), h("div", {}, h("h2", {}, "Beside other solvers"), trial.element, history, others));
+    h("div", {}, h("h2", {}, "A recent decision"), picture, trial.picture), h("div", {}, h("h2", {}, "Beside other solvers"), trial.element, history, others));
   append(root, pageHead(titleOf(name), about?.source), h("p", { class: "question" }, about?.question), waiting, body);
 
   const poller = new Poller(POLL_MS, async (signal) => {
@@ -53,7 +54,9 @@ function mountPaper(root, platform, { id: name, query }) {
     // baas decides two kinds of things, each with its own measure. The page stays with one.
     const all = latest ? await get(`/${name}/decisions?limit=${PLOTTED}`) : [];
     const kind = newest?.kind ?? (all.some((decision) => decision.kind === query.get("kind")) ? query.get("kind") : latest?.kind);
-    const [first] = latest ? await get(`/${name}/decisions?limit=1&kind=${kind}&instance=true`) : [];
+    // A round in which every task fits where it is worth most shows nothing of its algorithm.
+    const contested = kind === "round" && all.some((decision) => decision.is_contested) ? "&contested=true" : "";
+    const [first] = latest ? await get(`/${name}/decisions?limit=1&kind=${kind}&instance=true${contested}`) : [];
     seenKey = JSON.stringify(latest);
     body.hidden = !first;
     setChildren(waiting, first ? null : !about ? h("p", {}, "No paper of this name has decided here. ", link("#/papers", "All papers"), ".") : [h("p", { class: "muted" }, `This node knows no decision of ${name} since its start. This demo runs all five papers, as compose does:`),

@@ -9,6 +9,7 @@ import { accountLink, batchLink, chainTxLink, roundLink, serverLink } from "../l
 import { programLink } from "../explorer/tasks.js";
 import { runtimeName } from "../market/terms.js";
 import { drawServerChoice } from "../task/server-choice.js";
+import { drawEnvelope } from "../task/envelope.js";
 import { drawMoney } from "../task/money.js";
 import { ProofPanel } from "../task/proof.js";
 import { decodeSignatures, drawCertificates, drawSignatures } from "../task/signatures.js";
@@ -50,14 +51,15 @@ class TaskView {
     this.progress = h("p", { id: "task-progress", class: "task-progress", hidden: true },
       this.progressBar = h("progress", { "aria-label": "How far the task is" }), this.progressText = h("span", { class: "muted" }));
     this.waited = h("span", {}, "");
-    this.parts = Object.fromEntries(["summary", "details", "stages", "choice", "money", "signed", "certificates"].map((name) => [name, h("div", { id: `task-${name}` })]));
+    this.parts = Object.fromEntries(["summary", "envelope", "details", "stages", "choice", "money", "signed", "certificates"].map((name) => [name, h("div", { id: `task-${name}` })]));
     const section = (title, ...content) => h("section", { "aria-label": title }, h("h2", {}, title), content);
     this.body = h("div", { class: "task-body", hidden: true },
       this.parts.summary,
       h("div", { class: "task-columns" },
         h("div", {}, section("Timeline", this.parts.stages)),
         h("div", {}, section("Why this server", this.parts.choice), section("Fuel and money", this.parts.money), section("Proof", this.proof.element))),
-      section("Limits and hashes", this.parts.details),
+      section("Envelope", this.parts.envelope),
+      section("Limits", this.parts.details),
       section("Signatures", this.parts.signed, this.parts.certificates));
     this.loadingNote = h("p", { class: "muted" }, "Reading the task.");
     append(root,
@@ -86,11 +88,12 @@ class TaskView {
     const signed = decodeSignatures(loader);
     const info = this.platform.info;
     this.#updatePart("summary", [task.state, task.executor, task.result, task.confirmed_by, task.batch, loader.batch?.chain_tx], () => this.#summary(task));
+    this.#updatePart("envelope", [task.executor, task.result, loader.events.length, Boolean(loader.servers)], () => drawEnvelope(loader));
     this.#updatePart("details", [task.result, task.reopened], () => this.#details(task));
     this.#updatePart("stages", [loader.events.length, loader.round?.closed_ms, loader.batch, loader.settlement, signed.task?.hash, signed.result?.hash],
       () => drawStages(buildStages(loader, signed), timeWithUtc));
-    this.#updatePart("choice", [loader.round?.round, loader.round?.closed_ms, why?.choice, task.round], () => drawServerChoice(loader));
-    this.#updatePart("money", [task.amount, task.result, loader.events.length, loader.round?.round, Boolean(info)], () => drawMoney({ ...loader, info }));
+    this.#updatePart("choice", [loader.round?.round, loader.round?.closed_ms, why?.choice, why?.decided_by, Boolean(why), task.round], () => drawServerChoice(loader));
+    this.#updatePart("money", [task.state, task.amount, task.result, loader.events.length, loader.round?.round, Boolean(info)], () => drawMoney({ ...loader, info }));
     this.#updatePart("signed", [signed.task?.hash, signed.result?.hash, signed.settlement?.hash, signed.stored, task.executor], () => drawSignatures(signed, task));
     const proofsFetched = loader.proofs !== null;
     this.#updatePart("certificates", [signed.certificates.map(({ signers }) => signers), proofsFetched], () => drawCertificates(signed, proofsFetched));
@@ -152,15 +155,10 @@ class TaskView {
     const { offer } = task;
     const { run_ms: runMs, files = [] } = offer.long ?? {};
     return factList([
-      ["Input", [formatBytes(offer.input_octets), ", sealed: ", copyableHex(offer.input_digest, "digest of the sealed input")]],
       ["Files", files.length ? `${files.length}, ${formatBytes(files.reduce((sum, { size }) => sum + size, 0))} in all` : null],
       ["Deadline", timeWithUtc(offer.deadline_ms)],
       ["Desired", formatDuration(offer.desired_ms)],
       ["Limits", `${formatFuel(offer.fuel_limit)}, ${runMs ? `${formatDuration(runMs)} of processor time, ` : ""}${formatBytes(offer.memory_pages * 65_536)} of memory, ${formatBytes(offer.output_octets)} out`],
-      ["Sealed result", task.result?.cipher_digest ? [copyableHex(task.result.cipher_digest, "digest of the sealed result"),
-        ` kept by servers ${task.result.holders.join(", ")} too`] : null],
-      ["Result key", copyableHex(offer.result_key, "hash of the result key")],
-      ["Input's key", ["commitment ", copyableHex(offer.key_commit, "commitment to the input's key")]],
       ["Nonce", h("code", {}, String(offer.nonce))],
       ["Trace id", copyableHex(task.trace_id, "trace id")],
       ["Sold again", task.reopened ? `${task.reopened} times back to open` : null],

@@ -1,0 +1,134 @@
+"""What a later start makes of an edited scenario or contract."""
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+from typer.testing import CliRunner
+
+from edgora.adapters.chain.chain_deploy import describe_deployment, write_deployment
+from edgora.cli import app
+from edgora.contracts import expected_code, released, settlement
+from edgora.deploy.launch.supervise import allocator_children
+from edgora.deploy.scenario import load
+from edgora.deploy.setup.edits import with_settings
+from edgora.deploy.setup.run_folder import read_genesis, write_genesis
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.errors import Refused
+
+ROOT = Path(__file__).parents[4]
+RESET = "docker compose down --volumes"
+
+
+def start(folder, *settings, status=0):
+    """Run compose's first service, and return what it says."""
+    options = [f"--folder={folder}", "--scenario=compose", *(f"--set={setting}" for setting in settings)]
+    done = CliRunner().invoke(app, ["genesis", "--compose", *options, "--json"])
+    assert done.exit_code == status, done.output
+    return done.stdout if status else "\n".join(json.loads(done.stdout)["notes"])
+
+
+@pytest.fixture(scope="module")
+def founded(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("volumes")
+    assert start(folder) == ""
+    return folder
+
+
+@pytest.fixture
+def folder(founded, tmp_path):
+    return shutil.copytree(founded, tmp_path / "run")
+
+
+@pytest.mark.parametrize(
+    "setting",
+    ["policy=random", "policy=default", "work.prefer=baas:exact", "servers.1.ask=0.03", "fleet.ues=24", "seed=3"],
+)
+def test_an_edit_that_the_ledger_does_not_fix_takes_effect_and_can_be_undone(folder, setting):
+    genesis = read_genesis(folder)
+    said = start(folder, setting)
+    assert setting.partition("=")[0] in said
+    assert RESET not in said
+    assert (load(folder), read_genesis(folder)) == (load(Path("compose"), [setting]), genesis)
+    assert start(folder, setting) == ""
+    start(folder)
+    assert load(folder) == load(Path("compose"))
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        ["market.audit_bps=900"],
+        ["consensus.timeout_ms=900"],
+        ["work.pace_ms=900"],
+        [f"servers.{i}.speed=9000" for i in range(4)],
+    ],
+)
+def test_every_start_names_an_edit_of_the_founding_terms_and_the_other_edits_go_on(folder, settings):
+    for _ in range(2):
+        said = start(folder, "policy=random", *settings)
+        assert settings[0].partition("=")[0] in said
+        assert RESET in said
+        assert load(folder) == load(Path("compose"), ["policy=random"])
+
+
+def test_another_consortium_is_refused_with_the_command_and_nothing_changes(folder):
+    assert RESET in start(folder, "name=other", "policy=random", status=2)
+    assert load(folder) == load(Path("compose"))
+    with pytest.raises(Refused, match="cannot change it for one"):
+        load(folder, ["policy=random"])
+
+
+def test_a_contract_with_other_code_is_named(folder):
+    genesis = read_genesis(folder)
+    for artifact, is_other in ((settlement(), False), (released("Settlement")[0], True)):
+        code = expected_code(genesis.contract_parameters, genesis.chain_id, genesis.deployer, artifact)
+        deployed = describe_deployment(genesis.contract_parameters, 31337, genesis.market_address, keccak(code))
+        write_deployment(folder / "deployment.json", deployed)
+        said = start(folder)
+        assert ("contract" in said, RESET in said) == (is_other, is_other)
+
+
+def test_under_earlier_rules_the_allocators_keep_the_ledgers_policy_and_the_start_names_the_upgrade(folder):
+    before = load(folder)
+    write_genesis(folder, before, genesis := replace(read_genesis(folder), version=6))
+    assert "edgora consortium upgrade" in start(folder, "policy=mine:Mine")
+    [first, *_] = allocator_children(load(folder), "redis://x", range(4), genesis=genesis)
+    assert {f"--sole={before.policy}", "--known=mine:Mine"} <= set(first.arguments)
+
+
+def test_a_lost_volume_stays_empty_and_stops_nobody(folder):
+    shutil.rmtree(folder / "node2")
+    (folder / "node2").mkdir()
+    assert start(folder) == ""
+    assert not any((folder / "node2").iterdir())
+
+
+def test_without_a_file_only_the_given_settings_are_edits():
+    stored = load(None, ["fleet.ues=3", "fleet.tasks=9", "market.batch_ms=700"])
+    assert with_settings(stored, []) == stored
+    wanted = load(None, ["fleet.ues=8", "fleet.tasks=9", "market.batch_ms=700", "policy=random"])
+    assert with_settings(stored, ["fleet.ues=8", "policy=random"]) == wanted
+
+
+@pytest.mark.skipif(shutil.which("docker") is None, reason="docker is not installed")
+@pytest.mark.slow
+def test_compose_reads_the_project_for_ten_validators(tmp_path, monkeypatch):
+    monkeypatch.chdir(ROOT)
+    command = ["compose", "--validators=10", f"--out={tmp_path}"]
+    assert [CliRunner().invoke(app, command).exit_code for _ in range(2)] == [0, 2], "it overwrites nothing"
+    read = subprocess.run(
+        ["docker", "compose", "config", "--format=json"], cwd=tmp_path, capture_output=True, check=True
+    )
+    services = json.loads(read.stdout)["services"]
+    ports = [port["published"] for service in services.values() for port in service.get("ports", ())]
+    assert len(ports) == len(set(ports)) == 14
+    for node in range(10):
+        service = services[f"node{node}"]
+        assert [mount["source"] for mount in service["volumes"] if not mount.get("read_only")] == [f"node{node}"]
+        assert f"--public-url=http://127.0.0.1:{service['ports'][0]['published']}" in services["genesis"]["command"]
+        assert f"http://node{node}:8000" in services["gateway"]["environment"]["EDGORA_NODE"]
+    assert len({(server.x_m, server.y_m) for server in load(tmp_path / "scenario.toml").servers}) == 10

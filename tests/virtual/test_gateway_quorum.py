@@ -1,0 +1,38 @@
+"""What the gateway's callers and operators learn while the consortium has no quorum."""
+
+import pytest
+from msgspec.structs import replace
+
+from edgora.deploy.simulated.instant_ledger import FakeConsensus
+from virtual.test_gateway_jobs import MATMUL, product, tasks
+
+
+@pytest.mark.parametrize("outage_s", [0, 300])
+def test_a_waiting_request_learns_why_and_its_job_goes_on(platform, monkeypatch, outage_s):
+    status = FakeConsensus.status
+
+    async def as_replicas_say(consensus):
+        told = await status(consensus)
+        return replace(told, waiting="NO_QUORUM") if told.waiting == "PREPARING" else told
+
+    monkeypatch.setattr(FakeConsensus, "status", as_replicas_say)
+    with platform.gateway() as http:
+        task = http.post(MATMUL, content=product(1)).headers["Edgora-Task"]
+        assert platform.get(f"/v1/search?q={task}").json()["matches"] == [{"kind": "task", "id": task}]
+        assert http.get("/readyz").status_code == 200
+        for node in (2, 3):
+            platform.stop_node(node)
+        try:
+            answer = http.post(MATMUL, content=product(2))
+            job = answer.headers["Location"]
+            assert http.get(job).json()["state"] == "running"
+            for each in (answer, http.get(f"{job}/result"), http.get("/readyz")):
+                assert (each.status_code, "3 are needed" in each.json()["detail"]) == (503, True), each.text
+            metrics = http.get("/metrics").text.splitlines()
+            assert {"edgora_gateway_ready 0.0", 'edgora_gateway_jobs{state="running"} 1.0'} <= set(metrics)
+            platform.sleep(outage_s)
+        finally:
+            for node in (2, 3):
+                platform.start_node(node)
+        assert http.get(f"{job}/result").json().get("c") == [[6.0]], http.get(job).text
+        assert sum(bool(task["result"]) for task in tasks(platform, http)) == 2
