@@ -132,7 +132,8 @@ async def _await_answer(request: Request, jobs: Jobs, job: GatewayJob, wait_s: i
     lost = asyncio.create_task(jobs.quorum.lost()) if wait_s is None else asyncio.Future[NoQuorum]()
     job.callers += 1
     try:
-        await asyncio.wait([begun, hung_up, lost], timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
+        ends: list[asyncio.Future[Any]] = [begun, hung_up, lost]
+        await asyncio.wait(ends, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
         return lost.result() if lost.done() else None
     finally:
         job.callers -= 1

@@ -209,6 +209,7 @@ class EvmChain(ContractChain):
                 cumulative_gas = receipt.gas_used
         self._backend.mine_blocks(1)
         block = self._newest_block()
+        price = self._backend.chain.get_canonical_head().base_fee_per_gas
         tx_indexes = itertools.count()
         outcomes: list[Mined | Refused] = []
         for tx, result in zip(batch, applied, strict=True):
@@ -222,15 +223,7 @@ class EvmChain(ContractChain):
             else:
                 new_contract = computation.msg.storage_address if computation.msg.is_create else None
                 outcomes.append(
-                    Mined(
-                        keccak(tx.raw),
-                        block.number,
-                        block.hash,
-                        tx_index,
-                        gas_used,
-                        new_contract,
-                        block.header.base_fee_per_gas,
-                    )
+                    Mined(keccak(tx.raw), block.number, block.hash, tx_index, gas_used, new_contract, price)
                 )
         return outcomes
 
