@@ -258,7 +258,7 @@ async def test_the_fleet_ends_its_tasks(stack: Stack) -> None:
 async def test_the_papers_own_algorithms_decide_and_the_city_lives_on(stack: Stack) -> None:
     """On a busy machine some proposals come too late, so this waits for the city's further tasks."""
     await stack.fleet_done()
-    own = {"mta": "qlearning", "tcr": "tcr:dashf", "dpe": "dpe:daur", "baas": "baas:ddqn", "privacy": "DRLO"}
+    own = {"mta": "qlearning-explore", "tcr": "tcr:dashf", "dpe": "dpe:daur", "baas": "baas:ddqn", "privacy": "DRLO"}
     allocator = f"http://127.0.0.1:{stack.allocator_port}"
     async with httpx2.AsyncClient(timeout=60) as http:
 

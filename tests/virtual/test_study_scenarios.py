@@ -108,9 +108,9 @@ def test_in_commute_handover_shortens_the_wait() -> None:
 @pytest.mark.timeout(300)
 def test_in_papers_each_policy_beats_its_baseline_in_its_own_measure(figure: str, paper: str, baseline: str) -> None:
     seeds = 10 if figure == "mining_reward" else sized(3, 10)  # only that varies much from seed to seed
-    # Planning takes most of a run's time. So CI plans one wave, or plans simply where another paper is measured.
-    cheaper = "fleet.tasks=8" if figure == "plan_objective" else "fleet.allocation=dpe:gucaa"
-    assert is_above(figure, "papers", paper, baseline, *sized([cheaper], []), seeds=seeds)
+    # tcr's plans take most of a run's time. So CI lets it plan one wave, and none where another paper is measured.
+    cheaper = ["fleet.tasks=8"] * ("tcr:" in paper) if figure == "plan_objective" else ["fleet.allocation=dpe:gucaa"]
+    assert is_above(figure, "papers", paper, baseline, *sized(cheaper, []), seeds=seeds)
 
 
 @pytest.mark.parametrize("learner", ["qlearning", "baas:qlearning", "baas:dqn", "baas:ddqn"])

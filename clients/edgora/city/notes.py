@@ -10,7 +10,7 @@ _given: set[Hashable] = set()
 
 def warn_once(log: logging.Logger, text: str, cause: Hashable = None) -> None:
     """Log the text, unless that was done. Name the `cause` of a text whose numbers change from run to run."""
-    if (key := cause or text) not in _given:
+    if (key := text if cause is None else cause) not in _given:
         _given.add(key)
         log.warning("%s", text)
 

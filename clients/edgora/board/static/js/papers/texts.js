@@ -25,7 +25,8 @@ export const PAPERS = new Map(Object.entries({
 }));
 
 const SOLVERS = new Map(Object.entries({
-  qlearning: "Q-learning", ddqn: "double DQN", dqn: "DQN", dashf: "DASHF", daur: "DAUR", DRLO: "deep Q-network", RLO: "Q-learning",
+  "qlearning-explore": "Q-learning (exploring)", ddqn: "double DQN (shared weights)", dqn: "DQN (shared weights)",
+  qlearning: "Q-learning", dashf: "DASHF", daur: "DAUR", DRLO: "deep Q-network", RLO: "Q-learning",
   greedy: "the paper's greedy", priced: "Edgora's solver", exact: "exact optimum", VI: "value iteration", myopic: "best for this slot", EO: "always send", NO: "never send",
   gucaa: "greedy, equal shares", rucaa: "random, equal shares", aauco: "best servers, equal shares", gucro: "greedy, best shares",
 }));
@@ -35,10 +36,10 @@ export const solverName = (policy) => SOLVERS.get(policy.replace(/^\w+:/, "")) ?
 
 // What a visitor must know to read a decision of each kind.
 export const NOTES = {
-  round: "Utility is what the servers earn above their lowest prices. Latency is what the market expects.",
-  plan: "The plan gives each phone a server, a share of its work to send, and a speed there. A task keeps to its server only if the scenario makes plans binding, and the task's page says what held. Fuel counts instructions. Values are as planned, by the paper's model.",
-  grants: "The winner of a race may send the next payment to Ethereum. The value is the reputation that the winner is expected to have.",
-  slot: "The reward is privacy minus cost, for this slot alone. A policy may accept less now, so that less work waits later.",
+  round: "Utility is what the servers earn above their lowest prices. Latency is what the market expects. Exploring Q-learning tries a random server nine times in ten, as the paper's Algorithm 3 says.",
+  plan: "The plan gives each phone a server, a share of its work to send, and a speed there. A task keeps to its server only if the scenario makes plans binding, and the task's page says what held. Fuel counts instructions. Values are as planned, by our reconstruction of the paper's model, in which its algorithm loads the servers evenly.",
+  grants: "The winner of a race may send the next payment to Ethereum. The value is the reputation that the winner is expected to have. With shared weights, one network decides for each server.",
+  slot: "The reward is privacy minus cost, for this slot alone. A policy may accept less now, so that less work waits later. Privacy follows the paper's equation 8, with the new data in place of the buffer.",
 };
 
 export const KINDS = new Map(Object.entries({ round: "round", plan: "plan", grants: "mining race", slot: "time slot" }));
