@@ -9,6 +9,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+from importlib.metadata import version
 from pathlib import Path
 
 import msgspec
@@ -67,7 +68,9 @@ def test_a_wheel_installs_what_it_needs_and_settles_tasks(tmp_path: Path) -> Non
 
     page = re.findall(r"```python\n(.*?)```", (ROOT / "docs/testing.md").read_text(), re.DOTALL)
     (tmp_path / "mine/test_page.py").write_text("\n".join(page))
-    del given["EDGORA_RUNTIMES"]
+    # Another version would take a minute to compile this machine's runtime again.
+    run("uv", "pip", "install", "--python", "env", f"wasmtime=={version('wasmtime')}")
+    given["EDGORA_RUNTIMES"] = "python"
     if anvil := find_anvil():  # spares a download
         given["EDGORA_ANVIL"] = str(anvil)
     assert "4 passed" in run(tmp_path / "env/bin/pytest", "mine")

@@ -17,8 +17,6 @@ from edgora.wire.consortium.genesis import Genesis
 __all__ = ["Hosted"]
 
 T = TypeVar("T")
-_START_S = 60
-"""How long an interrupted start may go on."""
 
 
 class Hosted(ABC):
@@ -72,13 +70,20 @@ class Hosted(ABC):
     @contextlib.contextmanager
     def entered(self, context: AbstractAsyncContextManager[T]) -> Iterator[T]:
         """Like `async with`, in the platform's loop."""
-        entering = asyncio.run_coroutine_threadsafe(self._awaited(context.__aenter__()), self.loop)
+        stack, turn = contextlib.AsyncExitStack(), asyncio.Lock()
+
+        async def enter() -> T:
+            async with turn:
+                return await stack.enter_async_context(context)
+
+        async def leave() -> None:
+            async with turn:  # after Ctrl-C, the cancelled start first has to stop its processes
+                await stack.aclose()
+
         try:
-            yield entering.result()
+            yield self.run(enter())
         finally:
-            # After Ctrl-C this waits for the start to end: one that is cancelled halfway would leave processes behind.
-            if entering.exception(_START_S) is None:
-                self.run(context.__aexit__(None, None, None))
+            self.run(leave())
 
     async def _awaited(self, work: Awaitable[T]) -> T:
         return await work

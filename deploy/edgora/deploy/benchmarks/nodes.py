@@ -207,7 +207,7 @@ async def node_processes(
         folder = Path(name)
         free_ports = msgspec.structs.replace(scenario.ports, api=0)  # 0 asks for free ports
         setup = ensure_local_setup(msgspec.structs.replace(scenario, ports=free_ports), folder)
-        services = await asyncio.to_thread(
+        start = asyncio.to_thread(
             start_services,
             setup,
             folder,
@@ -216,6 +216,11 @@ async def node_processes(
             reroute=relays.reroute if relays else None,
             with_allocators=allocators,
         )
+        starting = asyncio.create_task(start)
+        try:
+            services = await asyncio.shield(starting)
+        finally:  # a thread cannot be cancelled, and what it starts has to be on the stack before that closes
+            await asyncio.wait([starting])
         nodes = NodeProcesses(setup, folder, services, {"EDGORA_LOG_LEVEL": "WARNING", **(settings or {})}, logs=logs)
         chain = services.backing.get("the chain")
         restarts = BackgroundTasks()
