@@ -10,6 +10,7 @@ from PIL import Image
 from edgora import Refused
 from edgora.client.models.hub import Repository
 from saved_models import classifier, classify, embed
+from sizes import sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.usefixtures("own_cache")]
 
@@ -21,11 +22,14 @@ def downloaded(name):
     return str(Repository(name, progress=False).path("model.safetensors").parent)
 
 
-def test_mpnet_agrees_with_sentence_transformers():
+def test_mpnet_agrees_with_sentence_transformers(tmp_path):
     from sentence_transformers import SentenceTransformer
 
-    ours = embed(name := "sentence-transformers/all-mpnet-base-v2", TEXTS, truncate=True)
-    np.testing.assert_allclose(ours, SentenceTransformer(downloaded(name), device="cpu").encode(TEXTS), atol=1e-5)
+    name, layers = "sentence-transformers/all-mpnet-base-v2", sized(1, 12)
+    theirs = SentenceTransformer(name, device="cpu", config_kwargs={"num_hidden_layers": layers})
+    if layers < 12:  # all are alike, and each takes seconds to export
+        theirs.save(name := str(tmp_path / "model"), create_model_card=False)
+    np.testing.assert_allclose(embed(name, TEXTS, truncate=True), theirs.encode(TEXTS), atol=1e-5)
 
 
 def test_vit_agrees_with_transformers():
