@@ -104,7 +104,7 @@ def test_the_search_box_opens_one_match_lists_several_and_explains_none(platform
         task["offer"]["ue"]: "Deposits and withdrawals",
         f"{task['id'][:8]}..{task['id'][-4:]}": "Why this server",
         "1": re.compile("block 1.*batch 1"),
-        "ab" * 32: "knows no task",
+        "ab" * 32: "knows nothing by this name",
         "<img src=x>": "'<img src=x>' is no hash, address or number",
     }.items():
         page.get_by_role("searchbox").fill(text)

@@ -23,8 +23,8 @@ from edgora.client.tools import (
 )
 from edgora.gateway.catalogue import Entry
 from edgora.gateway.jobs import JobPlan, Jobs, Output
+from edgora.gateway.jobs.spool import Part
 from edgora.gateway.options import RunOptions
-from edgora.gateway.spool import Part
 from edgora.kernels.bundled import result_suffix
 from edgora.kernels.images import count_samples
 from edgora.wire.errors import NotFound, OverBudget, Refused
@@ -81,7 +81,9 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Job
             quote = (await jobs.client.quote_kernel(kernel, given)).within(asked)
             kernel.keep_to(quote)
             # One task cannot stop half way, and if it is shared it would hold the money again.
-            if len(given) > 1 and not jobs.current().is_resumed:
+            job = jobs.current()
+            is_first_attempt = not (job.is_resumed or job.bill.promised or job.bill.costs)
+            if len(given) > 1 and is_first_attempt:
                 jobs.budget.promise(quote.maximum)
             result = await jobs.client.run(kernel, given, max_cost=asked, share=True)
         output.media_type = "image/png" if is_picture else "application/json"

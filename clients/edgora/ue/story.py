@@ -36,7 +36,7 @@ async def _lines(client: AsyncClient, record: TaskRecord) -> list[str]:
         raise Unavailable("the node lacks some of its blocks")
     batch = await client.get(f"/v1/batches/{task.batch}", rest.Batch)
     offer, quorum = task.offer, f"{info.quorum} of {len(info.validators)} servers"
-    audit = f"not this one; others repeat a sample of at least {client.trust.genesis.market.audit_bps / 100:g} %"
+    audit = f"no audit has confirmed it; servers repeat a sample of at least {client.trust.genesis.market.audit_bps / 100:g} %"
     if task.confirmed_by:
         audit = f"server {' and '.join(map(str, task.confirmed_by))} computed the same result"
     steps = {

@@ -35,6 +35,9 @@ class ArchiveStore(Protocol):
     The archive keeps its totals in the summary, and the height of the last block that the records cover.
     """
 
+    def scratch(self) -> "ArchiveStore":
+        """Return an empty store in memory."""
+
     def get(self, kind: RecordKind, key: bytes) -> bytes | None: ...
 
     def list_newest(

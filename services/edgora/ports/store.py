@@ -8,10 +8,14 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+import msgspec
+
 from edgora.ledger.effects import SnapshotImage
+from edgora.wire.encoding.codec import decoder
 from edgora.wire.errors import Broken
 from edgora.wire.ledger.application import Writes
-from edgora.wire.ledger.blocks import Block, Certificate, Header, Receipt
+from edgora.wire.ledger.blocks import Block, Certificate, Header, Kind, Receipt
+from edgora.wire.market.events import AdvertFiled, Event
 
 __all__ = [
     "EVENTS_PER_BLOCK",
@@ -24,6 +28,7 @@ __all__ = [
     "StoredEvent",
     "Unrepairable",
     "history_shares",
+    "only_renews_adverts",
 ]
 
 EVENTS_PER_BLOCK = 65_536
@@ -140,3 +145,13 @@ class BlockStore(BlockReader, Protocol):
         ...
 
     def close(self) -> None: ...
+
+
+def only_renews_adverts(stored: StoredBlock, events: Sequence[bytes]) -> bool:
+    """Whether a block is idle, so that a store may prune it whatever its size."""
+    if any(signed.tx.kind != Kind.ADVERT for signed in stored.block.txs):
+        return False
+    try:
+        return all(isinstance(decoder(Event).decode(event), AdvertFiled) for event in events)
+    except msgspec.DecodeError:  # the ledger may run another application than the market
+        return False

@@ -29,10 +29,9 @@ A work round, the servers' race by proof of work (market.md 11), is one slot tha
 import numpy as np
 
 from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Params, Slots, grant
-from edgora.allocator.baas.padded_rounds import PaddedPolicy
 from edgora.allocator.baas.policies import SOLVERS, WEIGHTS, FlatPolicy, Policy, Solver, TablePolicy
 from edgora.allocator.baas.problem import UserPolicy
-from edgora.allocator.baas.small_rounds import SmallPolicy
+from edgora.allocator.baas.small_rounds import PaddedPolicy, SmallPolicy
 from edgora.allocator.baas.solvers import Greedy
 from edgora.allocator.baas.view import View
 from edgora.allocator.formats.arrays import Bools, Ints, Settings

@@ -18,6 +18,7 @@ from edgora.contracts.sources import stale_contracts
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.scenario.preference import founders_preference, is_founded_with_votes, preference_of
 from edgora.deploy.setup.run_folder import flat_settings, list_settings, read_genesis, read_scenario
+from edgora.deploy.setup.stakes import required_stake_gwei
 from edgora.wire.chain.region import region_code
 from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 from edgora.wire.encoding.hashing import keccak
@@ -44,7 +45,7 @@ class Edits:
     scenario: Scenario
     """The stored scenario, with every edit that can take effect."""
     applied: list[str]
-    """A sentence on those, if there are any."""
+    """Sentences on those, if there are any."""
     pending: list[str]
     """Sentences on what is not in force, with the command that applies it."""
 
@@ -56,12 +57,20 @@ def compare(folder: Path, wanted: Scenario, commands: Commands) -> Edits:
     edited = _with_possible_edits(stored, wanted)
     taken, kept = list_settings(edited, unlike=stored), list_settings(edited, unlike=wanted)
     pending = [f"the ledger goes on with what it was founded with: {kept}"] if kept else []
+    has_new_policies = preference_of(edited) != founders_preference(genesis)
+    if has_new_policies and genesis.market.solve_ms < (solve_ms := edited.market_params().solve_ms):
+        pending.append(f"a policy gets the {genesis.market.solve_ms} ms of the first start for a round, not {solve_ms}")
     pending += _contract_differences(folder, genesis)
     if pending:
         pending.append(f"only a new consortium can change that: {commands.new_consortium}")
-    if preference_of(edited) != founders_preference(genesis) and not is_founded_with_votes(genesis):
-        pending.append(f"the scenario's policies decide once the ledger has this release's rules: {commands.upgrade}")
-    return Edits(edited, [f"edits take effect: {taken}"] if taken else [], pending)
+    if has_new_policies and not is_founded_with_votes(genesis):
+        pending.append(
+            f"the scenario's policies need this release's rules; unless the ledger has them: {commands.upgrade}"
+        )
+    applied = [f"edits take effect: {taken}"] if taken else []
+    if edited.max_fine_ask > stored.max_fine_ask and (stake := required_stake_gwei(edited)) > genesis.min_stake_gwei:
+        applied.append(f"the least stake stays {genesis.min_stake_gwei:,} gwei, where these asks would set {stake:,}")
+    return Edits(edited, applied, pending)
 
 
 def with_settings(stored: Scenario, settings: Sequence[str]) -> Scenario:

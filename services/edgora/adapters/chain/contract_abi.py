@@ -1,6 +1,6 @@
 """The contract by its ABI, through web3.py, with addresses as bytes; and the conversion of its logs to ledger facts."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 from typing import Any, NamedTuple, get_args
@@ -10,9 +10,11 @@ from edgora.ports.chain import FoundFact
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.errors import RuleRefused, Unavailable
 from edgora.wire.market.transactions import ChainFact, Fact
+from edgora.wire.rest.explorer import ContractCall, ContractEvent
 
-__all__ = ["Interface", "Log", "facts_from_logs", "interface"]
+__all__ = ["Interface", "Log", "describe_call", "facts_from_logs", "interface"]
 
+_MAX_EVENTS, _MAX_BYTES, _MAX_TEXT = 16, 32, 400
 _SELECTOR_BYTES = 4
 """Calldata and revert data begin with a selector of this length, which names the function or the error."""
 _NOWHERE: dict[str, object] = dict.fromkeys(
@@ -188,3 +190,30 @@ def facts_from_logs(logs: Sequence[Log]) -> list[FoundFact]:
             chain_fact = ChainFact(log.block_hash, log.tx_index, log.log_index, fact)
             found_facts.append(FoundFact(log.block_number, chain_fact))
     return found_facts
+
+
+def describe_call(sender: bytes, wei: int, data: bytes, logs: Sequence[Log]) -> ContractCall:
+    """Describe a transaction for people. `data` is empty if it calls another contract; `logs` are those of ours."""
+    function, arguments = interface().read_call(data) or (None, {})
+    events = filter(None, map(interface().named_event, logs[:_MAX_EVENTS]))
+    return ContractCall(
+        sender=f"0x{sender.hex()}",
+        wei=str(wei),
+        function=function,
+        arguments=_texts(arguments),
+        events=[ContractEvent(name=name, arguments=_texts(values)) for name, values in events],
+        event_count=len(logs),
+    )
+
+
+def _texts(values: Mapping[str, Any]) -> dict[str, str]:
+    texts = {name: _text(value) for name, value in values.items()}
+    return {name: text if len(text) <= _MAX_TEXT else f"{text[:_MAX_TEXT]}…" for name, text in texts.items()}
+
+
+def _text(value: Any) -> str:
+    if isinstance(value, bytes):
+        return f"0x{value.hex()}" if len(value) <= _MAX_BYTES else f"0x{value[:8].hex()}… ({len(value):,} bytes)"
+    if isinstance(value, list | tuple):
+        return f"[{', '.join(map(_text, value))}]"
+    return str(value).lower()

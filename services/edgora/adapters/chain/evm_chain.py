@@ -17,8 +17,7 @@ from eth.vm.spoof import SpoofTransaction
 from eth_tester.backends.pyevm.main import PyEVMBackend
 from eth_utils.exceptions import ValidationError as EvmRefused
 
-from edgora.adapters.chain.contract_abi import Log, interface
-from edgora.adapters.chain.contract_calls import describe_call
+from edgora.adapters.chain.contract_abi import Log, describe_call, interface
 from edgora.adapters.chain.contract_chain import ContractChain
 from edgora.adapters.chain.eth_keys_backend import use_libsecp256k1
 from edgora.adapters.chain.json_rpc import NonceTaken

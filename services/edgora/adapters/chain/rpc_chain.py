@@ -15,8 +15,7 @@ from typing import Any
 from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.chain import fees, history
 from edgora.adapters.chain.block_logs import logs_in_block, matching_logs
-from edgora.adapters.chain.contract_abi import Log, facts_from_logs, interface
-from edgora.adapters.chain.contract_calls import describe_call
+from edgora.adapters.chain.contract_abi import Log, describe_call, facts_from_logs, interface
 from edgora.adapters.chain.contract_chain import ContractChain
 from edgora.adapters.chain.gas_search import search_gas
 from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken, Unclassified

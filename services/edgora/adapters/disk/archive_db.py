@@ -79,6 +79,9 @@ class ArchiveDb:
         with self._guard:
             return self._db.execute(query, values).fetchall()
 
+    def scratch(self) -> "ArchiveDb":
+        return ArchiveDb(None)
+
     def report_damage(self, cause: str) -> Broken:
         return self._guard.report(cause)
 

@@ -11,32 +11,17 @@ Readers know gaps already, because a replica that catches up from a snapshot lea
 import sqlite3
 from collections.abc import Sequence
 
-import msgspec
-
 from edgora.adapters.disk.sqlite_files import used_bytes
-from edgora.ports.store import EVENTS_PER_BLOCK, StoredBlock
-from edgora.wire.encoding.codec import decode, decoder
+from edgora.ports.store import EVENTS_PER_BLOCK, StoredBlock, only_renews_adverts
+from edgora.wire.encoding.codec import decode
 from edgora.wire.ledger.blocks import Header, Kind, Receipt
-from edgora.wire.market.events import AdvertFiled, Event
 
-__all__ = ["BlockPruning", "only_renews_adverts"]
+__all__ = ["BlockPruning"]
 
 PROOF_BLOCKS = 64
 """The proof of a receipt reads blocks on both sides of its own, but none further away: execution never lags that far."""
 MAX_PRUNED = 512
 """The most blocks that rule 1 deletes at a snapshot: four times what was added, yet no long pause for a large store."""
-
-_event_decoder = decoder(Event)
-
-
-def only_renews_adverts(stored: StoredBlock, events: Sequence[bytes]) -> bool:
-    """Whether rule 2 may delete this block."""
-    if any(signed.tx.kind != Kind.ADVERT for signed in stored.block.txs):
-        return False
-    try:
-        return all(isinstance(_event_decoder.decode(event), AdvertFiled) for event in events)
-    except msgspec.DecodeError:  # the ledger may run another application than the market
-        return False
 
 
 class BlockPruning:

@@ -9,13 +9,12 @@ import logging
 from contextlib import closing
 from typing import NamedTuple
 
-from edgora.adapters.disk.block_pruning import only_renews_adverts
 from edgora.crypto.proof import check_certificate
 from edgora.node.data.peers import Peers
 from edgora.node.view.gap_repair import GapRepair, HistoryLost
 from edgora.node.view.member import Member
 from edgora.node.view.past_blocks import past_blocks
-from edgora.ports.store import PastBlock
+from edgora.ports.store import PastBlock, only_renews_adverts
 from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import Phase, max_faulty
@@ -98,11 +97,16 @@ class History:
             except EdgoraError as error:
                 cause = error.detail[:200]
                 continue
-            common = min(answer.last for answer in answers)
-            alike = [answer for answer in answers if _work(answer, common) == _work(answers[-1], common)]
+            same = [answer for answer in answers if _is_same(answer, answers[-1])]
+            if len(same) >= needed:
+                self._helpful = {answer.server for answer in same}
+                break
+        # Without equal answers, all were asked: a liar can neither shorten the step nor withhold idle blocks.
+        for model in sorted(answers, key=lambda answer: -answer.last):
+            end = model.last
+            alike = [answer for answer in answers if answer.last >= end and _work(answer, end) == _work(model, end)]
             if len(alike) >= needed:
-                self._helpful = {answer.server for answer in alike if answer.last >= last}
-                return common, self._agreed(alike, common)
+                return end, self._agreed(alike, end, needed)
         raise Unavailable(f"it takes {needed} validators that agree, and {cause}")
 
     async def _ask(self, server: int, first: int, last: int) -> _Answer:
@@ -111,13 +115,16 @@ class History:
             raise Unavailable(f"server {server} answers for other heights")
         return _Answer(server, answer.last, [decode(data, PastBlock) for data in answer.blocks])
 
-    def _agreed(self, answers: list[_Answer], last: int) -> list[PastBlock]:
-        """Return the blocks that all of these have, in order, each with a valid certificate if any has one."""
-        by_content = [{_content(past): past for past in answer.blocks} for answer in answers]
-        common = [content for content in set(by_content[0]).intersection(*by_content) if _height(content) <= last]
+    def _agreed(self, answers: list[_Answer], last: int, needed: int) -> list[PastBlock]:
+        """Return the blocks that enough of these have, in order, each with a valid certificate if any has one."""
+        copies: dict[PastBlock, dict[int, PastBlock]] = {}
+        for answer in answers:
+            for past in answer.blocks:
+                copies.setdefault(_content(past), {})[answer.server] = past
         return [
-            next(filter(self._is_certified, (each[content] for each in by_content)), content)
-            for content in sorted(common, key=_height)
+            next(filter(self._is_certified, copies[content].values()), content)
+            for content in sorted(copies, key=_height)
+            if len(copies[content]) >= needed and _height(content) <= last
         ]
 
     def _is_certified(self, past: PastBlock) -> bool:
@@ -136,6 +143,10 @@ def _height(past: PastBlock) -> int:
 def _content(past: PastBlock) -> PastBlock:
     """Return what is the same on all honest nodes."""
     return past._replace(stored=past.stored._replace(certificate=None))
+
+
+def _is_same(one: _Answer, other: _Answer) -> bool:
+    return one.last == other.last and list(map(_content, one.blocks)) == list(map(_content, other.blocks))
 
 
 def _work(answer: _Answer, last: int) -> list[PastBlock]:

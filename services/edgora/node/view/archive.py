@@ -196,6 +196,10 @@ class Archive:
                 newest_round, _ = newest
                 self._store.delete_below(RecordKind.ROUNDS, newest_round - KEPT_ROUNDS)
 
+    def scratch(self) -> "Archive":
+        """Return an empty archive in memory."""
+        return Archive(self._store.scratch())
+
     def close(self) -> None:
         """Save the records and close their store. Idempotent."""
         if not self._closed:

@@ -9,7 +9,6 @@ from itertools import islice
 
 import msgspec
 
-from edgora.adapters.disk.archive_db import ArchiveDb
 from edgora.node.view.archive import Archive
 from edgora.node.view.archive_records import (
     BatchRecord,
@@ -83,7 +82,7 @@ class GapRepair:
         assert archive.before_gaps is not None
         before: _Unfinished = decoder(_Unfinished).decode(archive.before_gaps)
         self._archive, self._before, self._known_transfers = archive, before, before.totals.transfers
-        self._whole = whole = Archive(ArchiveDb(None))
+        self._whole = whole = archive.scratch()
         whole.height, whole.opened, whole.totals = before.height, before.opened, before.totals
         whole.earned = {server: int(wei) for server, wei in before.earned.items()}
         whole.evidence.extend(before.evidence)

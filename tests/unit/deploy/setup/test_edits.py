@@ -132,3 +132,10 @@ def test_compose_reads_the_project_for_ten_validators(tmp_path, monkeypatch):
         assert f"--public-url=http://127.0.0.1:{service['ports'][0]['published']}" in services["genesis"]["command"]
         assert f"http://node{node}:8000" in services["gateway"]["environment"]["EDGORA_NODE"]
     assert len({(server.x_m, server.y_m) for server in load(tmp_path / "scenario.toml").servers}) == 10
+
+
+def test_the_start_says_what_a_first_policy_or_a_higher_ask_cannot_change(tmp_path):
+    start(tmp_path, "policy=default", "market.solve_ms=20")
+    said = start(tmp_path, "servers.0.ask=0.1")
+    assert "market.solve_ms" in said
+    assert f"stake stays {read_genesis(tmp_path).min_stake_gwei:,} gwei" in said

@@ -41,7 +41,7 @@ OTHER: dict[str, dict[str, Any]] = {
                "kernels": {"sobel": 1}, "margin": [70, 80], "desired_ms": 1, "patience_ms": 30, "deposit_gwei": 1,
                "bandwidth_hz": 1e6, "power_w": 0.01, "fading": "rayleigh", "allocation": "dpe:gucaa", "burst": 3,
                "ongoing_per_minute": 9},
-    "fleet.planning.": {"tasks": 1, "every_s": 0.01, "offload": [0.1, 0.2], "clock": 9e6, "compute_w": 3,
+    "fleet.planning.": {"ues": 1, "tasks": 1, "every_s": 0.01, "offload": [0.1, 0.2], "clock": 9e6, "compute_w": 3,
                         "server_compute_w": 3, "server_power_w": 0.1, "w_t": 9, "w_e": 9, "budget_s": 0.001,
                         "settings": {"absent": 1}, "block_fuel_per_bit": 9, "binds": True},
     "fleet.mining.": {"policy": "NO", "ues": 2, "slots": 3, "slot_ms": 10, "beta": 0.9, "bits": 1, "clock": 1e3},

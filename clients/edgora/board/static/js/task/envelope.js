@@ -21,7 +21,7 @@ export function drawEnvelope({ task, events, servers }) {
     h("p", { class: "muted" }, "The device encrypts its input with AES-256-GCM, under a key that only a server's RSA key opens (RSA-OAEP). That server passes the key on in the same way, to those whom the ledger names. The ledger holds only hashes."),
     factList([
       ["Sealed by", accountLink(offer.ue)], ["Sealed for", withKey(offer.source)],
-      ...executors.map((id) => ["Passed on to run it", withKey(id)]), ...auditors.map((id) => ["Passed on to audit it", withKey(id)]),
+      ...executors.map((id) => ["Passed on, if it answered, to run it", withKey(id)]), ...auditors.map((id) => ["Passed on, if it answered, to audit it", withKey(id)]),
       ["Run at the source", task.executor === offer.source ? "yes, so the run needed no other key" : null],
       ["Sealed input", [`${formatInteger(offer.input_octets)} bytes, with the hash `, copyableHex(offer.input_digest, "digest of the sealed input")]],
       ["Its AES key", ["secret; the offer commits to it by ", copyableHex(offer.key_commit, "commitment to the input's key")]],
