@@ -22,6 +22,7 @@ __all__ = ["Numbers", "read_column", "read_numbers"]
 
 _MAX_FILE_BYTES = 128 * 2**20
 _FIELD = "workloads"
+_USUAL_MARK = {",": ".", ";": ","}
 _HEAD_ROWS = 20
 """Headings may stand below a title."""
 _UNIT_IN_HEADING = re.compile(
@@ -72,9 +73,11 @@ def read_numbers(file: str, column: str | int, unit: float | None) -> Numbers:
 
     @cache
     def marks() -> set[str]:
-        """The decimal marks that this column shows, or else the others."""
+        """The decimal marks that this column shows, or else the others where they suit the separator."""
         own = decimal_marks(cell for _, cells in body for cell in cells[index : index + 1])
-        return own or decimal_marks(cell for _, cells in body for cell in cells)
+        shown = own or decimal_marks(cell for _, cells in body for cell in cells)
+        # Another column may hold lists, such as "1,2", or versions.
+        return shown if own or separator not in _USUAL_MARK or shown == {_USUAL_MARK[separator]} else set()
 
     values = []
     for line, cells in body:
@@ -102,7 +105,7 @@ def read_numbers(file: str, column: str | int, unit: float | None) -> Numbers:
 
 
 def _is_totals(cells: list[str]) -> bool:
-    return is_totals_label(next(filter(str.strip, cells)))
+    return is_totals_label(next(filter(str.strip, cells)).partition(" (")[0])
 
 
 def _has_unit(heading: str) -> bool:
