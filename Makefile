@@ -33,16 +33,16 @@ ifeq ($(MAKECMDGOALS),test)
   MAKEFLAGS += -j2
 endif
 
-# What is lacking is said in one line, before anything is installed.
+# What is lacking is said in one line, before anything is installed. Without the semicolons, make before 4.3 uses no shell.
 goal = $(filter $(1),$(MAKECMDGOALS))
-need = $(if $(shell command -v $(1)),,$(error `make $(MAKECMDGOALS)` needs $(1), which is not installed: $(2)))
+need = $(if $(shell command -v $(1);),,$(error `make $(MAKECMDGOALS)` needs $(1), which is not installed: $(2)))
 ifneq ($(call goal,test test-% check left-out pictures artifacts quick bench benchmarks mutants mutants-contracts invariants slither gas),)
   ifneq ($(MAKECMDGOALS),test-python)
-    $(foreach tool,node npm,$(call need,$(tool),apt install npm; or see https://nodejs.org))
+    $(foreach tool,node npm,$(call need,$(tool),apt install npm; brew install node; or see https://nodejs.org))
   endif
 endif
 ifneq ($(call goal,up),)
-  $(if $(EDGORA_ANVIL)$(shell command -v anvil)$(wildcard $(VENV)/.vision),,$(call need,npm,apt install npm; it fetches the chain))
+  $(if $(EDGORA_ANVIL)$(shell command -v anvil;)$(wildcard $(VENV)/.vision),,$(call need,npm,apt install npm; it fetches the chain))
 endif
 $(if $(call goal,images release),$(call need,docker,see https://docs.docker.com/engine/install))
 $(if $(call goal,test-full),$(call need,micromamba,see https://mamba.readthedocs.io))
@@ -122,7 +122,8 @@ test-compiled: $(VENV)/.kernels ## the quick tests of the solvers again, compile
 	$(PYTEST) $(QUICK) tests/unit/allocator/mta
 
 test-integration: $(VENV)/.kernels node_modules/.ready redis ## tasks across real processes of nodes, chain, Redis, allocator and gateway, with a lie and failures
-	@command -v redis-server >/dev/null || { echo "these tests need Redis: apt install redis-server, or brew install redis" >&2; exit 1; }
+	@redis-server --version 2>/dev/null | grep -qvE ' v=([1-5]\.|6\.[01]\.)' \
+	  || { echo "these tests need Redis 6.2 or later: apt install redis-server, brew install redis, or on Ubuntu 22.04 see https://redis.io/downloads" >&2; exit 1; }
 	@$(BIN)/edgora runtime install python >/dev/null
 	@$(PYTEST) -vv --no-header $(addprefix tests/e2e/test_,journeys.py trust_live.py gateway_kills.py)
 
@@ -183,7 +184,7 @@ left-out: $(VENV)/.dev node_modules/.ready ## the tests that CI leaves out, and 
 	@echo 'These try fewer seeds or cases than `make test-full` does:' $$(grep -rlw --include='test_*.py' sized tests)
 
 $(VENV)/.vision: $(VENV)/.lab
-	$(INSTALL) -e '.[models,native]'
+	if [ $$(uname) = Linux ]; then native=,native; fi; $(INSTALL) -e ".[models$$native]"
 	@touch $@
 
 vision: $(VENV)/.vision ## "What is this?" on the page: servers run ResNet-50, DETR and MiniLM; downloads 360 MB once

@@ -1,5 +1,6 @@
 """Debian's Python for ARM under qemu, with the libraries of the sandbox. The first use downloads 30 MB into `run`."""
 
+import platform
 import shutil
 import subprocess
 import sys
@@ -12,6 +13,8 @@ LIBRARIES = [
 ]
 FOLDER = ROOT / "run" / f"aarch64-wasmtime-{version('wasmtime')}"
 LACKS = ", ".join(tool for tool in ("qemu-aarch64", "apt-get", "dpkg-deb") if not shutil.which(tool))
+if not LACKS and platform.freedesktop_os_release()["ID"] != "debian":
+    LACKS = "Debian's mirrors"  # Ubuntu's have no arm64
 
 
 def python() -> Path:

@@ -7,6 +7,8 @@ import gc
 import itertools
 import logging
 import os
+import sys
+import tempfile
 from collections.abc import Iterator
 from functools import cache, wraps
 from pathlib import Path
@@ -17,6 +19,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from hypothesis import HealthCheck, settings
 
 from edgora.client.maps import blocking
+from edgora.compute.runtimes.children.system import allow_many_files
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.runtimes.wasi import code_cache
 from edgora.compute.sandbox import Sandbox
@@ -40,6 +43,19 @@ def _logging_as_it_was() -> Iterator[None]:
     level = logging.root.level
     yield
     logging.root.setLevel(level)
+
+
+@pytest.fixture
+def socket_folder() -> Iterator[Path]:
+    """A folder for Unix sockets. On macOS, `tmp_path` alone is longer than the 104 bytes that their paths may have."""
+    with tempfile.TemporaryDirectory() as folder:
+        yield Path(folder)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if sys.platform != "linux" and (marker := item.get_closest_marker("linux")):
+        pytest.skip(f"only Linux has {marker.args[0]}")
 
 
 @pytest.hookimpl(trylast=True)
@@ -66,6 +82,11 @@ def pytest_sessionfinish() -> None:
     gc.collect()
     gc.freeze()
 
+
+allow_many_files()  # macOS begins with 256
+
+# On GitHub's runners, Typer would colour its messages even in a pipe.
+os.environ["_TYPER_FORCE_DISABLE_TERMINAL"] = "1"
 
 # Nodes would measure this machine at their start, and sell what it gives today.
 os.environ.setdefault("EDGORA_MEASURED_SPEED", str(10**9))

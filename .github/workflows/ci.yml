@@ -15,17 +15,18 @@ concurrency:
 
 jobs:
   make:
-    name: make ${{ matrix.targets }} (Python ${{ matrix.python }})
-    runs-on: ubuntu-24.04
+    name: make ${{ matrix.targets }} (Python ${{ matrix.python }}, ${{ matrix.system }})
+    runs-on: ${{ matrix.system }}
     timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
+        system: [ubuntu-24.04]
         python: ["3.11"]
         targets: [check docs, demo test-oldest, test test-compiled, test-integration, test-slow, quick]
         include:
-          - python: "3.14"
-            targets: demo test-python
+          - { system: ubuntu-24.04, python: "3.14", targets: demo test-python }
+          - { system: macos-15, python: "3.12", targets: demo test }
     steps:
       - uses: actions/checkout@v5
         with:
@@ -37,5 +38,8 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 22
-      - run: sudo apt-get update -qq && sudo apt-get install -y -qq redis-server qemu-user
+      - if: runner.os == 'Linux'
+        run: sudo apt-get update -qq && sudo apt-get install -y -qq redis-server
+      - if: runner.os == 'macOS'
+        run: brew install redis
       - run: make ${{ matrix.targets }}

@@ -446,6 +446,7 @@ async def test_openapi_names_every_route(platform: Platform) -> None:
         "/v1/files/{id}/chunks/{index}",
         "/v1/tx",
         "/v1/txs",
+        "/v1/blocks/{height}/phases",
         "/v1/tx/{hash}",
         "/v1/tx/{hash}/proof",
         "/v1/receipt/{hash}/proof",

@@ -3,7 +3,6 @@
 Nodes, chain, Redis, allocator and gateway are the real ones, outside this process. Every result is audited.
 """
 
-import shutil
 import subprocess
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -18,6 +17,7 @@ from e2e.local_platform import EDGORA, platform
 from edgora import Client
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.client import MemoryJournal, Wallet
+from edgora.deploy.launch.processes import find_redis
 from embedded import ECHO, own_module
 from first_curl import printed_urls
 from python_runtime import INSTALL_S, python_offered
@@ -25,7 +25,7 @@ from waiting import until
 
 pytestmark = [
     pytest.mark.timeout(INSTALL_S),
-    pytest.mark.skipif(not (find_anvil() and shutil.which("redis-server")), reason="needs anvil and redis-server"),
+    pytest.mark.skipif(not (find_anvil() and find_redis()), reason="needs anvil and Redis 6.2"),
 ]
 
 SETTINGS = (

@@ -15,7 +15,7 @@ from edgora.client.tools import format_money
 from edgora.gateway.downloads import Download, file_response, stream_response
 from edgora.gateway.jobs import GatewayJob, JobRequest, Jobs, JobState
 from edgora.gateway.jobs.job import unix_ms
-from edgora.gateway.preferences import Preferences
+from edgora.gateway.jobs.preferences import Preferences
 from edgora.gateway.problems import cancelled, ending, problem_of, problem_response
 from edgora.wire.errors import NoQuorum
 from edgora.wire.rest import Problem

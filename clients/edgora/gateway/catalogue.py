@@ -12,7 +12,7 @@ import msgspec
 
 from edgora import kernels
 from edgora.client.tools import CARD, DEFAULTS, purpose_of, read_card
-from edgora.gateway.jobs.spool import Folder
+from edgora.gateway.spool import Folder
 from edgora.wire.errors import Conflict, NotFound, Refused
 
 __all__ = ["READY_MODELS", "Catalogue", "Entry", "Kind", "Upload"]

@@ -14,11 +14,11 @@ from edgora.gateway.catalogue import Catalogue
 from edgora.gateway.fields import mended_json, sort_fields
 from edgora.gateway.generation import generating_names
 from edgora.gateway.jobs import JobPlan, JobRequest, Jobs, Output
-from edgora.gateway.jobs.spool import MAX_JSON_BYTES, Part
+from edgora.gateway.jobs.preferences import PreferencesFromHeaders
 from edgora.gateway.models import Models, TextOptions, keep_json
 from edgora.gateway.options import Limits
-from edgora.gateway.preferences import PreferencesFromHeaders
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
+from edgora.gateway.spool import MAX_JSON_BYTES, Part
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = ["router"]

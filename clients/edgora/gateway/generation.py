@@ -18,15 +18,15 @@ from edgora.gateway.channels import ChannelUse
 from edgora.gateway.document import EVENTS
 from edgora.gateway.fields import IGNORED_HEADER, listed, mended_json
 from edgora.gateway.jobs import GatewayJob, JobPlan, JobRequest, Jobs, Output
-from edgora.gateway.jobs.spool import Part
+from edgora.gateway.jobs.preferences import Preferences, PreferencesFromHeaders
 from edgora.gateway.models import keep_json
 from edgora.gateway.openai_api.completions import ChatCompletion, TextCompletion
 from edgora.gateway.openai_api.requests import ChatProtocol
 from edgora.gateway.openai_api.responses import ModelResponse
 from edgora.gateway.openai_api.transcriptions import keep_transcription, read_form
 from edgora.gateway.options import Limits
-from edgora.gateway.preferences import Preferences, PreferencesFromHeaders
 from edgora.gateway.problems import openai_error
+from edgora.gateway.spool import Part
 from edgora.wire.errors import NoRuntime, NotFound, Refused
 from edgora.wire.text import parse_json
 

@@ -16,11 +16,11 @@ from edgora.gateway.catalogue import READY_MODELS, Catalogue, Entry
 from edgora.gateway.document import BINARY
 from edgora.gateway.fields import NullAsAbsent, mended_json, sort_fields
 from edgora.gateway.jobs import JobPlan, JobRequest, Jobs, Output
-from edgora.gateway.jobs.spool import MAX_JSON_BYTES, MAX_READ_WHOLE, Part
+from edgora.gateway.jobs.preferences import PreferencesFromHeaders
 from edgora.gateway.models import Models, keep_answer, keep_json
 from edgora.gateway.options import Limits
-from edgora.gateway.preferences import PreferencesFromHeaders
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
+from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE, Part
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
 __all__ = ["JSON_LENGTH", "router"]

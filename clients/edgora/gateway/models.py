@@ -18,9 +18,9 @@ from edgora.gateway.catalogue import Entry
 from edgora.gateway.channels import Channels
 from edgora.gateway.fields import TRUNCATED_HEADER, NullAsAbsent, listed, mended_json
 from edgora.gateway.jobs import JobPlan, Jobs, Output
-from edgora.gateway.jobs.spool import Part
 from edgora.gateway.options import Limits, RunOptions
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE, only_file, picture_memory
+from edgora.gateway.spool import Part
 from edgora.wire.errors import Conflict, Refused
 from edgora.wire.text import decode_text, parse_json
 

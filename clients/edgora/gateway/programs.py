@@ -23,8 +23,8 @@ from edgora.client.tools import (
 )
 from edgora.gateway.catalogue import Entry
 from edgora.gateway.jobs import JobPlan, Jobs, Output
-from edgora.gateway.jobs.spool import Part
 from edgora.gateway.options import RunOptions
+from edgora.gateway.spool import Part
 from edgora.kernels.bundled import result_suffix
 from edgora.kernels.images import count_samples
 from edgora.wire.errors import NotFound, OverBudget, Refused

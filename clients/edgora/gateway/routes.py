@@ -14,11 +14,11 @@ from edgora.gateway.catalogue import Catalogue, Entry, Kind
 from edgora.gateway.document import BINARY, RESULT
 from edgora.gateway.fields import refuse_repeats
 from edgora.gateway.jobs import JobPlan, JobRequest, Jobs
-from edgora.gateway.jobs.spool import MAX_JSON_BYTES, MAX_READ_WHOLE
+from edgora.gateway.jobs.preferences import PreferencesFromHeaders
 from edgora.gateway.models import Models
 from edgora.gateway.options import KernelOption, ListQuery, RunOptions, kernel_options
-from edgora.gateway.preferences import PreferencesFromHeaders
 from edgora.gateway.programs import kernel_work, program_work
+from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 

@@ -15,10 +15,10 @@ from typing import NamedTuple
 from edgora.client import Journal, Wallet
 from edgora.client.tools import forget_results
 from edgora.gateway.catalogue import Catalogue
-from edgora.gateway.jobs.spool import Spool
 from edgora.gateway.jobs.store import NoFolder, Store
 from edgora.gateway.jobs.table import JobTable
 from edgora.gateway.settings import GatewaySettings
+from edgora.gateway.spool import Spool
 
 __all__ = ["GatewayFolder", "open_folder", "play_wallet"]
 

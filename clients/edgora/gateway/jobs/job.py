@@ -15,8 +15,8 @@ from edgora.client import BudgetSpent, Untrusted
 from edgora.client.tools import NamedBill
 from edgora.gateway.channels import ChannelUse
 from edgora.gateway.jobs.request import JobRequest
-from edgora.gateway.jobs.spool import Folder
 from edgora.gateway.problems import KEY_HEADER, Gone, OverLimit, RequestLost
+from edgora.gateway.spool import Folder
 from edgora.timeouts import within
 from edgora.wire.errors import DepositShort, NoSpace, TooMany, Unavailable
 from edgora.wire.rest import Problem

@@ -9,7 +9,7 @@ from starlette.datastructures import QueryParams
 from starlette.requests import Request
 
 from edgora.gateway.catalogue import Upload
-from edgora.gateway.jobs.spool import Folder, Part
+from edgora.gateway.spool import Folder, Part
 
 __all__ = ["JobRequest"]
 

@@ -19,9 +19,9 @@ from edgora.gateway.jobs.job import GatewayJob, Output, unix_ms
 from edgora.gateway.jobs.memory import Memory
 from edgora.gateway.jobs.quorum import QuorumWatch
 from edgora.gateway.jobs.request import JobRequest
-from edgora.gateway.jobs.spool import Folder
 from edgora.gateway.problems import Gone, OverLimit, RequestLost, cancelled, ending, problem_of
 from edgora.gateway.settings import GatewaySettings
+from edgora.gateway.spool import Folder
 from edgora.timeouts import within
 from edgora.wire.errors import EdgoraError, NoAnswer, NoQuorum, NoSpace, TooMany, Unavailable
 from edgora.wire.rest import Problem

@@ -12,7 +12,7 @@ import msgspec
 from edgora.adapters.disk.sqlite_files import open_database
 from edgora.gateway.catalogue import Upload
 from edgora.gateway.jobs.job import JobRecord
-from edgora.gateway.jobs.spool import Folder, Spool
+from edgora.gateway.spool import Folder, Spool
 from edgora.wire.errors import NoSpace, Refused
 
 __all__ = ["KeyUse", "NoFolder", "Store"]

@@ -12,9 +12,9 @@ from edgora.client import Journal
 from edgora.client.tools import bills_with_tasks
 from edgora.gateway.jobs.job import GatewayJob, JobRecord, Need, Output, unix_ms
 from edgora.gateway.jobs.request import JobRequest
-from edgora.gateway.jobs.spool import Spool
 from edgora.gateway.jobs.store import Store
 from edgora.gateway.problems import KEY_HEADER, Gone, KeyReused, RequestLost, problem_of
+from edgora.gateway.spool import Spool
 from edgora.wire.errors import NoSpace, NotFound
 
 __all__ = ["JobTable"]

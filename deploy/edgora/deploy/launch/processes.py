@@ -7,6 +7,7 @@ keeps nothing on disk. It is Redis if that is installed, and else the embedded b
 import asyncio
 import dataclasses
 import os
+import re
 import shutil
 import socket
 import subprocess
@@ -77,6 +78,7 @@ from edgora.wire.urls import shown_url
 __all__ = [
     "Services",
     "ensure_local_setup",
+    "find_redis",
     "launch_configs",
     "prepare_chain",
     "run_platform",
@@ -94,9 +96,21 @@ _BUS_START_S = 60.0
 """How long the bus may take to come up on a busy machine."""
 
 
+def find_redis() -> str | None:
+    """Return the installed redis-server, unless it is older than 6.2, which has brought XAUTOCLAIM."""
+    if (program := shutil.which("redis-server")) is None:
+        return None
+    try:
+        told = subprocess.run([program, "--version"], capture_output=True, timeout=60, check=False).stdout
+    except (OSError, subprocess.TimeoutExpired):
+        return None
+    version = re.search(rb"\bv=(\d+)\.(\d+)", told)
+    return None if version and (int(version[1]), int(version[2])) < (6, 2) else program
+
+
 def start_redis(stack: ExitStack) -> str | None:
-    """Run Redis on a free port until `stack` closes. Return its URL, or None if Redis is not installed."""
-    if shutil.which("redis-server") is None:
+    """Run Redis on a free port until `stack` closes. Return its URL, or None without Redis 6.2 or later."""
+    if find_redis() is None:
         return None
     redis = _launch_redis(free_port(), default_group())
     stack.callback(redis.stop)
@@ -125,7 +139,7 @@ def _launch_embedded_bus(path: str, group: ChildGroup) -> ServiceProcess:
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, **group.popen_options)
     bus = ServiceProcess(process, socket_bus.SCHEME + path)
     if not _comes_up(bus, socket.AF_UNIX, path):
-        fix = "install redis-server, or set TMPDIR to a folder with a short path"
+        fix = "install Redis 6.2 or later, or set TMPDIR to a folder with a short path"
         raise Unavailable(f"the embedded bus did not come up on {path}", fix=fix)
     return bus
 
@@ -176,8 +190,8 @@ class _BackingService:
 
 
 def _start_bus(group: ChildGroup, stack: ExitStack) -> tuple[str, _BackingService]:
-    """Start Redis if it is installed, and else the embedded bus. Return it with its name."""
-    if shutil.which("redis-server") is not None:
+    """Start Redis if 6.2 or later is installed, and else the embedded bus. Return it with its name."""
+    if find_redis() is not None:
         return "Redis", _BackingService("redis-server", partial(_launch_redis, free_port(), group), stack)
     # Only this user may enter the folder. The run folder's path may be too long for a socket.
     private = stack.enter_context(tempfile.TemporaryDirectory(prefix="edgora-bus-"))

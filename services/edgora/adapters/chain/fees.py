@@ -71,7 +71,11 @@ class GasTerms(NamedTuple):
         return {"maxFeePerGas": min(2 * self.base_fee + self.tip, cap_wei), "maxPriorityFeePerGas": self.tip}
 
 
-async def current_terms(provider: "Provider") -> GasTerms:
+async def current_terms(provider: "Provider", *, was_too_low: bool = False) -> GasTerms:
+    """Return the terms by the tips of recent blocks.
+
+    If they show none, or an offer `was_too_low`, the price is at least `eth_gasPrice`, which includes the node's minimum.
+    """
     eth = provider.w3.eth
 
     async def read() -> GasTerms:
@@ -87,7 +91,10 @@ async def current_terms(provider: "Provider") -> GasTerms:
             return GasTerms(int(base_fee, 16), max(await eth.gas_price - int(base_fee, 16), _MIN_TIP_WEI), gas_limit)
         tips = [reward[0] for reward in history.get("reward") or () if reward and reward[0]]
         next_base_fee = operator.index(history["baseFeePerGas"][-1])
-        return GasTerms(next_base_fee, max(median_low(tips) if tips else 0, _MIN_TIP_WEI), gas_limit)
+        tip = max(median_low(tips) if tips else 0, _MIN_TIP_WEI)
+        if was_too_low or not tips:
+            tip = max(tip, operator.index(await eth.gas_price) - next_base_fee)
+        return GasTerms(next_base_fee, tip, gas_limit)
 
     return await provider.ask(read)
 

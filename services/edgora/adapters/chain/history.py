@@ -35,10 +35,12 @@ async def _first_block(provider: "Provider", head: int, holds: Callable[[int], A
 
 async def creation_block(provider: "Provider", address: bytes, head: int) -> int | None:
     """Return the block that created a contract which exists at `head`. None if the state of that time is gone."""
-    eth: Any = provider.w3.eth
 
     async def exists(block: int) -> bool:
-        return len(await eth.get_code(address, block)) > 0
+        code = await provider.call("eth_getCode", f"0x{address.hex()}", hex(block), tries=1)
+        if code is None:  # Besu's answer
+            raise HistoryExpired(f"the state of block {block} is pruned")
+        return len(bytes.fromhex(code[2:])) > 0
 
     return await _first_block(provider, head, exists)
 

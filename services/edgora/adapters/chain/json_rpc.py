@@ -78,6 +78,8 @@ _ERROR_PATTERNS: tuple[tuple[re.Pattern[str], type[EdgoraError]], ...] = (
             "unknown block",
             "block not found",
             "state (is )?not available",
+            r"historical state \w+ is not available",
+            "world state unavailable",
             "missing trie node",
             "sync is still in progress",
             "is syncing",
@@ -92,9 +94,13 @@ _ERROR_PATTERNS: tuple[tuple[re.Pattern[str], type[EdgoraError]], ...] = (
 )
 _NO_FUNDS = _any_of("insufficient ?(funds|balance)", "upfront cost", "up-front cost", "enough funds", "OutOfFunds")
 _TOO_MUCH_GAS = _any_of(
-    "gas required exceeds", "out ?of ?gas", "exceeds (the )?block gas limit", "gas (limit )?too high", "gas cap"
+    "gas required exceeds",
+    "out ?of ?gas",
+    "exceeds (the )?block gas limit",
+    "gas (limit )?too high",
+    "gas (limit )?cap",
 )
-_TOO_LARGE = _any_of("oversized data", "exceeds the configured cap")
+_TOO_LARGE = _any_of("oversized data", "exceeds the configured cap", "transaction fee cap exceeded")
 """The pool's limits on the bytes of a transaction and on its whole fee."""
 _INVALID = _any_of(
     "invalid opcode",

@@ -375,8 +375,8 @@ class RpcChain(ContractChain):
         return (await fees.current_terms(self.provider)).price
 
     async def fee_fields(self) -> dict[str, int]:
-        """Return the fee fields of a transaction. Raises Unavailable if gas costs more than `max_gas_price_wei`."""
-        return (await fees.current_terms(self.provider)).fee_fields(self.max_gas_price_wei)
+        """Return the fee fields for another attempt. Raises Unavailable if gas costs more than `max_gas_price_wei`."""
+        return (await fees.current_terms(self.provider, was_too_low=True)).fee_fields(self.max_gas_price_wei)
 
     async def broadcast(self, raw: bytes) -> bytes:
         """Send a signed transaction and return its hash. Raises Unknown if its arrival is not confirmed."""

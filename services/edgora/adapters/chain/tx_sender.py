@@ -20,7 +20,7 @@ from edgora.wire.errors import Refused, Unavailable, Unknown
 __all__ = ["MAX_NODE_LAG_S", "MINING_TIMEOUT_S", "STUCK_AFTER_S", "TxFields", "TxSender", "eth_call_params"]
 
 _EXTRA_TIP_WEI = 10**9
-"""Added to the tip when the Ethereum node rejects the first attempt as underpriced."""
+"""The least that is added to the tip when the Ethereum node rejects the first attempt as underpriced."""
 _FIRST_POLL_S = 0.02
 _MAX_POLL_S = 1.0
 """The interval between polls for a receipt doubles up to this limit."""
@@ -92,7 +92,12 @@ class TxSender:
         try:
             await self._sign_and_send(self.fields)
         except Underpriced:  # we offered the chain's usual tip, and this Ethereum node demands more
-            dearer = self.fields | {name: self.fields[name] + _EXTRA_TIP_WEI for name in self._fee_names()}
+            demanded: dict[str, int] = {}
+            with suppress(Unavailable, Refused):  # our caller must learn that nothing is under way
+                demanded = await self._chain.fee_fields()
+            dearer = self.fields | {
+                name: max(self.fields[name] + _EXTRA_TIP_WEI, demanded.get(name, 0)) for name in self._fee_names()
+            }
             if max_gas_price(dearer) > self._max_gas_price_wei:
                 raise
             await self._sign_and_send(dearer)

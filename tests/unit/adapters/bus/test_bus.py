@@ -1,7 +1,6 @@
 """One conformance suite for the bus port, run against memory, the embedded bus and a real redis-server."""
 
 import asyncio
-import shutil
 import socket
 import subprocess
 import tempfile
@@ -15,6 +14,7 @@ from edgora.adapters.bus.redis_bus import RedisBus
 from edgora.adapters.bus.selection import open_bus
 from edgora.adapters.bus.socket_bus import SocketBus, serve_bus
 from edgora.adapters.net.loopback import free_port
+from edgora.deploy.launch.processes import find_redis
 from edgora.ports.bus import Bus, Delivery
 from edgora.wire.errors import Refused, Unavailable
 
@@ -33,9 +33,9 @@ class Forward:
 @pytest.fixture(scope="module")
 def redis_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """A server of our own on a free port, without persistence; an existing server is never touched."""
-    binary = shutil.which("redis-server")
+    binary = find_redis()
     if binary is None:
-        pytest.skip("redis-server is not installed")
+        pytest.skip("needs Redis 6.2 or later")
     port = free_port()
     folder = tmp_path_factory.mktemp("redis")
     server = subprocess.Popen(
@@ -344,3 +344,15 @@ async def test_redis_out_of_reach_is_unavailable() -> None:
 def test_redis_url_is_checked() -> None:
     with pytest.raises(Refused, match="redis url"):
         RedisBus("http://127.0.0.1")
+
+
+@pytest.mark.parametrize(
+    ("version", "is_taken"),
+    [("Redis server v=6.0.16", False), ("Redis server v=6.2.0", True), ("Valkey server v=10.0.1", True)],
+)
+def test_a_local_platform_takes_no_redis_without_xautoclaim(tmp_path, monkeypatch, version, is_taken):
+    program = tmp_path / "redis-server"
+    program.write_text(f"#!/bin/sh\necho {version} sha=00000000:0 malloc=jemalloc-5.2.1 bits=64\n")
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert find_redis() == (str(program) if is_taken else None)

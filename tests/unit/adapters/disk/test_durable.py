@@ -29,8 +29,8 @@ RECORD = WalAccepted(0, 0, 1, bytes(32), b"\x1b" * 65)
 @pytest.fixture
 def mac(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """This system without what macOS lacks, and with its way to empty the drive's cache. Lists what was synced."""
-    monkeypatch.delattr(os, "fdatasync")
-    monkeypatch.delattr(os, "posix_fallocate")
+    monkeypatch.delattr(os, "fdatasync", raising=False)
+    monkeypatch.delattr(os, "posix_fallocate", raising=False)
     monkeypatch.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
     synced: list[int] = []
     monkeypatch.setattr(fcntl, "fcntl", lambda file, command: synced.append(file) if command == 51 else None)
@@ -117,6 +117,7 @@ def test_no_other_module_syncs_a_file_or_opens_a_database_by_itself() -> None:
 
 def test_what_a_sync_outlasts_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(fcntl, "F_FULLFSYNC", raising=False)
+    monkeypatch.setattr(os, "fdatasync", os.fsync, raising=False)
     assert describe_durability() == "by fdatasync, which outlasts a power cut"
     monkeypatch.delattr(os, "fdatasync")
     assert "may be lost" in describe_durability()

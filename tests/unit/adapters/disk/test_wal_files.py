@@ -1,6 +1,7 @@
 """The log in real files: torn tails, damage, failed syncs, the lock (ledger.md 12, 21.7, 21.8)."""
 
 import errno
+import fcntl
 import os
 import stat
 import subprocess
@@ -63,12 +64,18 @@ def test_what_was_flushed_comes_back_in_order_across_segments(tmp_path: Path) ->
     assert list(opened(tmp_path).records) == [*records, accepted(7)]
 
 
+def replace_call(monkeypatch, name, function):
+    """Have the log call `function` as `os.NAME`, also on macOS, which has other calls."""
+    monkeypatch.delattr(fcntl, "F_FULLFSYNC", raising=False)
+    monkeypatch.setattr(os, name, function, raising=False)
+
+
 def test_one_flush_covers_all_that_was_appended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     log = opened(tmp_path)
     log.append([accepted(0)])
     log.flush()
     syncs = []
-    monkeypatch.setattr(os, "fdatasync", syncs.append)
+    replace_call(monkeypatch, "fdatasync", syncs.append)
     for height in range(1, 6):
         log.append([accepted(height)])
     assert log.flush() == 6
@@ -84,7 +91,7 @@ def test_what_was_written_outlasts_the_process_and_costs_no_sync(
     log.append([accepted(0)])
     log.flush()
     syncs = []
-    monkeypatch.setattr(os, "fdatasync", syncs.append)
+    replace_call(monkeypatch, "fdatasync", syncs.append)
     log.append([accepted(1)])
     log.write()
     assert not syncs
@@ -212,7 +219,7 @@ def test_after_a_failed_write_or_sync_nothing_is_tried_again(
         real = os.pwrite
         monkeypatch.setattr(os, "pwrite", lambda fd, data, offset: real(fd, data[:-1], offset))
     else:
-        monkeypatch.setattr(os, call, fail)
+        replace_call(monkeypatch, call, fail)
     log.append([accepted(1)])
     with pytest.raises(Broken, match="cannot be made durable"):
         log.flush()

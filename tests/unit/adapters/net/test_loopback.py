@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from edgora.adapters.net.loopback import describe_listener, free_port, is_port_free
 
 
@@ -21,6 +23,7 @@ def test_a_port_is_given_once_and_can_be_listened_on() -> None:
         server.listen()
 
 
+@pytest.mark.linux("abstract sockets")
 def test_no_other_process_is_given_it() -> None:
     """Its server may take a while to start."""
     port = free_port()
@@ -29,6 +32,7 @@ def test_no_other_process_is_given_it() -> None:
     assert f"no free port between {port} and {port}" in other.stderr
 
 
+@pytest.mark.linux("/proc")
 def test_no_outgoing_connection_takes_it() -> None:
     lowest = int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[0])
     assert all(1_024 < free_port() < lowest for _ in range(50))

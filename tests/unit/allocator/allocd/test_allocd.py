@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import shutil
 import signal
 import socket
 import subprocess
@@ -27,6 +26,7 @@ from edgora.allocator.allocd.child import ChildProcess
 from edgora.allocator.live import LiveRound
 from edgora.allocator.registry import policy
 from edgora.allocator.solvers import Found
+from edgora.deploy.launch.processes import find_redis
 from edgora.market.model import rules
 from edgora.ports.bus import (
     Answer,
@@ -394,9 +394,9 @@ def _allocation() -> rules.Allocation:
 
 @pytest.fixture
 def redis_url(tmp_path: Path) -> Iterator[str]:
-    binary = shutil.which("redis-server")
+    binary = find_redis()
     if binary is None:
-        pytest.skip("redis-server is not installed")
+        pytest.skip("needs Redis 6.2 or later")
     port = free_port()
     server = subprocess.Popen(
         [

@@ -17,6 +17,7 @@ from typing import Any
 
 import httpx2
 import msgspec
+import psutil
 import pytest
 
 from edgora.adapters.net.loopback import free_port
@@ -196,12 +197,7 @@ async def test_one_runs_at_a_time_others_wait_and_a_restart_forgets_neither(tmp_
 
 
 def _processes_of(folder: Path) -> list[int]:
-    found = []
-    for place in Path("/proc").glob("[0-9]*/cmdline"):
-        with contextlib.suppress(OSError):
-            if os.fsencode(folder) in place.read_bytes().split(b"\0"):
-                found.append(int(place.parent.name))
-    return found
+    return [each.pid for each in psutil.process_iter(["cmdline"]) if str(folder) in (each.info["cmdline"] or ())]
 
 
 # ---- what is refused -------------------------------------------------------------------------------------------------

@@ -199,6 +199,7 @@ def test_the_trace_shows_inner_values_that_neither_input_nor_output_has():
     assert one.trace != other.trace
 
 
+@pytest.mark.linux("a page table that a process may read")
 def test_the_page_table_misses_nothing_and_the_operators_are_the_listed_ones(build, monkeypatch):
     model = small_models.dense(width=50_000)
     file, code = Held(model.SerializeToString()), load(RuntimeFolder().wasi.code_path(build.digest))

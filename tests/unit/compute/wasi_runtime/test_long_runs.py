@@ -121,6 +121,7 @@ def test_a_worker_that_never_stops_is_ended(launch, monkeypatch):
     assert (result.code, result.reason) == (ResultCode.UNAVAILABLE, "the run did not stop in time")
 
 
+@pytest.mark.linux("prlimit")
 def test_a_worker_dumps_no_core_even_to_a_program(launch):
     """Linux pipes a dump to a program whatever the limit is, unless it is 1."""
     launch(command(""), env=PADDING)

@@ -94,8 +94,8 @@ class Halves:
 
 
 @pytest.fixture
-async def halves(tmp_path: Path) -> AsyncIterator[Halves]:
-    made = Halves(tmp_path / "c.sock")
+async def halves(socket_folder: Path) -> AsyncIterator[Halves]:
+    made = Halves(socket_folder / "c.sock")
     await made.socket.start()
     yield made
     await made.socket.stop()
@@ -123,8 +123,8 @@ async def test_many_large_transactions_at_once_need_not_fit_one_frame(halves: Ha
     assert [tx for tx, _ in halves.consensus.submitted] == large
 
 
-async def test_who_submits_hears_of_the_end_of_the_link(tmp_path: Path) -> None:
-    link = await SocketConsensus.open(tmp_path / "nobody.sock")
+async def test_who_submits_hears_of_the_end_of_the_link(socket_folder: Path) -> None:
+    link = await SocketConsensus.open(socket_folder / "nobody.sock")
     waiting = [asyncio.ensure_future(link.submit(*signed(seq))) for seq in (0, 1)]
     await asyncio.sleep(0)
     await link.close()
@@ -261,9 +261,9 @@ async def test_only_our_user_may_open_the_socket_and_a_dead_one_is_replaced(halv
     assert not halves.path.exists()
 
 
-async def test_nobody_there_is_unavailable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_nobody_there_is_unavailable(socket_folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("edgora.node.consensus.link.api_end._CONNECT_S", 0.05)
-    link = await SocketConsensus.open(tmp_path / "missing.sock")
+    link = await SocketConsensus.open(socket_folder / "missing.sock")
     with pytest.raises(Unavailable, match=r"missing\.sock"):
         await link.status()
     await link.close()

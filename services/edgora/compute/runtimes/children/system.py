@@ -61,12 +61,17 @@ def signal_process(descriptor: int, number: int) -> None:
 
 def allow_many_files() -> None:
     """Raise the limit on open files. The usual 1,024 are too few for a run on each core of a large host."""
-    if sys.platform != "linux":
+    if sys.platform == "win32":
         return
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 65_536)), hard))
+    wanted = 65_536 if sys.platform == "linux" else 10_240  # macOS may refuse more than its OPEN_MAX
+    if hard != resource.RLIM_INFINITY:
+        wanted = min(wanted, hard)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
+        with suppress(ValueError, OSError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
 def forbid_core_dumps() -> None:

@@ -1,0 +1,60 @@
+"""A stand-in for Besu: an anvil behind the answers that Besu's source gives at commit 3fd224e2e4.
+
+Each comment names the class of Besu that it follows.
+"""
+
+import rlp
+
+from chain.provider import error, result
+from edgora.wire.encoding.hashing import keccak
+
+KEPT_STATES = 512  # Bonsai's default
+
+
+class Besu:
+    """An `answer` for `provider`, of a quiet chain whose validators want at least `floor` wei for a unit of gas."""
+
+    def __init__(self, anvil, floor, *, refuses, old_tip=0):
+        """Unless it `refuses`, it takes a cheaper transaction as a local one. `old_tip` is what recent blocks show."""
+        self.anvil, self.floor, self.refuses, self.old_tip = anvil, floor, refuses, old_tip
+        self.max_fee, self.max_gas = 10**18, 2**24
+        self.offers = []
+
+    def __call__(self, method, params):
+        if not method.startswith("eth_"):
+            return error(-32601, "Method not found")
+        if method == "eth_gasPrice":  # BlockchainQueries
+            return result(hex(max(self.floor, self._base_fee())))
+        if method == "eth_feeHistory":  # EthFeeHistory
+            history = self.anvil(method, *params)
+            return result(history | {"reward": [[hex(self.old_tip)] for _ in history["gasUsedRatio"]]})
+        if method in {"eth_getCode", "eth_getBalance", "eth_getProof"} and self._is_pruned(params[-1]):
+            return result(None)
+        if method == "eth_getTransactionCount" and self._is_pruned(params[1]):
+            return result("0x0")
+        if method == "eth_call" and self._is_pruned(params[1]):
+            return error(-32000, "World state unavailable")
+        if method == "eth_sendRawTransaction" and (refusal := self._check(bytes.fromhex(params[0][2:]))):
+            return refusal
+        return 200, self.anvil.reply(method, params)
+
+    def _base_fee(self):
+        return int(self.anvil("eth_feeHistory", "0x1", "latest", [])["baseFeePerGas"][-1], 16)
+
+    def _is_pruned(self, block):
+        is_number = str(block).startswith("0x") and len(block) < 66
+        return is_number and int(self.anvil("eth_blockNumber"), 16) - int(block, 16) >= KEPT_STATES
+
+    def _check(self, raw):
+        """TransactionPool, and the other validators' PriceTransactionSelector."""
+        tip, most, gas = map(int.from_bytes, rlp.decode(raw[1:])[2:5])
+        self.offers.append(min(most, self._base_fee() + tip))
+        if most > self.max_fee:
+            return error(-32000, "Transaction fee cap exceeded")
+        if gas > self.max_gas:
+            return error(-32000, "Transaction gas limit cap exceeded")
+        if self.offers[-1] >= self.floor:
+            return None
+        if self.refuses:
+            return error(-32009, "Gas price below configured minimum gas price")
+        return result(f"0x{keccak(raw).hex()}")
