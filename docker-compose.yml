@@ -135,7 +135,6 @@ services:
       - --no-cors
       - --base-fee=0 # these three make gas free, since the tasks are too small to pay for it
       - --gas-price=0
-      - --disable-min-priority-fee
     environment:
       EDGORA_CHAIN_BLOCK_S: ${EDGORA_CHAIN_BLOCK_S:-}
       EDGORA_CHAIN_KEPT_BLOCKS: ${EDGORA_CHAIN_KEPT_BLOCKS:-}

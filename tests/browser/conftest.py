@@ -15,6 +15,7 @@ the tests here are plain functions.
 
 import json
 import re
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -73,6 +74,8 @@ def _shared(request: pytest.FixtureRequest, make: Callable[[], BoardPlatform]) -
 
 @pytest.fixture
 def platform(request: pytest.FixtureRequest) -> BoardPlatform:
+    if sys.platform != "linux":
+        pytest.skip("only Linux has 127.0.0.2")
     running = _shared(request, partial(BoardPlatform, phones="127.0.0.2"))
     if running.fleet is None:
         running.play()

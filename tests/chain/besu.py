@@ -1,4 +1,4 @@
-"""A stand-in for Besu: an anvil behind the answers that Besu's source gives at commit 3fd224e2e4.
+"""A stand-in for Besu: an anvil behind the answers that Besu's source gives.
 
 Each comment names the class of Besu that it follows.
 """
@@ -23,16 +23,16 @@ class Besu:
     def __call__(self, method, params):
         if not method.startswith("eth_"):
             return error(-32601, "Method not found")
-        if method == "eth_gasPrice":  # BlockchainQueries
+        if method == "eth_gasPrice":  # BlockchainQueries.gasPriceLowerBound
             return result(hex(max(self.floor, self._base_fee())))
         if method == "eth_feeHistory":  # EthFeeHistory
             history = self.anvil(method, *params)
             return result(history | {"reward": [[hex(self.old_tip)] for _ in history["gasUsedRatio"]]})
-        if method in {"eth_getCode", "eth_getBalance", "eth_getProof"} and self._is_pruned(params[-1]):
+        if method in {"eth_getCode", "eth_getBalance"} and self._is_pruned(params[-1]):
             return result(None)
         if method == "eth_getTransactionCount" and self._is_pruned(params[1]):
             return result("0x0")
-        if method == "eth_call" and self._is_pruned(params[1]):
+        if method in {"eth_call", "eth_getProof"} and self._is_pruned(params[-1]):
             return error(-32000, "World state unavailable")
         if method == "eth_sendRawTransaction" and (refusal := self._check(bytes.fromhex(params[0][2:]))):
             return refusal
@@ -52,9 +52,9 @@ class Besu:
         if most > self.max_fee:
             return error(-32000, "Transaction fee cap exceeded")
         if gas > self.max_gas:
-            return error(-32000, "Transaction gas limit cap exceeded")
+            return error(-32005, "Transaction gas limit cap exceeded")
         if self.offers[-1] >= self.floor:
             return None
-        if self.refuses:
+        if self.refuses and most < self.floor:
             return error(-32009, "Gas price below configured minimum gas price")
         return result(f"0x{keccak(raw).hex()}")

@@ -20,7 +20,7 @@ WORDS = {
 
 def test_check_tells_a_stale_artifact(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     changed = {"Settlement.json": build.artifact_text.__doc__ or ""}
-    monkeypatch.setattr(build, "build", lambda: changed)
+    monkeypatch.setattr(build, "build", lambda _names: changed)
     monkeypatch.setattr(Artifact, "from_json", classmethod(lambda cls, text: None))
     assert build.main(["--check"]) == 1
     assert "Settlement.json: differs" in capsys.readouterr().err

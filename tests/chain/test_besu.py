@@ -12,6 +12,7 @@ from chain.test_chain_port import DEPLOYER, FUNDED, GENESIS, MONEY, QUORUM, RELA
 from chain.unreliable import Direct
 from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
 from edgora.adapters.chain.chain_deploy import deploy_settlement
+from edgora.adapters.chain.payments import Payer
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.wire.chain.settlement import Line, Payload, Section, ServerRow, Voucher, line_amount, market_address
 from edgora.wire.encoding.eip712 import Domain
@@ -23,7 +24,7 @@ FLOOR = 5 * 10**9
 
 @pytest.fixture
 def anvil():
-    with start_anvil(arguments=["--base-fee=7"]) as running, closing(Direct(running.url)) as direct:
+    with start_anvil(arguments=["--chain-id=2023"]) as running, closing(Direct(running.url)) as direct:
         for key in FUNDED:
             direct("anvil_setBalance", f"0x{key.address.hex()}", hex(MONEY))
         yield direct
@@ -57,23 +58,27 @@ async def test_a_deposit_pays_servers_at_the_minimum_gas_price_of_a_quiet_chain(
         payload = Payload((ServerRow(0, 5, 6), ServerRow(1, 7, 8)), (section,), ())
         await chain.settle(RELAYER, *certify(QUORUM, chain_id, chain.market, 1, payload))
         assert (await chain.earned(0)).balance + (await chain.earned(1)).balance == line_amount(line)
-    assert set(besu.offers) == {FLOOR}
+    assert FLOOR <= min(besu.offers) <= max(besu.offers) < 1.1 * FLOOR
 
 
 @pytest.mark.parametrize("refuses", [False, True])
-async def test_a_minimum_above_the_tips_of_recent_blocks_is_offered_next(anvil, refuses):
+async def test_a_minimum_above_the_tips_of_recent_blocks_is_offered_next(anvil, tmp_path, refuses):
     besu = Besu(anvil, FLOOR, refuses=refuses, old_tip=10**7)
     async with connected(besu) as chain:
-        await chain.transfer(RELAYER, UE.address, 7)
-        assert await chain.balance(UE.address) == MONEY + 7
-    assert besu.offers[0] < FLOOR == besu.offers[-1]
+        await deploy_settlement(chain, DEPLOYER, *SETTINGS)
+        person = Payer(chain, UE, tmp_path)
+        bill = await person.prepare_bill("depositFor", UE.address, wei=7)
+        assert (await person.pay(bill)).fee <= bill.max_fee
+        assert (await chain.account(UE.address))[0] == 7
+    assert besu.offers[0] < FLOOR <= besu.offers[-1]
 
 
-async def test_a_deployment_is_known_again_when_its_state_is_pruned(anvil):
+async def test_a_deployment_is_found_by_its_first_log_when_its_state_is_pruned(anvil):
     async with connected(Besu(anvil, FLOOR, refuses=True)) as chain:
-        first = await deploy_settlement(chain, DEPLOYER, *SETTINGS)
+        await deploy_settlement(chain, DEPLOYER, *SETTINGS)
+        first = await chain.deposit_for(UE, UE.address, 10**18)
         anvil("anvil_mine", hex(KEPT_STATES))
-        assert (await deploy_settlement(chain, DEPLOYER, *SETTINGS)).block == first.block
+        assert (await deploy_settlement(chain, DEPLOYER, *SETTINGS)).block == first.block_number
 
 
 @pytest.mark.parametrize("limit", ["max_fee", "max_gas"])

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from typer.testing import CliRunner
 
 from chain.certify import certify, quorum_of
 from chain.other_chains import OTHER_CHAINS, other_chain
@@ -20,7 +21,10 @@ from edgora.adapters.chain.anvil_chain import Anvil, find_anvil, start_anvil
 from edgora.adapters.chain.chain_deploy import check_deployment, deploy_settlement, read_deployment, write_deployment
 from edgora.adapters.chain.contract_chain import PAYOUT_GAS_LIMIT, ContractChain
 from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.cli import app
 from edgora.crypto.sign import SigningKey
+from edgora.deploy.setup.chain import anvil_arguments
+from edgora.deploy.setup.run_folder import read_genesis
 from edgora.ports.chain import Chain, FoundFact
 from edgora.wire.chain.settlement import (
     Exit,
@@ -487,4 +491,18 @@ async def test_a_chain_with_rules_older_than_shanghai_is_refused_before_anything
         with pytest.raises(Refused, match="lacks the instruction PUSH0"):
             await deploy_settlement(chain, DEPLOYER, *SETTINGS)
         assert (await chain.latest()).number == 0
+        await chain.close()
+
+
+async def test_a_local_chain_with_free_gas_charges_nothing_and_still_signs_for_its_own_accounts(tmp_path: Path) -> None:
+    if find_anvil() is None:
+        pytest.skip("no anvil")
+    CliRunner().invoke(app, ["genesis", f"--folder={tmp_path}"])
+    with start_anvil(arguments=anvil_arguments(read_genesis(tmp_path))) as free:
+        chain = RpcChain(free.url, market_address(DEPLOYER.address))
+        sender = (await chain.rpc("eth_accounts"))[0]
+        await chain.rpc("eth_sendTransaction", {"from": sender, "to": sender})
+        await chain.set_balance(UE.address, 7)
+        await chain.transfer(UE, RELAYER.address, 7)
+        assert await chain.balance(RELAYER.address) == 7
         await chain.close()

@@ -11,7 +11,7 @@ from edgora.client import Wallet
 from embedded import spin
 from waiting import until
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.timeout(600), pytest.mark.linux("/proc")]
 
 POLICY = """
 import os, pathlib

@@ -14,6 +14,8 @@ import pytest
 from edgora.adapters.net.loopback import free_port
 from embedded import Embedded
 
+pytestmark = pytest.mark.linux("127.0.0.2")
+
 ADDRESS = "127.0.0.2"
 
 

@@ -141,7 +141,8 @@ def has_free_gas(genesis: Genesis) -> bool:
 
 
 def anvil_arguments(genesis: Genesis) -> tuple[str, ...]:
-    free = ("--base-fee=0", "--gas-price=0", "--disable-min-priority-fee") if has_free_gas(genesis) else ()
+    # With --disable-min-priority-fee, anvil would refuse an `eth_sendTransaction` that names no fees.
+    free = ("--base-fee=0", "--gas-price=0") if has_free_gas(genesis) else ()
     return "--chain-id", str(genesis.chain_id), *free
 
 

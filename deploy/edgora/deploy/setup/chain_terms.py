@@ -78,7 +78,7 @@ async def measure_chain(chain: RpcChain) -> ChainMeasure:
     """Read the price of gas and the time to finality. Nothing is sent."""
     # Signatures and hashes do not compress, so random bytes cost a rollup at least as much.
     data_fee = await fees.max_rollup_fee(chain.provider, secrets.token_bytes(_LONE_BATCH_BYTES), GAS_BASE)
-    gas_wei = await fees.usual_price(chain.provider) + ceil_div(data_fee, GAS_BASE)
+    gas_wei = await fees.usual_price(chain.provider, await chain.gas_terms()) + ceil_div(data_fee, GAS_BASE)
     latest, final = await chain.latest(), await chain.finalised_block()
     number = latest.number - DEFAULT_CONFIRMATIONS if final is None else final
     if final is None and number <= 0:  # the time of block 0 is arbitrary

@@ -80,8 +80,6 @@ def start_anvil(
 
     def command_at(host: str, own_port: int) -> list[str]:
         command = [str(executable), "--host", host, "--port", str(own_port), "--silent", "--no-cors", *arguments]
-        if "--disable-min-priority-fee" not in arguments:  # `eth_gasPrice` would name a tip that anvil does not demand
-            command.append("--disable-min-priority-fee")
         if block_time_s is not None:
             command += ["--block-time", str(block_time_s), "--mixed-mining"]
         if timestamp_s is not None:

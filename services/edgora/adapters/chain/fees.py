@@ -71,10 +71,11 @@ class GasTerms(NamedTuple):
         return {"maxFeePerGas": min(2 * self.base_fee + self.tip, cap_wei), "maxPriorityFeePerGas": self.tip}
 
 
-async def current_terms(provider: "Provider", *, was_too_low: bool = False) -> GasTerms:
+async def current_terms(provider: "Provider", *, is_local: bool = False, was_too_low: bool = False) -> GasTerms:
     """Return the terms by the tips of recent blocks.
 
     If they show none, or an offer `was_too_low`, the price is at least `eth_gasPrice`, which includes the node's minimum.
+    A development chain, which `is_local`, has no minimum: the tip that it names there is only a habit.
     """
     eth = provider.w3.eth
 
@@ -82,7 +83,7 @@ async def current_terms(provider: "Provider", *, was_too_low: bool = False) -> G
         block = await provider.call("eth_getBlockByNumber", "latest", False, tries=1)
         gas_limit, base_fee = int(block["gasLimit"], 16), block.get("baseFeePerGas")
         if base_fee is None or int(base_fee, 16) == 0:
-            price = operator.index(await eth.gas_price)
+            price = 0 if is_local and base_fee is not None else operator.index(await eth.gas_price)
             if base_fee is None or price == 0:  # Besu's free gas: senders own no coins, so no least tip
                 return GasTerms(None, price, gas_limit)
         try:
@@ -92,16 +93,17 @@ async def current_terms(provider: "Provider", *, was_too_low: bool = False) -> G
         tips = [reward[0] for reward in history.get("reward") or () if reward and reward[0]]
         next_base_fee = operator.index(history["baseFeePerGas"][-1])
         tip = max(median_low(tips) if tips else 0, _MIN_TIP_WEI)
-        if was_too_low or not tips:
-            tip = max(tip, operator.index(await eth.gas_price) - next_base_fee)
+        if (was_too_low or not tips) and not is_local:
+            demanded = operator.index(await eth.gas_price) - next_base_fee
+            # Each empty block lowers the base fee by an eighth, and the sum must stay above the minimum meanwhile.
+            tip = max(tip, demanded + min(demanded, next_base_fee // 8 * 2))
         return GasTerms(next_base_fee, tip, gas_limit)
 
     return await provider.ask(read)
 
 
-async def usual_price(provider: "Provider") -> int:
+async def usual_price(provider: "Provider", terms: GasTerms) -> int:
     """Return the price of gas now, or at the median base fee of the recent past if that is higher."""
-    terms = await current_terms(provider)
 
     async def read() -> int:
         history = await provider.w3.eth.fee_history(_HISTORY_BLOCKS, "latest", [])

@@ -100,7 +100,9 @@ _TOO_MUCH_GAS = _any_of(
     "gas (limit )?too high",
     "gas (limit )?cap",
 )
-_TOO_LARGE = _any_of("oversized data", "exceeds the configured cap", "transaction fee cap exceeded")
+_TOO_LARGE = _any_of(
+    "oversized data", "exceeds the configured cap", "transaction fee cap exceeded", "transaction size exceeds"
+)
 """The pool's limits on the bytes of a transaction and on its whole fee."""
 _INVALID = _any_of(
     "invalid opcode",

@@ -24,6 +24,7 @@ from edgora.adapters.chain.transactions import TxFields, decode_transaction, max
 from edgora.adapters.chain.tx_sender import MAX_NODE_LAG_S, TxSender, eth_call_params
 from edgora.adapters.disk.durable import write_file
 from edgora.crypto.sign import SigningKey
+from edgora.ports.chain import FeeAboveCap
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable, Unknown
@@ -119,6 +120,8 @@ class Payer:
         gas, gas_price = fields["gas"], max_gas_price(fields)
         rollup_fee = await max_rollup_fee(self.chain.provider, signed_transaction(_NOBODY, fields), gas)
         self._check_balance(balance, wei, fee=gas * gas_price + rollup_fee)
+        with suppress(FeeAboveCap):  # leave room for the chain's minimum, which may lie above all recent tips
+            gas_price = max(gas_price, max_gas_price(await self.chain.fee_fields()))
         max_fee = self._max_fee(gas, gas_price, balance - wei - rollup_fee) + rollup_fee
         return Bill(data, wei, max_fee, balance, fields, rollup_fee=rollup_fee)
 

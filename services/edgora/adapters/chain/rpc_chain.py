@@ -23,7 +23,7 @@ from edgora.adapters.chain.transactions import TxFields
 from edgora.adapters.chain.tx_sender import MINING_TIMEOUT_S, STUCK_AFTER_S, TxSender, eth_call_params
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import ChainBlock, FoundFact, HistoryExpired, Mined
-from edgora.wire.chain.development import DEV_CHAINS, GANACHE_CHAIN_ID
+from edgora.wire.chain.development import DEV_CHAINS, DEVELOPMENT_CHAIN_ID, GANACHE_CHAIN_ID
 from edgora.wire.chain.settlement import TX_GAS_CAP
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, Unavailable, Unknown
@@ -335,7 +335,7 @@ class RpcChain(ContractChain):
         call = {"from": sender, "data": data, "value": wei} | ({} if to is None else {"to": to})
         call |= {} if max_gas is None else {"gas": max_gas}
         estimate = await self._estimate_next(call)
-        terms = await fees.current_terms(self.provider)
+        terms = await self.gas_terms()
         # Add an eighth to the estimate: each nested call withholds 1/64 of the gas, and the state may change before the
         # block is made. Add a small random amount too: otherwise two programs that send the same call with one key
         # would sign identical bytes, and each would take the one mined transaction for its own.
@@ -372,11 +372,15 @@ class RpcChain(ContractChain):
         return min(await self._ask(read), TX_GAS_CAP)
 
     async def gas_price(self) -> int:
-        return (await fees.current_terms(self.provider)).price
+        return (await self.gas_terms()).price
+
+    async def gas_terms(self, *, was_too_low: bool = False) -> fees.GasTerms:
+        is_local = await self.chain_id() == DEVELOPMENT_CHAIN_ID
+        return await fees.current_terms(self.provider, is_local=is_local, was_too_low=was_too_low)
 
     async def fee_fields(self) -> dict[str, int]:
         """Return the fee fields for another attempt. Raises Unavailable if gas costs more than `max_gas_price_wei`."""
-        return (await fees.current_terms(self.provider, was_too_low=True)).fee_fields(self.max_gas_price_wei)
+        return (await self.gas_terms(was_too_low=True)).fee_fields(self.max_gas_price_wei)
 
     async def broadcast(self, raw: bytes) -> bytes:
         """Send a signed transaction and return its hash. Raises Unknown if its arrival is not confirmed."""

@@ -96,7 +96,8 @@ class TxSender:
             with suppress(Unavailable, Refused):  # our caller must learn that nothing is under way
                 demanded = await self._chain.fee_fields()
             dearer = self.fields | {
-                name: max(self.fields[name] + _EXTRA_TIP_WEI, demanded.get(name, 0)) for name in self._fee_names()
+                name: max(self.fields[name] + _EXTRA_TIP_WEI, min(demanded.get(name, 0), self._max_gas_price_wei))
+                for name in self._fee_names()
             }
             if max_gas_price(dearer) > self._max_gas_price_wei:
                 raise

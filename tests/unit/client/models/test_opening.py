@@ -227,6 +227,7 @@ def test_external_weights_of_a_sparse_tensor_are_needed_and_held_to_their_checks
     assert "checksum" in refusal(edge.model, "m.onnx")
 
 
+@pytest.mark.linux("seccomp")
 def test_what_no_client_opens_is_not_installed(tmp_path):
     model = small_models.dense()
     model.ir_version = 14

@@ -103,6 +103,7 @@ def command(folder, *words):
     return ended.exit_code, json.loads(ended.stdout)
 
 
+@pytest.mark.linux("seccomp")
 def test_install_list_and_remove(tmp_path):
     path, folder = small_models.save(small_models.dense(), tmp_path / "mein Modell.onnx"), tmp_path / "own"
     digest = hashlib.sha256(path.read_bytes()).hexdigest()
@@ -126,6 +127,7 @@ def test_install_list_and_remove(tmp_path):
         (lambda: small_models.unknown_operator().SerializeToString(), "Frobnicate"),
     ],
 )
+@pytest.mark.linux("seccomp")
 def test_a_model_that_cannot_run_natively_is_refused_and_leaves_nothing(tmp_path, content, cause):
     (path := tmp_path / "model.onnx").write_bytes(content())
     status, answer = command(tmp_path / "own", "install", path)
@@ -134,6 +136,7 @@ def test_a_model_that_cannot_run_natively_is_refused_and_leaves_nothing(tmp_path
     assert not list(tmp_path.glob("own/*"))
 
 
+@pytest.mark.linux("seccomp")
 def test_a_scenario_finds_models_beside_it_and_goes_on_without_one_that_fails(tmp_path):
     small_models.save(noisy(), tmp_path / "noisy.onnx")
     (tmp_path / "city.toml").write_text('models = ["noisy.onnx"]')

@@ -122,6 +122,7 @@ def scores(result):
     return unpack(ProgramOutput.unpack(result.output).stdout)
 
 
+@pytest.mark.linux("seccomp")
 def test_outputs_are_those_of_onnxruntime_and_fuel_is_the_tariffs(server):
     given = inputs(5, 99, 0, side=3)
     result = server.run(given)
@@ -131,6 +132,7 @@ def test_outputs_are_those_of_onnxruntime_and_fuel_is_the_tariffs(server):
     assert list(scores(server.run(given, "total"))) == ["total"]
 
 
+@pytest.mark.linux("seccomp")
 def test_the_proof_shows_work_that_the_output_does_not(server):
     one, other = server.run(inputs(2)), server.run(inputs(3))
     assert one.output == other.output
@@ -149,12 +151,14 @@ def test_the_proof_shows_work_that_the_output_does_not(server):
         (inputs(1), ("hidden",), "'hidden' is no output"),
     ],
 )
+@pytest.mark.linux("seccomp")
 def test_wrong_tensors_cost_next_to_nothing_and_only_their_owner_learns_why(server, given, wanted, cause):
     result = server.run(given, *wanted)
     assert (result.code, result.fuel_used, result.reason) == (ResultCode.TRAP, 100_000, "exit status 1")
     assert cause in result.log.stderr.decode()
 
 
+@pytest.mark.linux("seccomp")
 def test_limits_that_are_too_low_say_what_is_needed(server):
     whole = server.run(inputs(1))
     assert server.run(inputs(1), fuel=whole.fuel_used).code is ResultCode.OK
@@ -166,6 +170,7 @@ def test_limits_that_are_too_low_say_what_is_needed(server):
     assert (short.code, short.output, short.log.output_wanted) == (ResultCode.OUTPUT, b"", len(whole.output))
 
 
+@pytest.mark.linux("seccomp")
 def test_a_model_among_a_tasks_files_is_never_loaded(server):
     stranger, tensors = small_models.dense().SerializeToString(), pack(inputs(7))
     task = ProgramInput(
@@ -179,6 +184,7 @@ def test_a_model_among_a_tasks_files_is_never_loaded(server):
     assert server.run(None, task=task, files=files, runtime=other_class).code is ResultCode.UNAVAILABLE
 
 
+@pytest.mark.linux("seccomp")
 def test_the_process_is_filtered_and_has_nothing_of_its_node(server, installed):
     server.run(inputs(1))
     serving = []
@@ -241,6 +247,7 @@ def test_no_ending_of_the_model_refutes_a_stop_and_each_refutes_more_fuel_than_a
         assert audited(server, stopped, whole.fuel_used + 1, result) == (stopped, whole.fuel_used, b"")
 
 
+@pytest.mark.linux("seccomp")
 def test_no_ending_of_a_model_in_a_pack_refutes_a_stop(server):
     def packed(*items):
         runs = tuple(ProgramInput(("onnx", "model.onnx"), stdin=pack(item)).pack() for item in items)
@@ -259,6 +266,7 @@ def test_a_run_whose_model_never_began_refutes_a_stop(server):
     assert audited(server, ResultCode.CANCELLED, 1_000_000, refused)[:2] == (ResultCode.TRAP, 100_000)
 
 
+@pytest.mark.linux("seccomp")
 def test_a_server_sells_what_its_models_leave(server, tmp_path):
     server.run(inputs(1))
     settings = NodeSettings(data_dir=tmp_path, index=0, advert=AdvertSettings(memory="1GiB"))

@@ -42,6 +42,7 @@ def test_what_is_drawn_can_happen(seconds: float) -> None:
         assert with_explicit_faults(load(None, [f"chaos.seconds={seconds}", f"seed={seed}"])).chaos.faults
 
 
+@pytest.mark.linux("prlimit, by which a disk is made full")
 def test_every_kind_of_fault_is_drawn() -> None:
     drawn = with_explicit_faults(load(None, ["chaos.seconds=3600"])).chaos.faults
     assert {fault.kind for fault in drawn} == {
