@@ -62,10 +62,10 @@ def trivial_in(folder: Path) -> Callable[[int], int]:
 
 
 @contextmanager
-def _platform(folder: Path, sizes: CrowdSizes) -> Iterator[list[str]]:
+def _platform(folder: Path, *, allocators: bool = True) -> Iterator[list[str]]:
     free_ports = [f"--set=ports.{name}=0" for name in ("api", "board", "gateway")]
     words = [*_COMMAND, "up", "--json", "--folder", str(folder / "run"), *free_ports]
-    words += [] if sizes.has_allocators else ["--no-allocators"]
+    words += [] if allocators else ["--no-allocators"]
     with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as up:
         try:
             printed = ""
@@ -199,7 +199,7 @@ def _help_ms() -> float:
 def _main(sizes: CrowdSizes) -> None:
     rows: dict[str, Any] = {"help": {"figure": median(_help_ms() for _ in range(3)), "cpu_ms": {}}}
     with tempfile.TemporaryDirectory(prefix="edgora-bench-") as name:
-        with _platform(Path(name), sizes) as urls:
+        with _platform(Path(name), allocators=sizes.has_allocators) as urls:
             rows |= asyncio.run(_one_user(urls, Path(name), sizes))
             rows |= asyncio.run(_many_users(urls, Path(name), sizes))
         rows |= asyncio.run(_far_apart(Path(name), sizes))
@@ -207,7 +207,10 @@ def _main(sizes: CrowdSizes) -> None:
 
 
 def _main_in_turns(sizes: CrowdSizes) -> None:
-    with tempfile.TemporaryDirectory(prefix="edgora-bench-") as name, _platform(Path(name), sizes) as urls:
+    with (
+        tempfile.TemporaryDirectory(prefix="edgora-bench-") as name,
+        _platform(Path(name), allocators=sizes.has_allocators) as urls,
+    ):
         asyncio.run(_in_turns(urls, Path(name), sizes))
 
 
