@@ -67,6 +67,7 @@ def test_a_stopped_primary_shows_as_a_view_change_and_the_next_task_shows_its_ev
     own_platform: BoardPlatform, payer: Wallet, page: Page, watched: Any, shot: Callable[[str], Path]
 ) -> None:
     watched.expect("status of 502")
+    watched.expect(r"status of 404.*/v1/blocks/\d+")  # after the newest view change, the page may wait for its block
     primary = own_platform.json("/v1/status")["primary"]
     others = [node for node in range(4) if node != primary]
     page.goto(own_platform.url + "/#/faults")

@@ -326,7 +326,7 @@ def test_servers_show_load_earnings_and_reputation(
     last = values_along(tasks)[-1]
     for server in truth:
         if f"server {server['id']} " in last:
-            assert f"server {server['id']} {server['tasks']}" in last, "the curve ends where the server is now"
+            assert f"server {server['id']} has {server['tasks']}" in last, "the curve ends where the server is now"
     shot("servers")
 
 

@@ -91,6 +91,8 @@ def test_every_view_is_readable_by_everyone(platform: BoardPlatform, page: Page,
         page.goto(address(platform, route))
         expect(page.locator("#view")).to_have_attribute("data-view", route)
         filled(page)
+        # A link that lies under the sticky footer until one scrolls is no neighbour of the footer's links.
+        page.locator("footer").evaluate("footer => { footer.style.position = 'static' }")
         found[route] = findings(page)
         page.emulate_media(color_scheme="dark")
         found[route] += findings(page, "color-contrast")

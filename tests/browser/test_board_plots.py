@@ -107,6 +107,8 @@ def test_a_plot_without_values_says_so(page: Page) -> None:
     slider = figure.get_by_role("slider")
     slider.hover()
     slider.press("Home")
+    expect(slider).to_have_text("Asking the node.")
+    page.evaluate("plot.update({ series: [] })")
     expect(slider).to_have_text("no round yet")
     page.evaluate("plot.update({ series: [{ name: 's', points: [[1, 1]] }] })")
     canvas.wait_for_series(figure)
