@@ -10,6 +10,7 @@ from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import msgspec
 import pytest
@@ -33,8 +34,8 @@ Money = Callable[..., Any]
 
 @pytest.fixture(scope="module")
 def platform() -> Iterator[Embedded]:
-    """One of its own: its chain's time is moved on."""
-    with Embedded() as running:
+    """One of its own: its chain's time is moved on, and its gas has a price."""
+    with mock.patch("edgora.deploy.setup.chain.has_free_gas", return_value=False), Embedded() as running:
         yield running
 
 

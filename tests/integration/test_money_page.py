@@ -85,7 +85,7 @@ def test_every_command_of_the_page_works(platform: Embedded, folder: Path) -> No
         check=False,
     )
     assert done.returncode == 0, done.stdout + done.stderr
-    assert_shown("docs/money.md", done.stdout, varying=r"(?<=\.\d\d)\d+")  # fees change the later decimals
+    assert_shown("docs/money.md", done.stdout, varying=r"0\.(9(?= )|899\d+)|(?<=\.\d\d)\d+")  # fees differ by chain
     shown = [float(line) for line in done.stdout.splitlines() if re.fullmatch(r"\d+\.\d+", line)]
     user, owner = shown
     assert 0.99 < user < 1, "all but what the task and the gas cost"

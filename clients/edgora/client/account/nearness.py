@@ -19,7 +19,7 @@ _MIN_GAIN_MS = 30
 def survey_if_due(session: Session, now_ms: int) -> Flow[None] | None:
     """Return the flow that looks for a nearer node, if it is time for that and one could exist."""
     link = session.link
-    if now_ms < session.next_survey_ms or not session.last_accepted_ms or link.is_offline:
+    if now_ms < session.next_survey_ms or not session.last_accepted_ms or link.is_offline or session.is_closing:
         return None
     if link.round_trip_ms(session.nearest_node) < _MIN_GAIN_MS or not (others := _candidates(session)):
         return None

@@ -95,7 +95,7 @@ class AsyncMaps:
         # Side by side, so that one cancellation reaches them all.
         closing = [channel.aclose(is_interrupted=is_interrupted) for channel in self.channels]
         failures = await asyncio.gather(*closing, return_exceptions=True)
-        await _end(self._beside)  # their last requests may have started a survey
+        await _end(self._beside)  # what their last calls have started
         for failure in filter(None, failures):
             raise failure
 
