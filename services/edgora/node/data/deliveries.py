@@ -85,6 +85,8 @@ class Deliveries:
             return log.to_jwe()
         # A classic run rarely leaves a log, and a channel's come with its answers.
         is_wanted = record.offer.runtime and not record.offer.is_channel
+        if (filed := record.result) is not None and supplier not in (keepers := (*filed.holders, filed.executor)):
+            supplier = keepers[0]  # our copy of the result is from an earlier relay, which keeps no log
         if is_wanted and supplier != self._bulk.own_server:
             with contextlib.suppress(TimeoutError, Unavailable):
                 async with asyncio.timeout(_LOG_WITH_RESULT_S):
