@@ -239,8 +239,8 @@ check: $(VENV)/.dev node_modules/.ready layers ## lint, types, layers, committed
 
 layers: $(VENV)/.dev
 	@rm -rf $(VENV)/layers && mkdir -p $(VENV)/layers/edgora
-	@for folder in contracts services allocator clients deploy cli; do \
-	  find $(CURDIR)/$$folder/edgora/* -maxdepth 0 ! -name __pycache__ -exec ln -s {} $(VENV)/layers/edgora/ \; ; done
+	@for folder in contracts services allocator clients deploy lab cli; do \
+	  find $(CURDIR)/$$folder/edgora/* -maxdepth 0 ! -name __pycache__ ! -name '*.pyi' -exec ln -s {} $(VENV)/layers/edgora/ \; ; done
 	PYTHONPATH=$(VENV)/layers $(BIN)/lint-imports --no-cache
 
 house: layers ## the picture of docs/contributing.md, drawn from the imports

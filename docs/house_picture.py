@@ -17,6 +17,7 @@ ROOT = Path(__file__).parent.parent
 PICTURE = ROOT / "docs/images/house.svg"
 FOLDER_COLOURS = {
     "cli": "#e8e0f5",
+    "lab": "#e2e2e2",
     "deploy": "#fde8cf",
     "clients": "#d9edf7",
     "allocator": "#fff3bf",
@@ -119,7 +120,7 @@ def draw(rooms: Imports) -> str:
             f'<text x="{x:.0f}" y="{y + 25}" text-anchor="middle">{escape(room)}</text>'
         )
     for column, (folder, colour) in enumerate(FOLDER_COLOURS.items()):
-        x = 20 + column * 150
+        x = 20 + column * 135
         parts.append(
             f'<rect x="{x}" y="{height - 28}" width="14" height="14" fill="{colour}" stroke="#666"/>'
             f'<text x="{x + 20}" y="{height - 16}">{folder}/</text>'

@@ -12,7 +12,7 @@ from edgora.adapters.links.transport import Identity, LinkLimits, Links
 from edgora.adapters.system_clock import SystemClock
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
-from edgora.simulation.workload.counter import CounterAction, CounterApp, CounterOp
+from edgora.lab.protocol_sim.workload.counter import CounterAction, CounterApp, CounterOp
 from edgora.wire.consortium.genesis import ConsensusParams, Genesis, GenesisServer, GenesisValidator, LinkEndpoint
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, tx_hash

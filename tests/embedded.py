@@ -24,10 +24,10 @@ from edgora.client.kernels import order_for_kernel
 from edgora.compute.runtimes.classic.engine import assemble
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.demo import DEMO_SETTINGS, wait_live
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.chain import fund
+from edgora.lab.demo import DEMO_SETTINGS, wait_live
 from edgora.ports.runner import Runner
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.tasks.inputs import TaskInput

@@ -9,7 +9,7 @@ import numpy as np
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.deploy.benchmarks.work.generation import SENTENCE
+from edgora.lab.benchmarks.work.generation import SENTENCE
 
 __all__ = ["BICYCLE", "RATE", "SENTENCE", "SMALL_MODELS", "WEATHER", "blocks", "command", "encoded", "samples_of"]
 

@@ -2,7 +2,7 @@
 
 A program imports what it needs from here. Importing `edgora` is cheap, because each name is loaded at its first use.
 
-The source folders (contracts, services, allocator, clients, deploy, cli) each hold a part of this package. In an
+The source folders (contracts, services, allocator, clients, deploy, lab, cli) each hold a part of this package. In an
 editable install, `extend_path` joins them; in a wheel, they are already merged.
 """
 

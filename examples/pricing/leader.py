@@ -11,7 +11,7 @@ import numpy as np
 from edgora.city.choices import Decision, DeviceView
 from edgora.city.prices import ServerView
 from edgora.deploy.scenario import load
-from edgora.deploy.virtual import run_virtual
+from edgora.lab.policy_sim import run_virtual
 
 
 class Follower:

@@ -16,9 +16,9 @@ from matplotlib.figure import Figure
 from rich.console import Console
 
 from edgora import Placement
-from edgora.deploy.benchmarks.nodes import node_processes
-from edgora.deploy.benchmarks.work.commutes import COMMUTE, LINKS, Leg, SlowDevice, commuter, leg_at, picture
 from edgora.deploy.scenario import load
+from edgora.lab.benchmarks.nodes import node_processes
+from edgora.lab.benchmarks.work.commutes import COMMUTE, LINKS, Leg, SlowDevice, commuter, leg_at, picture
 
 WIDTH = 200
 

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable
 import pytest_asyncio
 
 from api.world import ADVERT, PARAMS, Platform
-from edgora.deploy.simulated.idle_time import IdleTimeLoop
+from edgora.lab.platform_sim.idle_time import IdleTimeLoop
 
 
 def pytest_asyncio_loop_factories() -> dict[str, Callable[[], IdleTimeLoop]]:

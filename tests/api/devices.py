@@ -16,7 +16,7 @@ from edgora.client.keys.wallet import Wallet
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.seal import ContentKey, Context, Envelope, open_sealed, result_digest, seal
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.simulated.echo_runner import WASM
+from edgora.lab.platform_sim.echo_runner import WASM
 from edgora.wire.chain.settlement import Voucher
 from edgora.wire.encoding.codec import encode, from_u96, to_u96
 from edgora.wire.encoding.hashing import keccak

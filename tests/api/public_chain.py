@@ -20,7 +20,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.chain import deploy, fund, starting_balances
 from edgora.deploy.setup.run_folder import make_genesis
-from edgora.deploy.simulated.chain import CODE
+from edgora.lab.platform_sim.chain import CODE
 from edgora.node.api_node import ApiNode
 
 KEPT_STATES = 16
@@ -103,7 +103,7 @@ async def public_platform(
 ) -> AsyncIterator[PublicPlatform]:
     """`settings` are those of the scenario, and `options` those of `Platform`."""
     scenario = load(None, ["chain.chain_id=1337", *settings])
-    with patch("edgora.deploy.simulated.platform.make_genesis", lambda _, *rest: make_genesis(scenario, *rest)):
+    with patch("edgora.lab.platform_sim.platform.make_genesis", lambda _, *rest: make_genesis(scenario, *rest)):
         platform = PublicPlatform(live=False, **options)
     arguments = ("--chain-id", "1337", "--no-mining", "--slots-in-an-epoch", str(final_blocks // 2))
     with (

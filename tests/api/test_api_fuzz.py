@@ -9,7 +9,7 @@ import pytest
 
 from api.world import Platform
 from edgora import kernels
-from edgora.deploy.simulated.idle_time import IdleTimeLoop
+from edgora.lab.platform_sim.idle_time import IdleTimeLoop
 from edgora.wire.encoding.hashing import keccak
 from openapi_checks import Service, fuzz, generated_client
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from api.world import Platform
 from edgora.crypto.proof import check_receipt_proof, check_state_proof
 from edgora.crypto.sign import recover
-from edgora.deploy.simulated.echo_runner import WASM
+from edgora.lab.platform_sim.echo_runner import WASM
 from edgora.market.model.state import account_key, server_key
 from edgora.ports.consensus import CheckpointView, EvidenceView, ViewStep
 from edgora.wire.consortium.genesis import Genesis

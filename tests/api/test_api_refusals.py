@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from api.devices import Draft, TestUe
 from api.world import Platform
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.simulated.echo_runner import WASM
+from edgora.lab.platform_sim.echo_runner import WASM
 from edgora.node.host.settings import LimitSettings
 from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import keccak

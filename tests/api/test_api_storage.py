@@ -6,7 +6,7 @@ import pytest
 
 from api.devices import TestUe
 from api.world import Platform
-from edgora.deploy.simulated.echo_runner import WASM
+from edgora.lab.platform_sim.echo_runner import WASM
 from edgora.node.host.settings import LimitSettings
 from edgora.ports.blobs import StorageArea
 from edgora.wire.encoding.hashing import keccak

@@ -7,7 +7,7 @@ from api.test_simulated_platform import ORDER
 from edgora.client.keys.trust import unhex
 from edgora.client.proofs import check_document, document_of
 from edgora.crypto.proof import check_receipt_proof
-from edgora.deploy.simulated import SimulatedPlatform
+from edgora.lab.platform_sim import SimulatedPlatform
 from edgora.node.data.attestations import Attestations
 from edgora.wire.encoding.codec import decode
 from edgora.wire.ledger.blocks import EXECUTED_PHASE, Phase, ReceiptProof

@@ -10,9 +10,9 @@ import pytest
 from edgora import Refused, Unavailable
 from edgora.client import Program
 from edgora.compute.limits import RunResult
-from edgora.deploy.simulated import SimulatedPlatform
-from edgora.deploy.simulated.device_link import DeviceLink
-from edgora.deploy.simulated.echo_runner import WASM, EchoRunner
+from edgora.lab.platform_sim import SimulatedPlatform
+from edgora.lab.platform_sim.device_link import DeviceLink
+from edgora.lab.platform_sim.echo_runner import WASM, EchoRunner
 from edgora.wire.market import events
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput

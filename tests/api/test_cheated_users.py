@@ -10,7 +10,7 @@ from msgspec import structs
 from api.world import ADVERT, PARAMS, Platform
 from edgora.client import Order
 from edgora.client.network.steps import Tell
-from edgora.deploy.simulated.echo_runner import WASM
+from edgora.lab.platform_sim.echo_runner import WASM
 from edgora.node.data.peers import decode_request
 from edgora.ports.faults import Lie
 from edgora.wire.chain.settlement import decode_payload

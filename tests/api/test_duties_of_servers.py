@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from api.world import PARAMS, Platform
 from edgora.compute.limits import RunResult
 from edgora.crypto.seal import Envelope, open_sealed, unwrap
-from edgora.deploy.simulated.echo_runner import EchoRunner
+from edgora.lab.platform_sim.echo_runner import EchoRunner
 from edgora.node.data.records import InputRecord, context_of
 from edgora.node.view.archive import decode_event
 from edgora.ports.blobs import StorageArea

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from api.test_tolerance import edgora
 from edgora.crypto.sign import SigningKey
-from edgora.deploy.simulated.echo_runner import EchoRunner
+from edgora.lab.platform_sim.echo_runner import EchoRunner
 from edgora.market.model.records import Absence, Ban, Conviction
 from edgora.node.duties.adverts import Adverts
 from edgora.node.host.settings import AdvertSettings

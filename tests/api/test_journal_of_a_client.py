@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 
 from edgora import AsyncClient, Journal, Program, order_for_kernel
-from edgora.deploy.simulated import SimulatedPlatform, sandbox_runner
+from edgora.lab.platform_sim import SimulatedPlatform, sandbox_runner
 from embedded import binary
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

@@ -9,7 +9,7 @@ import pytest_asyncio
 from api.test_simulated_platform import ORDER
 from edgora import Program, Refused
 from edgora.client.tools import KernelWork
-from edgora.deploy.simulated import SimulatedPlatform, sandbox_runner
+from edgora.lab.platform_sim import SimulatedPlatform, sandbox_runner
 from embedded import binary
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

@@ -10,7 +10,7 @@ import pytest_asyncio
 from msgspec.structs import replace
 
 from api.world import PARAMS, Platform
-from edgora.deploy.simulated.echo_runner import SPIN_SPEED
+from edgora.lab.platform_sim.echo_runner import SPIN_SPEED
 from edgora.node.host.settings import AdvertSettings, TaskSettings
 from edgora.ports.faults import Lie
 from edgora.wire.market.events import SlowRunJudged
@@ -130,7 +130,7 @@ async def test_a_run_is_stopped_at_its_seconds_and_an_auditor_repeats_the_stop(p
 
 async def test_a_short_offer_that_is_stopped_gets_a_code_that_every_client_knows(platform: Platform) -> None:
     draft = (await platform.funded_ue()).sealed(args=b"spin", fuel_limit=SPEED, price=1, flags=OfferFlag.AUDITABLE)
-    with mock.patch("edgora.deploy.simulated.echo_runner.SPIN_SPEED", 4_000):
+    with mock.patch("edgora.lab.platform_sim.echo_runner.SPIN_SPEED", 4_000):
         end = await ended(platform, await draft.submit())
     assert (end["state"], end["result"]["code"], len(end["confirmed_by"])) == ("SETTLED", "WALL", 1)
     assert draft.open_result(await get(platform, f"/v1/tasks/{end['id']}/result")) == b""

@@ -30,9 +30,9 @@ from edgora import (
     Unknown,
 )
 from edgora.compute.limits import RunResult
-from edgora.deploy.simulated import SimulatedPlatform
-from edgora.deploy.simulated.echo_runner import SPIN_SPEED, WASM, EchoRunner
-from edgora.deploy.simulated.platform import ADVERT
+from edgora.lab.platform_sim import SimulatedPlatform
+from edgora.lab.platform_sim.echo_runner import SPIN_SPEED, WASM, EchoRunner
+from edgora.lab.platform_sim.platform import ADVERT
 from edgora.ports.runner import Job
 from edgora.wire.market.events import TaskAssigned, TaskEnded, TaskOpened
 from edgora.wire.problems import problem_from_error

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from api.world import Platform
 from edgora.client import Untrusted
 from edgora.client.tools import check_document, document_of, unhex, with_payment
-from edgora.deploy.simulated.echo_runner import EchoRunner
+from edgora.lab.platform_sim.echo_runner import EchoRunner
 from edgora.node.api.routes import contract
 from edgora.wire import rest
 from edgora.wire.chain.payment_proof import PaymentProof

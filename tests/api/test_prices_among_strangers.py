@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from api.test_simulated_platform import ORDER
-from edgora.deploy.simulated import SimulatedPlatform
-from edgora.deploy.simulated.platform import ADVERT
+from edgora.lab.platform_sim import SimulatedPlatform
+from edgora.lab.platform_sim.platform import ADVERT
 
 pytestmark = pytest.mark.asyncio
 

@@ -13,9 +13,9 @@ from edgora.client import Journal, Program
 from edgora.client.functions.calls import single_call
 from edgora.compute.limits import RunResult
 from edgora.crypto.seal import seal
-from edgora.deploy.simulated import SimulatedPlatform
-from edgora.deploy.simulated.echo_runner import WASM, EchoRunner
-from edgora.deploy.simulated.platform import ADVERT, Hooks
+from edgora.lab.platform_sim import SimulatedPlatform
+from edgora.lab.platform_sim.echo_runner import WASM, EchoRunner
+from edgora.lab.platform_sim.platform import ADVERT, Hooks
 from edgora.node.data.peers import decode_answer, decode_request
 from edgora.node.data.records import context_of
 from edgora.wire.encoding.codec import encode

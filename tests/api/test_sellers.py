@@ -5,8 +5,8 @@ from decimal import Decimal
 
 import pytest
 
-from edgora.deploy.simulated.echo_runner import EchoRunner
-from edgora.deploy.simulated.platform import ADVERT
+from edgora.lab.platform_sim.echo_runner import EchoRunner
+from edgora.lab.platform_sim.platform import ADVERT
 from edgora.wire.market.events import TaskAssigned
 from embedded import spin
 from virtual import Virtual

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from edgora.client import Order
-from edgora.deploy.simulated import SimulatedPlatform, run_in_virtual_time, sandbox_runner
-from edgora.deploy.simulated.echo_runner import WASM
-from edgora.deploy.simulated.platform import ADVERT
+from edgora.lab.platform_sim import SimulatedPlatform, run_in_virtual_time, sandbox_runner
+from edgora.lab.platform_sim.echo_runner import WASM
+from edgora.lab.platform_sim.platform import ADVERT
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import TaskAssigned, Verdict
 from edgora.wire.tasks.inputs import TaskInput

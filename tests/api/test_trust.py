@@ -15,10 +15,10 @@ from edgora.client.keys.trust import Untrusted, hex0x
 from edgora.client.proofs import check_document, document_of
 from edgora.client.tasks.transactions import post_task_action
 from edgora.crypto.seal import Envelope
-from edgora.deploy.simulated import Hooks, SimulatedPlatform
-from edgora.deploy.simulated.echo_runner import WASM
-from edgora.deploy.simulated.platform import ADVERT
-from edgora.deploy.simulated.seeds import known_sealing_key
+from edgora.lab.platform_sim import Hooks, SimulatedPlatform
+from edgora.lab.platform_sim.echo_runner import WASM
+from edgora.lab.platform_sim.platform import ADVERT
+from edgora.lab.platform_sim.seeds import known_sealing_key
 from edgora.node.data.bulk import Bulk
 from edgora.node.data.peers import decode_answer, decode_request
 from edgora.node.runs.drain import FINISH_S

@@ -7,7 +7,7 @@ import pytest
 
 from api.test_tolerance import finding
 from edgora.client import Program
-from edgora.deploy.simulated.platform import ADVERT
+from edgora.lab.platform_sim.platform import ADVERT
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.environments import Environment
 from edgora.wire.tasks.runtimes import MARK_BYTES

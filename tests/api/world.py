@@ -15,8 +15,8 @@ from typing import Any, Self
 
 from api.devices import TestUe
 from edgora.adapters.disk.blob_files import BlobFiles
-from edgora.deploy.simulated import Hooks, SimulatedPlatform
-from edgora.deploy.simulated.echo_runner import WASM
+from edgora.lab.platform_sim import Hooks, SimulatedPlatform
+from edgora.lab.platform_sim.echo_runner import WASM
 from edgora.node.host.settings import AdvertSettings, LimitSettings
 from edgora.node.lies import FalseSeals
 from edgora.ports.faults import Lie

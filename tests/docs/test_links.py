@@ -10,7 +10,7 @@ from markdown_it import MarkdownIt
 
 ROOT = Path(__file__).parents[2]
 PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
-SOURCES = ("services", "allocator", "clients", "cli", "deploy", "contracts", "tests", "docs", ".ci")
+SOURCES = ("services", "allocator", "clients", "cli", "deploy", "lab", "contracts", "tests", "docs", ".ci")
 KINDS = {".py", ".js", ".css", ".html", ".sol", ".wat", ".toml", ".yml", ".env", ".txt", ".tpl"}
 NUMBERS = r"\d+(?:\.\d+)*(?:(?:, | and )\d+(?:\.\d+)*)*(?![\w%-])|F\d+(?:, F\d+)*"
 CITATION = re.compile(rf"(?<![\w/.*-])([\w./-]*\w\.md)(?:#([\w-]+)| ({NUMBERS}))?")

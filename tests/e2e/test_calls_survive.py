@@ -11,8 +11,8 @@ import httpx2
 import pytest
 from rich.console import Console
 
-from edgora.deploy.benchmarks.nodes import node_processes
 from edgora.deploy.scenario import load
+from edgora.lab.benchmarks.nodes import node_processes
 from embedded import wallet
 from python_runtime import INSTALL_S, python_offered
 from sizes import sized

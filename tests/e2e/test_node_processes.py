@@ -24,10 +24,10 @@ from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
-from edgora.deploy.benchmarks.nodes import NodeProcesses, node_processes
-from edgora.deploy.benchmarks.transactions import NO_RATE_LIMITS
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.founding import read_member
+from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
+from edgora.lab.benchmarks.transactions import NO_RATE_LIMITS
 from waiting import until_served
 
 pytestmark = [
@@ -63,8 +63,8 @@ def bench(nodes: NodeProcesses, monkeypatch: pytest.MonkeyPatch) -> Callable[[st
     async def running(*_: object, **__: object) -> AsyncIterator[NodeProcesses]:
         yield nodes
 
-    monkeypatch.setattr("edgora.deploy.benchmarks.ledger.node_processes", running)
-    monkeypatch.setattr("edgora.deploy.benchmarks.load.node_processes", running)
+    monkeypatch.setattr("edgora.lab.benchmarks.ledger.node_processes", running)
+    monkeypatch.setattr("edgora.lab.benchmarks.load.node_processes", running)
 
     def quick(name: str) -> Any:
         done = CliRunner().invoke(app, ["bench", name, "--quick", "--json"])

@@ -16,9 +16,9 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
 from edgora.client.tasks.transactions import post_task_action
-from edgora.deploy.benchmarks.nodes import node_processes
 from edgora.deploy.launch.supervise import lie_file
 from edgora.deploy.scenario import load
+from edgora.lab.benchmarks.nodes import node_processes
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Dispute
 from waiting import until_served

@@ -8,8 +8,8 @@ from cluster import LIMIT_S, Cluster
 from consortium import CLIENT, SMALL_SEGMENTS
 from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.crypto.proof import check_certificate
+from edgora.lab.protocol_sim.workload.counter import CounterAction
 from edgora.node.consensus.assembly import ConsensusNode
-from edgora.simulation.workload.counter import CounterAction
 from edgora.wire.errors import Unavailable
 
 

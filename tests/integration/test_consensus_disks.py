@@ -12,10 +12,10 @@ from cluster import LIMIT_S, Cluster
 from consortium import CLIENT, SMALL_SEGMENTS
 from edgora.adapters.disk.sqlite_store import SqliteStore
 from edgora.adapters.disk.wal_files import WalFiles
+from edgora.lab.protocol_sim.workload.counter import CounterApp
 from edgora.ledger.effects import Effects, Input, SnapshotImage
 from edgora.node.consensus.assembly import ConsensusNode
 from edgora.node.consensus.driver import Driver
-from edgora.simulation.workload.counter import CounterApp
 from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import Broken, Unavailable
 from edgora.wire.ledger.application import Applied

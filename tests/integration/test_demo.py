@@ -258,7 +258,7 @@ def a_report(**changes: Any) -> Report:
 
 
 def exit_status(report: Report, monkeypatch: pytest.MonkeyPatch, *options: str) -> tuple[int, str]:
-    from edgora.deploy import demo
+    from edgora.lab import demo
 
     def ready(*_: Any, **__: Any) -> Report:
         return report
@@ -318,7 +318,7 @@ def test_sums_that_differ_are_not_said_to_agree(monkeypatch: pytest.MonkeyPatch)
 def test_an_experiment_runs_the_platform_with_each_setting_and_keeps_the_reports_figures(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    from edgora.deploy.experiments import sweep as experiment
+    from edgora.lab.experiments import sweep as experiment
 
     ran: list[tuple[str, int, int]] = []
 

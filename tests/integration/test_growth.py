@@ -5,7 +5,7 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.deploy.benchmarks.growth import GrowthResult
+from edgora.lab.benchmarks.growth import GrowthResult
 
 
 @pytest.mark.slow

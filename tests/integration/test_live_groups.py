@@ -5,9 +5,9 @@ import asyncio
 import pytest
 from rich.console import Console
 
-from edgora.deploy.demo import run_scenario
 from edgora.deploy.scenario import parse
-from edgora.deploy.virtual import run_virtual
+from edgora.lab.demo import run_scenario
+from edgora.lab.policy_sim import run_virtual
 
 
 def test_live_phones_and_links_obey_the_same_model() -> None:

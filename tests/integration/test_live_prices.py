@@ -6,9 +6,9 @@ import pytest
 from rich.console import Console
 
 from edgora.allocator.registry import PolicyError
-from edgora.deploy.demo import run_scenario
 from edgora.deploy.scenario import parse
-from edgora.deploy.virtual import run_virtual
+from edgora.lab.demo import run_scenario
+from edgora.lab.policy_sim import run_virtual
 from traders import three_asks
 
 pytestmark = pytest.mark.slow

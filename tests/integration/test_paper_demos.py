@@ -10,9 +10,9 @@ from typer.testing import CliRunner
 
 from edgora.cli import app
 from edgora.cli.operate.summary import format_paper
-from edgora.deploy.demo.one_paper import PaperRun
 from edgora.deploy.scenario import load
-from edgora.deploy.virtual import run_virtual
+from edgora.lab.demo.one_paper import PaperRun
+from edgora.lab.policy_sim import run_virtual
 from integration.test_manual import FIGURE, assert_shown
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]

@@ -14,9 +14,9 @@ from rich.console import Console
 from edgora.allocator.allocd.engine import WARM_UP_ROUND, ProcessEngine
 from edgora.allocator.outcomes import STAGES
 from edgora.allocator.registry import PolicyError
-from edgora.deploy.demo import run_scenario
 from edgora.deploy.reports.run import Report
 from edgora.deploy.scenario import parse
+from edgora.lab.demo import run_scenario
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 

@@ -19,7 +19,7 @@ def sources(tmp_path_factory: pytest.TempPathFactory) -> Path:
     made = tmp_path_factory.mktemp("sources")
     allocator = made / "edgora" / "allocator"
     allocator.mkdir(parents=True)
-    for room in ("contracts", "services", "clients", "deploy", "cli"):
+    for room in ("contracts", "services", "clients", "deploy", "lab", "cli"):
         for path in (ROOT / room / "edgora").iterdir():
             if path.name != "__pycache__":
                 (made / "edgora" / path.name).symlink_to(path)

@@ -76,7 +76,7 @@ MUTANTS = {
 def broken_by(name: str) -> set[str]:
     """The properties that the mutant's case breaks. Changes this process."""
     plant([MUTANTS[name].edit])
-    from edgora.deploy.cheats.search import parse_case, quick_plans, replay
+    from edgora.lab.cheats.search import parse_case, quick_plans, replay
 
     scene, case = parse_case(MUTANTS[name].case)
     assert any(plan.scene == scene and case in plan.cases for plan in quick_plans(0, NEWEST_VERSION))

@@ -12,18 +12,18 @@ from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 from edgora.deploy.scenario import Scenario, parse
-from edgora.deploy.virtual.consensus import Block, Consensus, Transaction
-from edgora.deploy.virtual.timeline import Timeline
+from edgora.lab.policy_sim.consensus import Block, Consensus, Transaction
+from edgora.lab.policy_sim.timeline import Timeline
+from edgora.lab.protocol_sim.machines.host import Host
+from edgora.lab.protocol_sim.performance.processors import CorePool, CpuCosts, CpuMeter
+from edgora.lab.protocol_sim.performance.timed_host import TimedHost
+from edgora.lab.protocol_sim.schedules import Schedule
+from edgora.lab.protocol_sim.signatures import StubRegistry
+from edgora.lab.protocol_sim.workload.counter import CounterApp
+from edgora.lab.protocol_sim.workload.load import Load
+from edgora.lab.protocol_sim.world import World
 from edgora.ledger.config import Params, params_of
 from edgora.ledger.effects import ALL, Send
-from edgora.simulation.machines.host import Host
-from edgora.simulation.performance.processors import CorePool, CpuCosts, CpuMeter
-from edgora.simulation.performance.timed_host import TimedHost
-from edgora.simulation.schedules import Schedule
-from edgora.simulation.signatures import StubRegistry
-from edgora.simulation.workload.counter import CounterApp
-from edgora.simulation.workload.load import Load
-from edgora.simulation.world import World
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Kind, Tx
 

@@ -20,7 +20,7 @@ from planted import JOBS, hunt_all, plant
 from sim.mutations import MUTANTS, Mutant
 
 if TYPE_CHECKING:
-    from edgora.simulation.schedules import Schedule
+    from edgora.lab.protocol_sim.schedules import Schedule
 
 SEED, SCENARIO, MEMBERS = "seed", "scenario", "members"
 
@@ -39,7 +39,7 @@ def schedules(mutant: Mutant) -> list[tuple[str, int]]:
 
     Validators change only for a bug that needs it.
     """
-    from edgora.simulation.schedules import draw_schedule
+    from edgora.lab.protocol_sim.schedules import draw_schedule
 
     def order() -> Iterator[tuple[str, int]]:
         for low, high, first, last in ((0, 300, 0, 40), (300, 10_000, 40, 2_000)):
@@ -64,7 +64,7 @@ def hunt(name: str) -> Found | None:
     """Run schedules against one mutant until one reports something. Changes this process: it wants one of its own."""
     (mutant,) = (m for m in MUTANTS if m.name == name)
     plant(mutant.edits)
-    from edgora.simulation import campaign
+    from edgora.lab.protocol_sim import campaign
 
     for tried, (generator, number) in enumerate(schedules(mutant), 1):
         outcome = campaign.run_job(campaign.Job(generator, number))
@@ -87,7 +87,7 @@ def main() -> int:
     options = parser.parse_args()
     found = hunt_all(options.only.split(","), hunt, told, options.jobs)
 
-    from edgora.simulation import campaign
+    from edgora.lab.protocol_sim import campaign
 
     control = {(f.generator, f.number) for f in found.values() if f}
     if len(found) == len(names):

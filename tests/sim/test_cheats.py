@@ -9,15 +9,15 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.deploy.cheats.cases import Cases
-from edgora.deploy.cheats.draws import Branch
-from edgora.deploy.cheats.margins import UNPAID_WORK, granted
-from edgora.deploy.cheats.outcomes import Outcome
-from edgora.deploy.cheats.properties import violations
-from edgora.deploy.cheats.scenes import FAULTY, SCENES
-from edgora.deploy.cheats.script import ServedPack
-from edgora.deploy.cheats.search import Plan, parse_case, quick_plans, replay, search
-from edgora.deploy.cheats.trial import trials_of
+from edgora.lab.cheats.cases import Cases
+from edgora.lab.cheats.draws import Branch
+from edgora.lab.cheats.margins import UNPAID_WORK, granted
+from edgora.lab.cheats.outcomes import Outcome
+from edgora.lab.cheats.properties import violations
+from edgora.lab.cheats.scenes import FAULTY, SCENES
+from edgora.lab.cheats.script import ServedPack
+from edgora.lab.cheats.search import Plan, parse_case, quick_plans, replay, search
+from edgora.lab.cheats.trial import trials_of
 from edgora.wire.versions import NEWEST_VERSION
 from planted import check_places, hunt_all
 from sim.cheat_mutants import MUTANTS, broken_by
@@ -44,7 +44,7 @@ def test_the_quick_search_finds_nothing(monkeypatch: pytest.MonkeyPatch) -> None
     whole = quick_plans(0, NEWEST_VERSION)
     assert sum(len(plan.cases) for plan in whole) > 30
     plans = sized(list(map(telling_part, whole)), whole)
-    monkeypatch.setattr("edgora.deploy.cheats.search.quick_plans", lambda *_: plans)
+    monkeypatch.setattr("edgora.lab.cheats.search.quick_plans", lambda *_: plans)
     done = CliRunner().invoke(app, ["sim", "--cheats", "--jobs", "1", "--json"])
     told = json.loads(done.stdout)
     assert (told["findings"], done.exit_code) == ([], 0)

@@ -2,9 +2,9 @@
 
 import pytest
 
-from edgora.deploy.cheats.search import scene_plans
-from edgora.deploy.cheats.series import SERIES, SERIES_CASES, SeriesCase, check_series
-from edgora.deploy.simulated import SimulatedPlatform, run_in_virtual_time
+from edgora.lab.cheats.search import scene_plans
+from edgora.lab.cheats.series import SERIES, SERIES_CASES, SeriesCase, check_series
+from edgora.lab.platform_sim import SimulatedPlatform, run_in_virtual_time
 from edgora.wire.versions import NEWEST_VERSION
 from sizes import sized
 

@@ -10,13 +10,13 @@ from a torn one, which nothing relies on; it is cut off.
 
 import pytest
 
+from edgora.lab.protocol_sim.machines.environment import EPOCH_MS
+from edgora.lab.protocol_sim.schedules import Fault, Schedule
+from edgora.lab.protocol_sim.workload.load import CounterLoad
+from edgora.lab.protocol_sim.world import World
 from edgora.ledger.effects import Boot, DurableState
 from edgora.ledger.replica import Replica
 from edgora.ledger.storage.wal import LogCursor, frame, scan
-from edgora.simulation.machines.environment import EPOCH_MS
-from edgora.simulation.schedules import Fault, Schedule
-from edgora.simulation.workload.load import CounterLoad
-from edgora.simulation.world import World
 from edgora.wire.errors import Broken
 from edgora.wire.ledger.pbft import (
     CheckpointVote,

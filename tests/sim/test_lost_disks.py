@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from edgora.simulation.schedules import Fault, Schedule
-from edgora.simulation.world import World
+from edgora.lab.protocol_sim.schedules import Fault, Schedule
+from edgora.lab.protocol_sim.world import World
 
 
 def schedule(seed: int, n: int, upgrade_ms: int) -> World:

@@ -12,8 +12,8 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.simulation.market.strategies import compare_strategies
-from edgora.simulation.market.time_strategies import TIME_STRATEGIES, compare_time_strategies
+from edgora.lab.protocol_sim.market.strategies import compare_strategies
+from edgora.lab.protocol_sim.market.time_strategies import TIME_STRATEGIES, compare_time_strategies
 from integration.test_manual import assert_shown, blocks
 
 ROOT = Path(__file__).parents[2]
@@ -36,9 +36,11 @@ def test_the_simulations_of_the_page(monkeypatch: pytest.MonkeyPatch) -> None:
     """What lying earns is computed by tests/unit/market/test_strategies.py, campaigns of several processes by their own tests."""
     monkeypatch.setattr("edgora.cli.output.console.width", 200)
     monkeypatch.setattr("os.cpu_count", lambda: 1)
-    monkeypatch.setattr("edgora.simulation.market.strategies.compare_strategies", partial(compare_strategies, tasks=70))
     monkeypatch.setattr(
-        "edgora.simulation.market.time_strategies.compare_time_strategies",
+        "edgora.lab.protocol_sim.market.strategies.compare_strategies", partial(compare_strategies, tasks=70)
+    )
+    monkeypatch.setattr(
+        "edgora.lab.protocol_sim.market.time_strategies.compare_time_strategies",
         partial(compare_time_strategies, tasks=5, strategies=TIME_STRATEGIES[:1]),
     )
     ran = [words for program, *words in commands() if program == "edgora"]

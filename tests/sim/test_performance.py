@@ -3,8 +3,8 @@
 import msgspec
 import pytest
 
-from edgora.simulation.performance.processors import CpuCosts
-from edgora.simulation.performance.simulator import Measurement, PerformanceSettings, PerformanceSimulation
+from edgora.lab.protocol_sim.performance.processors import CpuCosts
+from edgora.lab.protocol_sim.performance.simulator import Measurement, PerformanceSettings, PerformanceSimulation
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.transactions import MarketParams
 

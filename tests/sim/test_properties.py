@@ -7,11 +7,11 @@ test_consensus_cluster.
 
 import pytest
 
-from edgora.simulation.machines.host import Host
-from edgora.simulation.schedules import Fault, Schedule
-from edgora.simulation.violation import Violation
-from edgora.simulation.workload.history import check_proofs
-from edgora.simulation.world import World
+from edgora.lab.protocol_sim.machines.host import Host
+from edgora.lab.protocol_sim.schedules import Fault, Schedule
+from edgora.lab.protocol_sim.violation import Violation
+from edgora.lab.protocol_sim.workload.history import check_proofs
+from edgora.lab.protocol_sim.world import World
 
 
 def held(**faults) -> World:

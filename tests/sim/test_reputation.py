@@ -2,9 +2,9 @@
 
 import pytest
 
+from edgora.deploy.reports.predictions import RoundParams, predict_rounds
+from edgora.lab.protocol_sim.market.reputation import simulate_conducts
 from edgora.market.mining import work_rounds
-from edgora.simulation.market.reputation import simulate_conducts
-from edgora.simulation.market.work_rounds import RoundParams, predict_rounds
 from edgora.wire.market.work import WorkParams
 
 

@@ -4,17 +4,17 @@ import random
 
 import pytest
 
+from edgora.lab.protocol_sim.machines.disk import Disk
+from edgora.lab.protocol_sim.machines.host import Clock
+from edgora.lab.protocol_sim.machines.message_checks import MessageChecker, SharedObservations
+from edgora.lab.protocol_sim.machines.network import Network
+from edgora.lab.protocol_sim.machines.reference import state_root_of
+from edgora.lab.protocol_sim.schedules import Schedule, draw_schedule
+from edgora.lab.protocol_sim.signatures import KeyRegistry, StubRegistry
+from edgora.lab.protocol_sim.violation import Violation
+from edgora.lab.protocol_sim.workload.history import Operation, check_history
 from edgora.ledger.effects import SnapshotImage
 from edgora.ledger.execution.state_tree import StateTree
-from edgora.simulation.machines.disk import Disk
-from edgora.simulation.machines.host import Clock
-from edgora.simulation.machines.message_checks import MessageChecker, SharedObservations
-from edgora.simulation.machines.network import Network
-from edgora.simulation.machines.reference import state_root_of
-from edgora.simulation.schedules import Schedule, draw_schedule
-from edgora.simulation.signatures import KeyRegistry, StubRegistry
-from edgora.simulation.violation import Violation
-from edgora.simulation.workload.history import Operation, check_history
 from edgora.wire.ledger.blocks import Certificate, Header, Phase, Receipt, SignedTx, Tx, Vote, max_faulty
 from edgora.wire.ledger.pbft import (
     Commit,

@@ -8,9 +8,9 @@ import sys
 import pytest
 import typer
 
-from edgora.simulation import campaign
-from edgora.simulation.schedules import BEHAVIOURS, FAULT_KINDS, NEMESES, Schedule, draw_schedule
-from edgora.simulation.world import World
+from edgora.lab.protocol_sim import campaign
+from edgora.lab.protocol_sim.schedules import BEHAVIOURS, FAULT_KINDS, NEMESES, Schedule, draw_schedule
+from edgora.lab.protocol_sim.world import World
 from sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -99,7 +99,7 @@ def test_p10_a_fault_free_run_is_frugal_and_never_changes_its_view():
 def test_p9_a_seed_gives_one_trace_in_every_process():
     """The same schedule, another process, another order of every set and of nothing that matters."""
     script = (
-        "from edgora.simulation import campaign as c\n"
+        "from edgora.lab.protocol_sim import campaign as c\n"
         "print(c.run_job(c.Job('seed', 7)).trace, c.run_job(c.Job('scenario', 7)).trace)"
     )
     done = subprocess.run(

@@ -18,7 +18,7 @@ from edgora.client.tasks.transactions import post_task_action
 from edgora.compute.limits import RunResult
 from edgora.compute.stop import Stop
 from edgora.deploy.scenario import Scenario
-from edgora.deploy.simulated.platform import ADVERT
+from edgora.lab.platform_sim.platform import ADVERT
 from edgora.node.runs.channels.executor import OpenPack
 from edgora.node.view.member import wait_at_most
 from edgora.ports.blobs import StorageArea

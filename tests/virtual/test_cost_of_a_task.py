@@ -14,8 +14,8 @@ from edgora.adapters.disk.blob_files import BlobFiles
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.scenario import Scenario
-from edgora.deploy.simulated import network
-from edgora.deploy.simulated.instant_ledger import FakeConsensus, InstantLedger
+from edgora.lab.platform_sim import network
+from edgora.lab.platform_sim.instant_ledger import FakeConsensus, InstantLedger
 from edgora.wire.ledger.pbft import encode_message
 from embedded import spin
 from python_runtime import INSTALL_S, python_offered

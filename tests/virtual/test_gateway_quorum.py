@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from edgora.deploy.simulated.instant_ledger import FakeConsensus
+from edgora.lab.platform_sim.instant_ledger import FakeConsensus
 from virtual.test_gateway_jobs import MATMUL, product, tasks
 
 

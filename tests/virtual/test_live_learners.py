@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from edgora.allocator.reproduce.verdict import exceeds
-from edgora.deploy.experiments.live_learners import LIVE, compare, mining_reward, race_reputation, round_utility
+from edgora.lab.experiments.live_learners import LIVE, compare, mining_reward, race_reputation, round_utility
 from sizes import sized
 
 pytestmark = pytest.mark.slow

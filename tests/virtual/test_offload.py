@@ -13,8 +13,8 @@ import pytest
 
 from edgora import AsyncOffloaded, Refused, Untrusted
 from edgora.city.choices import Decision
-from edgora.deploy.simulated.device_link import DeviceLink
-from edgora.deploy.virtual.device_env import DeviceAgent, DeviceEnv
+from edgora.lab.platform_sim.device_link import DeviceLink
+from edgora.lab.policy_sim.device_env import DeviceAgent, DeviceEnv
 from edgora.node.runs.channels.executor import OpenPack
 from edgora.wire.market.events import ResultFiled, TaskOpened
 from python_runtime import INSTALL_S, python_offered

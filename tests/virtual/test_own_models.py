@@ -15,7 +15,7 @@ import small_models
 from edgora.compute.runtimes.own_models.folder import ModelFolder
 from edgora.compute.runtimes.own_models.installer import install
 from edgora.deploy.scenario import load
-from edgora.deploy.simulated.platform import ADVERT
+from edgora.lab.platform_sim.platform import ADVERT
 from edgora.node.host.settings import NodeSettings
 from edgora.node.host.supply import Supply
 from edgora.node.lies import FalsifyingRunner

@@ -14,7 +14,7 @@ from edgora.client import Client, Journal, Wallet
 from edgora.client.network.steps import Tell
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result
-from edgora.deploy.chaos.programs import copy_output, copy_program, find_plaintext
+from edgora.lab.chaos.programs import copy_output, copy_program, find_plaintext
 from edgora.node.api.middleware.file_faults import FileFaults
 from edgora.ports.faults import Lie
 from edgora.wire.errors import Refused

@@ -13,7 +13,7 @@ import pytest
 from scipy import stats
 
 from edgora.deploy.scenario import load
-from edgora.deploy.virtual import run_virtual
+from edgora.lab.policy_sim import run_virtual
 from integration.test_manual import assert_shown
 from sizes import sized
 
@@ -122,7 +122,8 @@ def test_the_papers_learners_decide_rounds_without_training_first(learner: str) 
 
 def test_another_process_gets_the_same_bits_with_all_five_papers() -> None:
     program = (
-        "import sys, msgspec, pathlib; from edgora.deploy import scenario, virtual\n"
+        "import sys, msgspec, pathlib; from edgora.deploy import scenario\n"
+        "from edgora.lab import policy_sim as virtual\n"
         "sys.stdout.buffer.write(msgspec.msgpack.encode(virtual.run_virtual(scenario.load(pathlib.Path('papers')))))"
     )
     theirs = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True).stdout

@@ -47,7 +47,7 @@ KEYWORDS: dict[str, dict[str, dict[str, str]]] = {
         "Blobs.size_of": {"room": "area"},
     },
     "edgora.ports.transport": {"Receiver.received": {"lane": "traffic"}, "Transport.send": {"lane": "traffic"}},
-    "edgora.simulation.workload.history": {"Operation.__init__": {"tx_hash": "hash"}},
+    "edgora.lab.protocol_sim.workload.history": {"Operation.__init__": {"tx_hash": "hash"}},
     "edgora.ue.miner": {"mine": {"ready": "miner"}},
     "edgora.wire.pbft": {"encode_message": {"message": "value"}, "encode_record": {"record": "value"}},
     "edgora.wire.wal_records": {"encode_record": {"record": "value"}},

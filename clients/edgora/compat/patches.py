@@ -28,7 +28,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 _SHIM_FILES = {
     **{name: name for name in ("adapters", "cli", "compute", "deploy", "ledger", "market", "node", "ports")},
-    **{name: name for name in ("simulation", "ue", "wire")},
+    **{name: name for name in ("lab", "ue", "wire")},
     "allocator": "allocator learners",
 }
 """The files in `shims` for each package below `edgora`."""

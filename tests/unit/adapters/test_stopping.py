@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from edgora.adapters.background import BackgroundTasks
-from edgora.deploy.simulated.idle_time import run_in_virtual_time
+from edgora.lab.platform_sim.idle_time import run_in_virtual_time
 from edgora.node.duties.duty import supervise
 from edgora.timeouts import within
 

@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 
 from edgora.city.tracks import read_tracks
-from edgora.deploy.experiments.sweep import ScenarioWork
 from edgora.deploy.scenario import load
+from edgora.lab.experiments.sweep import ScenarioWork
 from edgora.wire.errors import Refused
 
 CLEAN = "user,time,x,y\nann,0,1.5,2\nbob,5,7,8\nann,10,3,4\n"

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from edgora.deploy.demo import DEMO_SETTINGS
 from edgora.deploy.scenario import Faults, load
+from edgora.lab.demo import DEMO_SETTINGS
 from edgora.wire.errors import Refused
 
 SCENARIOS = Path(__file__).parents[3] / "deploy" / "scenarios"

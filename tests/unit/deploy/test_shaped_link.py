@@ -2,7 +2,7 @@
 
 import asyncio
 
-from edgora.deploy.benchmarks.work.link import LinkSizes, measure_plain_http
+from edgora.lab.benchmarks.work.link import LinkSizes, measure_plain_http
 
 
 def test_plain_http_costs_what_the_link_allows():

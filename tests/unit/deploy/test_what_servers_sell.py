@@ -7,9 +7,9 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.deploy.demo import load_demo_scenario
 from edgora.deploy.scenario import load, parse
 from edgora.deploy.setup.run_folder import read_scenario
+from edgora.lab.demo import load_demo_scenario
 from edgora.node.host.machine import Machine
 from edgora.node.host.settings import AdvertSettings, NodeSettings
 from edgora.node.host.supply import Supply

@@ -13,7 +13,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
-from edgora.simulation.market.load import MarketLoad
+from edgora.lab.protocol_sim.market.load import MarketLoad
 from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import keccak
 from unit.market.test_market_machine import step, variant

@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from msgspec.structs import replace
 
+from edgora.lab.protocol_sim.market.invariants import Watch
+from edgora.lab.protocol_sim.market.load import MarketLoad
+from edgora.lab.protocol_sim.market.restarts import ComparedMarket
 from edgora.market.duties import audits_owed, draw_due, runs_owed
 from edgora.market.reasons import explain_task, reason_sentence
-from edgora.simulation.market.invariants import Watch
-from edgora.simulation.market.load import MarketLoad
-from edgora.simulation.market.restarts import ComparedMarket
 from edgora.wire.encoding.codec import encode, to_u96
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import BlockContext, Kind
@@ -182,7 +182,7 @@ _TRACE = """
 import random, sys
 sys.path.insert(0, sys.argv[1])
 from unit.market.test_market_machine import variant, step
-from edgora.simulation.market.load import MarketLoad
+from edgora.lab.protocol_sim.market.load import MarketLoad
 from edgora.wire.encoding.codec import encode, to_u96
 from edgora.wire.encoding.hashing import keccak
 rng, world, rate = variant(21)

@@ -5,7 +5,7 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from edgora.simulation.market.restarts import ComparedMarket
+from edgora.lab.protocol_sim.market.restarts import ComparedMarket
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import TaskAssigned
 from edgora.wire.market.transactions import MarketParams

@@ -2,8 +2,8 @@
 
 import pytest
 
-from edgora.simulation.market.strategies import STRATEGIES, UNSEARCHED, compare_strategies
-from edgora.simulation.market.time_strategies import TIME_STRATEGIES, compare_time_strategies
+from edgora.lab.protocol_sim.market.strategies import STRATEGIES, UNSEARCHED, compare_strategies
+from edgora.lab.protocol_sim.market.time_strategies import TIME_STRATEGIES, compare_time_strategies
 from edgora.wire.versions import NEWEST_VERSION
 
 

@@ -14,11 +14,11 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from edgora.crypto.sign import SigningKey
+from edgora.lab.protocol_sim.market.actors import Consortium, DevChain, Seller, Ue, make_ordered_tx
+from edgora.lab.protocol_sim.market.invariants import Watch
 from edgora.market.machine import Market
 from edgora.market.model.costs import max_fuel_cost
 from edgora.market.model.records import Server, Task
-from edgora.simulation.market.actors import Consortium, DevChain, Seller, Ue, make_ordered_tx
-from edgora.simulation.market.invariants import Watch
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.application import Applied, Outcome

@@ -23,8 +23,8 @@ ENV_CLASSES = {
     "edgora/BaaSFlat-v0": "edgora.allocator.baas.flat_env:BaaSFlatEnv",
     "edgora/BaaS-v0": "edgora.allocator.baas.env:BaaSEnv",
     "edgora/Privacy-v0": "edgora.allocator.privacy.env:PrivacyEnv",
-    "edgora/City-v0": "edgora.deploy.virtual.env:CityEnv",
-    "edgora/Device-v0": "edgora.deploy.virtual.device_env:DeviceEnv",
+    "edgora/City-v0": "edgora.lab.policy_sim.env:CityEnv",
+    "edgora/Device-v0": "edgora.lab.policy_sim.device_env:DeviceEnv",
 }
 """The environment class for each Gymnasium id."""
 

@@ -9,7 +9,7 @@ A piece is one combination of settings with one seed.
     plots     and as a plot
     sweeps    a whole experiment, from its name to its files
 
-A new kind of piece implements `pieces.Work`. `deploy.experiments.sweep` has one that runs a whole platform. This
+A new kind of piece implements `pieces.Work`. `lab.experiments.sweep` has one that runs a whole platform. This
 package imports no paper; it finds them through the registry.
 """
 

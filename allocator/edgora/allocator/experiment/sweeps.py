@@ -36,7 +36,7 @@ __all__ = ["Experiment", "Finished", "Time", "sweep"]
 
 _log = logging.getLogger(__name__)
 Time = Literal["ideal", "virtual", "real"]
-_SCENARIO_WORK = "edgora.deploy.experiments.sweep:ScenarioWork"
+_SCENARIO_WORK = "edgora.lab.experiments.sweep:ScenarioWork"
 """Found by name, as a paper is: a platform stands above the allocators, and needs libraries that they do without."""
 
 

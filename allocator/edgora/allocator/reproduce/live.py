@@ -1,6 +1,6 @@
 """The format of ITEM.live.json, which holds an item (a paper's figure or table) as measured on a running platform.
 
-`edgora reproduce ITEM --live` writes the file (`deploy.experiments.live_figures`). `reproduce.page` shows the
+`edgora reproduce ITEM --live` writes the file (`lab.experiments.live_figures`). `reproduce.page` shows the
 measurements next to the simulated figure.
 """
 

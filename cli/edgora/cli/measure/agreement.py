@@ -37,7 +37,7 @@ def bench_agreement(
     from edgora.adapters.workers.selection import open_workers
     from edgora.allocator import papers
     from edgora.cli.research.learning import seed_range
-    from edgora.deploy.experiments.agreement import measure_agreement
+    from edgora.lab.experiments.agreement import measure_agreement
 
     papers.add_cwd_to_path()
     names = [name.strip() for name in policies.split(",") if name.strip()]

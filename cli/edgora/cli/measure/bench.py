@@ -21,7 +21,7 @@ from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.cli.research.papers import bench_allocator, bench_env, bench_solvers, reproduce
 
 if TYPE_CHECKING:
-    from edgora.deploy.benchmarks.load import LoadOptions
+    from edgora.lab.benchmarks.load import LoadOptions
 
 __all__ = ["app_commands"]
 
@@ -69,13 +69,13 @@ def bench_spine(
 
     The platform is that of `edgora up`, with no setting changed. Also compares the latency with calling the same kernels directly.
     """
-    from edgora.deploy.benchmarks.load import LoadOptions
+    from edgora.lab.benchmarks.load import LoadOptions
 
     if quick:
         return _bench_load(clients or 2, seconds=3.0, options=LoadOptions(history, causes, overload, allocators=False))
     if clients is not None:
         return _bench_load(clients, seconds, LoadOptions(history, causes, overload))
-    from edgora.deploy.benchmarks.spine import bench_spine as measure
+    from edgora.lab.benchmarks.spine import bench_spine as measure
 
     result = measure(tasks, mode or ["embedded", "processes"], progress)
     stages = [
@@ -92,7 +92,7 @@ def bench_spine(
 
 
 def _bench_load(clients: int, seconds: float, options: "LoadOptions") -> CommandResult:
-    from edgora.deploy.benchmarks.load import bench_load
+    from edgora.lab.benchmarks.load import bench_load
 
     result = bench_load(clients, seconds, progress, options)
     nodes_cpu_ms = sum(ms for part, ms in result.cpu_ms.items() if part != "client")
@@ -141,8 +141,8 @@ def bench_virtual(
     ] = False,
 ) -> CommandResult:
     """Measure the speed and memory of runs in virtual time, and what policies cost in a large city."""
-    from edgora.deploy.benchmarks.virtual import bench_deciders
-    from edgora.deploy.benchmarks.virtual import bench_virtual as measure
+    from edgora.lab.benchmarks.virtual import bench_deciders
+    from edgora.lab.benchmarks.virtual import bench_virtual as measure
 
     results = []
     for case in ("sparse", "busy", *["large"] * large, "ideal", "walking"):
@@ -172,7 +172,7 @@ def bench_ledger(
     Four nodes order small signed transactions. These all come from one address, so the nodes' rate limits are lifted;
     everything else is as `edgora up` has it.
     """
-    from edgora.deploy.benchmarks.ledger import bench_ledger as measure
+    from edgora.lab.benchmarks.ledger import bench_ledger as measure
 
     if quick:
         connections = 40
@@ -209,7 +209,7 @@ def bench_ledger(
 @cli_command(needs_extra="lab")
 def bench_queue() -> CommandResult:
     """Measure the processor time of a block while 50, 500 and 5,000 tasks wait."""
-    from edgora.deploy.benchmarks.waiting_tasks import bench_queue as measure
+    from edgora.lab.benchmarks.waiting_tasks import bench_queue as measure
 
     result = measure()
     rows = [(f"{row.waiting:,}", *(f"{ms:.1f} ms" for ms in astuple(row)[1:])) for row in result.rows]
@@ -232,7 +232,7 @@ def bench_recovery(
     The failover time is how long no block commits after the primary is killed. The nodes' rate limits are lifted, as
     in `edgora bench ledger`.
     """
-    from edgora.deploy.benchmarks.recovery import bench_recovery as measure
+    from edgora.lab.benchmarks.recovery import bench_recovery as measure
 
     result = measure(kills, log_mib, missed, progress, against_etcd=against is not None)
     # Each row holds: what, measured, goal.
@@ -259,8 +259,8 @@ def bench_growth(
     Runs consortia of growing size live, simulates larger ones in virtual time, and reports where each part reaches its
     limit.
     """
-    from edgora.deploy.benchmarks.growth import GrowthOptions
-    from edgora.deploy.benchmarks.growth import bench_growth as measure
+    from edgora.lab.benchmarks.growth import GrowthOptions
+    from edgora.lab.benchmarks.growth import bench_growth as measure
 
     result = measure(GrowthOptions(phones=min(phones, 50) if quick else phones, quick=quick), progress)
     runs = [*result.steady, result.crowd]

@@ -10,7 +10,7 @@ from edgora.cli.output import CommandResult, build_table, cli_command, progress
 if TYPE_CHECKING:
     from rich.table import Table
 
-    from edgora.deploy.benchmarks.work.link import LinkRow
+    from edgora.lab.benchmarks.work.link import LinkRow
 
 __all__ = ["bench_calls"]
 
@@ -55,9 +55,9 @@ def bench_calls(
     turns: Annotated[int, typer.Option(min=2, help="For `paired`: the turns of each release at each load.")] = 20,
 ) -> CommandResult:
     """Measure Python calls, maps and channels on a platform with default settings, beside Dask and joblib."""
-    from edgora.deploy.benchmarks.work.calls import Sizes
-    from edgora.deploy.benchmarks.work.calls import bench_calls as measure
-    from edgora.deploy.benchmarks.work.packages import bench_packages
+    from edgora.lab.benchmarks.work.calls import Sizes
+    from edgora.lab.benchmarks.work.calls import bench_calls as measure
+    from edgora.lab.benchmarks.work.packages import bench_packages
     from edgora.wire.errors import NoRuntime, Refused
 
     for name in sorted(_UNUSED_OPTIONS.get(part, {"turns"}) | ({"turns"} if quick else set())):
@@ -131,7 +131,7 @@ def bench_calls(
 
 
 def _link(*, quick: bool) -> tuple[list["LinkRow"], "Table"]:
-    from edgora.deploy.benchmarks.work.link import LinkSizes, bench_link
+    from edgora.lab.benchmarks.work.link import LinkSizes, bench_link
 
     rows = bench_link(LinkSizes(calls=3, upload_bytes=500_000, outage_s=1) if quick else LinkSizes(), progress)
     cells = [(r.what, *("" if x is None else f"{x:g}" for x in (r.edgora, r.http, r.must, r.goal))) for r in rows]
@@ -139,7 +139,7 @@ def _link(*, quick: bool) -> tuple[list["LinkRow"], "Table"]:
 
 
 def _offload(*, quick: bool) -> CommandResult:
-    from edgora.deploy.benchmarks.work.offload import bench_offload
+    from edgora.lab.benchmarks.work.offload import bench_offload
 
     rows = bench_offload(progress, quick=quick)
     cells = [(r.link, r.here_ms, r.away_ms, r.offload_ms, r.ratio, r.within_ms, r.late_percent) for r in rows]
@@ -148,8 +148,8 @@ def _offload(*, quick: bool) -> CommandResult:
 
 
 def _crowds(calls: int, release: Path | None, *, quick: bool) -> CommandResult:
-    from edgora.deploy.benchmarks.work.crowds import bench_crowds
-    from edgora.deploy.benchmarks.work.crowds_run import CrowdSizes
+    from edgora.lab.benchmarks.work.crowds import bench_crowds
+    from edgora.lab.benchmarks.work.crowds_run import CrowdSizes
 
     sizes = CrowdSizes(5, 20, 2, 1, 200, has_allocators=False) if quick else CrowdSizes(lone_calls=max(5, calls))
     rows = bench_crowds(sizes, 1 if quick else 3, release, progress)
@@ -164,8 +164,8 @@ def _crowds(calls: int, release: Path | None, *, quick: bool) -> CommandResult:
 
 
 def _paired(release: Path, turns: int, *, quick: bool) -> CommandResult:
-    from edgora.deploy.benchmarks.work.crowds_run import CrowdSizes
-    from edgora.deploy.benchmarks.work.paired import bench_paired
+    from edgora.lab.benchmarks.work.crowds_run import CrowdSizes
+    from edgora.lab.benchmarks.work.paired import bench_paired
 
     small = CrowdSizes(lone_calls=3, clients=2, seconds=0.5, has_allocators=False)
     sizes = small if quick else CrowdSizes(lone_calls=15, seconds=3)
@@ -175,7 +175,7 @@ def _paired(release: Path, turns: int, *, quick: bool) -> CommandResult:
 
 
 def _limits(release: Path | None) -> CommandResult:
-    from edgora.deploy.benchmarks.work.limits import bench_limits
+    from edgora.lab.benchmarks.work.limits import bench_limits
 
     progress.print("this takes about two minutes for each release")
     rows = bench_limits(release)
@@ -191,7 +191,7 @@ def _limits(release: Path | None) -> CommandResult:
 
 
 def _data(release: Path | None, *, quick: bool) -> CommandResult:
-    from edgora.deploy.benchmarks.work.large_data import DataSizes, bench_data
+    from edgora.lab.benchmarks.work.large_data import DataSizes, bench_data
 
     rows = bench_data(DataSizes(5, 50, 1, 1) if quick else DataSizes(), 1, release, progress)
     cells = [

@@ -17,7 +17,7 @@ def bench_history(
     tasks: Annotated[int, typer.Option(help="Number of tasks to complete before the last measurement.")] = 100_000,
 ) -> CommandResult:
     """Measure how the costs of a node's ledger and archive grow with history."""
-    from edgora.deploy.benchmarks.history import bench_history as measure
+    from edgora.lab.benchmarks.history import bench_history as measure
 
     result = measure(tasks, progress)
     labels = {
@@ -47,7 +47,7 @@ def bench_retention(
     history_mib: Annotated[int, typer.Option(min=1, help="Their `limits.history_bytes`, in MiB.")] = 256,
 ) -> CommandResult:
     """Show with fast clocks that an idle platform does not grow, and that a busy one keeps its limit."""
-    from edgora.deploy.benchmarks.retention import bench_retention as measure
+    from edgora.lab.benchmarks.retention import bench_retention as measure
 
     result = measure(seconds, days, tasks, history_mib * 2**20, progress)
     parts: dict[str, Sequence[Struct]] = {
@@ -69,7 +69,7 @@ def bench_journal(
     rounds: Annotated[int, typer.Option(min=1, help="Starts with each journal; the medians are reported.")] = 30,
 ) -> CommandResult:
     """Measure a client's start and a call with a long journal and with an empty one. It needs the runtime `python`."""
-    from edgora.deploy.benchmarks.work.journal import bench_journal as measure
+    from edgora.lab.benchmarks.work.journal import bench_journal as measure
 
     result = measure(tasks, rounds, progress)
     head = "ended tasks | start | first call | next call"

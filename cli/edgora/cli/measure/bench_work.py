@@ -22,7 +22,7 @@ def bench_programs(
     Compiles a ray tracer, a compressor and a sieve from C, and runs each natively, in the sandbox and from end to end.
     Then times an upload, and small tasks beside two long ones and another upload.
     """
-    from edgora.deploy.benchmarks.work.programs import bench_programs as measure
+    from edgora.lab.benchmarks.work.programs import bench_programs as measure
 
     result = measure(0.1 if quick else seconds, 10**6 * (10 if quick else megabytes), progress)
     programs = [
@@ -78,10 +78,10 @@ def bench_models(
     ] = None,
 ) -> CommandResult:
     """Measure MiniLM, ResNet-50, chat and speech from a client, each beside its library alone."""
-    from edgora.deploy.benchmarks.machine import Machine
-    from edgora.deploy.benchmarks.work.generation import bench_generation
-    from edgora.deploy.benchmarks.work.models import LINKS
-    from edgora.deploy.benchmarks.work.models import bench_models as measure
+    from edgora.lab.benchmarks.machine import Machine
+    from edgora.lab.benchmarks.work.generation import bench_generation
+    from edgora.lab.benchmarks.work.models import LINKS
+    from edgora.lab.benchmarks.work.models import bench_models as measure
 
     machine, generating, tables = Machine.measure(), [], []
     if only is None and find_spec("torch") is None:

@@ -39,8 +39,8 @@ def chaos(
     Starts a platform, breaks its nodes under load, and heals them. Exits with 1 if an accepted task, a wei or a vote is
     missing. Everything that it starts listens on 127.0.0.1 and stops when the command ends.
     """
-    from edgora.deploy.chaos.run import CHAOS_SETTINGS, run_chaos
     from edgora.deploy.scenario import load
+    from edgora.lab.chaos.run import CHAOS_SETTINGS, run_chaos
 
     overrides = [] if scenario is not None else [*CHAOS_SETTINGS]  # short deadlines, so that every task ends in time
     overrides += settings or []

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from edgora.cli.output import CommandResult, build_table, progress
 
 if TYPE_CHECKING:
-    from edgora.deploy.cheats.search import Report
+    from edgora.lab.cheats.search import Report
 
 __all__ = ["replay_cheat", "search_cheats"]
 
@@ -19,8 +19,8 @@ _PROGRESS_S = 5.0
 def search_cheats(
     seeds: Iterable[int], version: int, jobs: int, scenes: Sequence[str], *, full: bool, pairs: int = 0
 ) -> CommandResult:
-    from edgora.deploy.cheats import search
-    from edgora.deploy.cheats.series import SERIES, SERIES_CASES
+    from edgora.lab.cheats import search
+    from edgora.lab.cheats.series import SERIES, SERIES_CASES
 
     in_scenes = partial(search.scene_plans, scenes or ["all"], full=full, pairs=pairs)
     plans_of = in_scenes if scenes or full or pairs else search.quick_plans
@@ -46,7 +46,7 @@ def search_cheats(
 
 def replay_cheat(text: str, seed: int, version: int) -> CommandResult:
     from edgora.client.tools import format_money
-    from edgora.deploy.cheats import search
+    from edgora.lab.cheats import search
 
     began = time.monotonic()
     report, outcomes = search.replay(*search.parse_case(text), seed, version)
@@ -64,7 +64,7 @@ def replay_cheat(text: str, seed: int, version: int) -> CommandResult:
 
 
 def _result(report: "Report", version: int, seconds: float, *first_lines: str, **more: object) -> CommandResult:
-    from edgora.deploy.cheats.margins import MARGINS, UNPAID_WORK
+    from edgora.lab.cheats.margins import MARGINS, UNPAID_WORK
 
     bounds = {UNPAID_WORK: None, **{margin.name: float(margin.share) for margin in MARGINS}}
     margins = [{"name": name, "bound": bound, "largest": report.margins.get(name, 0)} for name, bound in bounds.items()]

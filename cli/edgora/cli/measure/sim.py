@@ -21,7 +21,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.versions import NEWEST_VERSION
 
 if TYPE_CHECKING:
-    from edgora.simulation.campaign import Job, SeedResult
+    from edgora.lab.protocol_sim.campaign import Job, SeedResult
 
 __all__ = ["app_commands"]
 
@@ -141,7 +141,7 @@ def sim(
         return _compare_strategies(parse_range(seeds or "1..1", "seeds"))
     if reputation:
         return _simulate_reputation(parse_range(seeds or "1..1", "seeds"))
-    from edgora.simulation import campaign
+    from edgora.lab.protocol_sim import campaign
 
     if not seeds and not scenarios and not members:
         seeds = "0..99"
@@ -182,8 +182,8 @@ def _search_cheats(
 
 def _compare_strategies(seeds: Iterable[int]) -> CommandResult:
     """Simulate the same market once per cheating strategy of server 0. Exit with 1 if one earns more than honesty."""
-    from edgora.simulation.market.strategies import UNSEARCHED, compare_strategies
-    from edgora.simulation.market.time_strategies import compare_time_strategies
+    from edgora.lab.protocol_sim.market.strategies import UNSEARCHED, compare_strategies
+    from edgora.lab.protocol_sim.market.time_strategies import compare_time_strategies
 
     outcomes = [
         outcome
@@ -209,7 +209,7 @@ def _simulate_reputation(seeds: Iterable[int]) -> CommandResult:
 
     Exit with 1 if a behaviour earns more rewards than honest work without working proportionally longer.
     """
-    from edgora.simulation.market.reputation import simulate_conducts
+    from edgora.lab.protocol_sim.market.reputation import simulate_conducts
 
     standings = [standing for seed in seeds for standing in simulate_conducts(seed=seed)]
     rows = [
@@ -223,7 +223,7 @@ def _simulate_reputation(seeds: Iterable[int]) -> CommandResult:
 
 
 def _run_parallel(work: "list[Job]", workers: int) -> "list[SeedResult]":
-    from edgora.simulation import campaign
+    from edgora.lab.protocol_sim import campaign
 
     outcomes: list[SeedResult] = []
     printed_failures = 0
@@ -250,7 +250,7 @@ def _print_failure(outcome: "SeedResult") -> None:
 
 
 def _summarise_outcomes(outcomes: "list[SeedResult]", seconds: float) -> CommandResult:
-    from edgora.simulation import campaign
+    from edgora.lab.protocol_sim import campaign
 
     document: dict[str, object] = {}
     lines = []

@@ -74,8 +74,8 @@ def demo(
         return _run_once(scenario, settings or [], keep, verbose=verbose)
 
     from edgora.allocator import papers
-    from edgora.deploy.demo import SERVED_PER_MINUTE, run_serving
     from edgora.deploy.scenario import load
+    from edgora.lab.demo import SERVED_PER_MINUTE, run_serving
 
     papers.add_cwd_to_path()  # a scenario may name a policy in the user's own module
     is_rate_given = rate is not None
@@ -84,7 +84,7 @@ def demo(
             raise Refused("--paper brings its own scenario", field="scenario", fix="change it with --set")
         if not serve:
             return _run_paper(paper, settings or [], keep, out or _PLOTS, repeats or _REPEATS, verbose=verbose)
-        from edgora.deploy.demo.one_paper import scenario_of
+        from edgora.lab.demo.one_paper import scenario_of
 
         scenario = scenario_of(paper)
         rate = 60 * load(scenario, settings or []).fleet.rate_per_s if rate is None else rate
@@ -111,7 +111,7 @@ def _run_once(scenario: Path | None, settings: list[str], keep: Path | None, *, 
         from edgora.allocator import papers
         from edgora.cli.operate.report import format_report
         from edgora.cli.operate.summary import format_summary
-        from edgora.deploy.demo import run_demo
+        from edgora.lab.demo import run_demo
 
         papers.add_cwd_to_path()
         report = run_demo(scenario, settings, keep, progress, verbose=verbose, python=python)
@@ -124,7 +124,7 @@ def _run_paper(
 ) -> CommandResult:
     from edgora.cli.operate.report import format_report
     from edgora.cli.operate.summary import format_comparisons, format_paper
-    from edgora.deploy.demo.one_paper import run_paper
+    from edgora.lab.demo.one_paper import run_paper
 
     run = run_paper(paper, settings, keep, progress, out=out, repeats=repeats, verbose=verbose)
     parts = [*format_report(run.report), *format_comparisons(run)] if verbose else format_paper(run)

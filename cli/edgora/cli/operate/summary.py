@@ -11,9 +11,9 @@ from pathlib import Path
 
 from edgora.cli.output import COLUMNS
 from edgora.client.tools import format_money, format_ms
-from edgora.deploy.demo.decisions import decisions
-from edgora.deploy.demo.one_paper import Comparison, PaperRun
 from edgora.deploy.reports.run import Report
+from edgora.lab.demo.decisions import decisions
+from edgora.lab.demo.one_paper import Comparison, PaperRun
 from edgora.ue.records import TaskRecord
 
 __all__ = ["format_comparisons", "format_paper", "format_summary"]

@@ -98,7 +98,7 @@ def reproduce(
 
 def _reproduce_live(items: list[str], out: Path, setting: "Setting") -> CommandResult:
     from edgora.allocator.reproduce.live import format_number
-    from edgora.deploy.experiments.live_figures import measure_figure
+    from edgora.lab.experiments.live_figures import measure_figure
 
     results = []
     for name in items:

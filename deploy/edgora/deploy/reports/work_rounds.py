@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import msgspec
 
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
-from edgora.simulation.market.work_rounds import Prediction, RoundParams, predict_rounds
+from edgora.deploy.reports.predictions import Prediction, RoundParams, predict_rounds
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.market.events import TaskAssigned
 from edgora.wire.market.work import (

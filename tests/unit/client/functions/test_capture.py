@@ -71,7 +71,7 @@ def test_a_class_that_only_the_items_have_is_sent_once() -> None:
 
 
 def test_the_demos_function_can_be_sent() -> None:
-    from edgora.deploy.demo import collatz
+    from edgora.lab.demo import collatz
 
     assert call(collatz, 27) == 111
 

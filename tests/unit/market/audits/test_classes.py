@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from edgora.simulation.market.actors import engines_of
+from edgora.lab.protocol_sim.market.actors import engines_of
 from edgora.wire.market.transactions import TaskState
 from edgora.wire.tasks.classes import ModelClass, Tariff
 from unit.market.cores import CORES_PARAMS, Cores

@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
+from edgora.lab.protocol_sim.market.actors import engines_of
 from edgora.market.duties import audits_owed
 from edgora.market.reasons import explain_task, reason_sentence
-from edgora.simulation.market.actors import engines_of
 from edgora.wire.market.terms import Terms, counting_engine
 from edgora.wire.market.transactions import OfferFlag, TaskState
 from edgora.wire.tasks.runtimes import CLASSIC, WASI

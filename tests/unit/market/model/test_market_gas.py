@@ -6,8 +6,8 @@ from collections import Counter
 import pytest
 from msgspec.structs import asdict, replace
 
+from edgora.lab.protocol_sim.market.load import MarketLoad
 from edgora.market.duties import settlement_duty
-from edgora.simulation.market.load import MarketLoad
 from edgora.wire.chain.settlement import decode_payload, line_amount, payload_gas
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode, from_u96

@@ -4,9 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.crypto.sign import SigningKey
+from edgora.lab.protocol_sim.market.actors import Seller
 from edgora.market.duties import advert_due, head_due
 from edgora.market.payments.facts import MAX_PENDING
-from edgora.simulation.market.actors import Seller
 from edgora.wire.chain.settlement import lock_key
 from edgora.wire.encoding.codec import decode, encode, to_u96
 from edgora.wire.encoding.hashing import keccak

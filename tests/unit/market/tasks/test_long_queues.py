@@ -6,7 +6,7 @@ from itertools import product
 
 import pytest
 
-from edgora.deploy.benchmarks.waiting_tasks import BusyMarket
+from edgora.lab.benchmarks.waiting_tasks import BusyMarket
 from edgora.market.tasks import sweeps
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Cancel, OfferFlag, TaskState

@@ -4,10 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.crypto.sign import SigningKey
+from edgora.lab.protocol_sim.market.actors import make_ordered_tx
 from edgora.market.model.costs import max_fuel_cost
 from edgora.market.model.records import Server, Task
 from edgora.market.model.state import account_key, lock_record_key, server_key, task_key
-from edgora.simulation.market.actors import make_ordered_tx
 from edgora.wire.chain.settlement import lock_key
 from edgora.wire.encoding.codec import decode, encode, to_u96
 from edgora.wire.encoding.hashing import keccak

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from edgora.deploy.simulated import IdleTimeLoop
+from edgora.lab.platform_sim import IdleTimeLoop
 from edgora.node.consensus.follower_time import FollowerTime
 
 

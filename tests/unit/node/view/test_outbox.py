@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from edgora.crypto.sign import SigningKey, recover
-from edgora.deploy.simulated.idle_time import run_in_virtual_time
+from edgora.lab.platform_sim.idle_time import run_in_virtual_time
 from edgora.node.view.outbox import Outbox, lane_of
 from edgora.ports.consensus import Admission
 from edgora.wire.encoding.eip712 import Domain

@@ -1,0 +1,278 @@
+"""`edgora bench models`: the ready models from a client of a platform as it comes, beside onnxruntime in this process.
+
+Every model is warm on every server, and each row's result is compared with onnxruntime's.
+"""
+
+import asyncio
+import os
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from statistics import median
+from typing import Any, NamedTuple
+
+import httpx2
+import msgspec
+import numpy as np
+from rich.console import Console
+
+from edgora.client import Client, Journal
+from edgora.client.models.arrays import Arrays
+from edgora.client.models.cards import Purpose
+from edgora.client.models.ready import Ready
+from edgora.client.models.results import Where
+from edgora.compute.runtimes.own_models.folder import ModelFolder
+from edgora.deploy.scenario import load
+from edgora.deploy.setup.own_models import install_model
+from edgora.deploy.setup.runtimes import install_with_progress
+from edgora.kernels.images import photo
+from edgora.lab.benchmarks.machine import Machine
+from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
+from edgora.lab.benchmarks.transactions import new_wallets
+from edgora.lab.benchmarks.work.generation import GenerationRow
+from edgora.outbound.clients import http_client
+from edgora.wire import rest
+from edgora.wire.errors import Broken, Unavailable
+from edgora.wire.tasks.classes import is_class
+from edgora.wire.tasks.runtimes import ONNX
+
+__all__ = ["LINKS", "Bulk", "Link", "ModelsResult", "Row", "bench_models"]
+
+_DEPOSIT_WEI = 10**18
+_TOKENS = 128
+_MOST_WARM_UPS = 15
+"""Verified runs, until every server has computed one. The auditor of each is drawn."""
+_TOLERANCE = 1e-4
+_CLASSES_S = 120
+_GOALS: Mapping[tuple[Purpose, Where], tuple[float, int]] = {
+    ("embed", "native"): (1.2, 120),
+    ("classify", "native"): (1.2, 120),
+    ("embed", "sandbox"): (5, 150),
+    ("classify", "sandbox"): (5.5, 150),
+}
+"""So many times onnxruntime on one thread, plus so many ms."""
+_BULK_GOAL = 1.4
+_WORDS = (
+    "the a of to and in that with for on city phone server photo model answer river morning people question window "
+    "engineer carries measures remembers builds quickly rarely green distant unpredictable photosynthesis Tuesday"
+)
+
+
+class Link(NamedTuple):
+    name: str
+    mbit: float
+    round_trip_ms: int
+
+
+LINKS = (Link("weak", 1, 80), Link("4G", 10, 40), Link("Wi-Fi", 100, 5))
+
+
+class Row(msgspec.Struct, kw_only=True):
+    model: str
+    runtime: Where
+    alone_ms: float
+    """onnxruntime on one thread. Like `ms`, it is a median."""
+    ms: float
+    goal_ms: float
+    holds: bool
+    difference: float
+    """The largest from onnxruntime's outputs."""
+    requests: float
+    sent_bytes: int
+    pays_from: dict[str, float]
+    """For each of LINKS: a device gains if it is so many times slower than `alone_ms`. It is computed, not measured."""
+    cpu_ms: dict[str, float]
+    """For each call, by kind of process, with the audits that fell into the row."""
+    channel_ms: float = 0
+    channel_holds: bool | None = None
+    """For an installed model: whether a channel takes at most 1.1 times `alone_ms`, plus 10 ms."""
+
+
+class Bulk(msgspec.Struct, kw_only=True):
+    sentences: int
+    tokens: int
+    cores: int
+    alone_s: float
+    """Tokenizer and onnxruntime on the same batches, with one session for each core."""
+    seconds: float
+    goal_s: float
+    holds: bool
+    tasks: int
+    cpu_ms: dict[str, float]
+
+
+class ModelsResult(msgspec.Struct, kw_only=True):
+    machine: Machine
+    rows: list[Row]
+    bulk: Bulk
+    generating: list[GenerationRow] = []
+
+
+def bench_models(calls: int, sentences: int, progress: Console) -> ModelsResult:
+    machine = Machine.measure()
+    install_with_progress(ONNX, progress)
+    with tempfile.TemporaryDirectory(prefix="edgora-bench-") as name:
+        for task in ("embed", "classify"):
+            install_model(task, ModelFolder(Path(name, "models")), progress)
+        rows, bulk = asyncio.run(_on_platform(calls, sentences, Path(name), progress))
+    return ModelsResult(machine=machine, rows=rows, bulk=bulk)
+
+
+async def _on_platform(calls: int, sentences: int, folder: Path, progress: Console) -> tuple[list[Row], Bulk]:
+    def as_a_user(nodes: NodeProcesses) -> tuple[list[Row], Bulk]:
+        with _user(nodes, folder) as user:
+            user.await_classes(2)
+            progress.print("natively")
+            rows = [user.row(task, where, calls) for task, where in _GOALS if where == "native"]
+            bulk = user.bulk(sentences)
+            progress.print("in the sandbox")
+            return rows + [user.row(task, where, calls) for task, where in _GOALS if where == "sandbox"], bulk
+
+    progress.print("starting a platform")
+    settings = {"EDGORA_OWN_MODELS_DIR": str(folder / "models"), "EDGORA_RUNTIMES": ONNX}
+    async with node_processes(load(None, []), progress, settings) as nodes:
+        return await asyncio.to_thread(as_a_user, nodes)
+
+
+@contextmanager
+def _user(nodes: NodeProcesses, folder: Path) -> Iterator["_User"]:
+    sent: list[int] = []
+
+    def count(request: httpx2.Request) -> None:
+        sent.append(len(request.content))
+
+    urls, journal = list(nodes.urls.values()), Journal(folder / "journal")
+    with (
+        http_client(max_reply_bytes=None, event_hooks={"request": [count]}) as http,
+        Client(urls, new_wallets(1)[0], journal=journal, http=http) as edge,
+    ):
+        edge.fund(_DEPOSIT_WEI)
+        yield _User(edge, nodes, sent)
+
+
+class _User(NamedTuple):
+    edge: Client
+    nodes: NodeProcesses
+    sent: list[int]
+    """The size of each request."""
+
+    def await_classes(self, count: int) -> None:
+        """Also until every server is in them, and has the sandbox's runtime."""
+        end_s = time.monotonic() + _CLASSES_S
+        while time.monotonic() < end_s:
+            runtimes = self.edge.get("/v1/info", rest.Info).runtimes
+            names = [runtime.name for runtime in runtimes if runtime.engine and is_class(runtime.name)]
+            terms = [server.advert and server.advert.terms for server in self.edge.servers()]
+            if len(names) == count and all(
+                one and all(rest.terms_of(one).engine(name) for name in (ONNX, *names)) for one in terms
+            ):
+                return
+            time.sleep(0.5)
+        raise Unavailable(f"the servers have not formed their classes within {_CLASSES_S} s")
+
+    def row(self, task: Purpose, where: Where, calls: int) -> Row:
+        ready = Ready(task, task, {})
+        words = " ".join(_sentences(_TOKENS))
+        inputs = ready.pixels(photo())[0] if task == "classify" else next(iter(ready.batches(words)))
+        inputs = {name: array if task == "classify" else array[:, :_TOKENS] for name, array in inputs.items()}
+        session, model = _session(ready), self.edge.model(task, runtime=where)
+        (expected,) = session(inputs)
+        verified, cold = self.edge.model(task, runtime=where, verify=True), set(self.nodes.urls)
+        for _ in range(_MOST_WARM_UPS):
+            if not (cold := cold - set(verified.run(inputs).result.servers)):
+                break
+        difference = _difference(model.run(inputs)[0], expected)
+        with (
+            Client(self.edge.session.nodes, self.edge.wallet) as edge,
+            edge.channel(edge.model(task, runtime=where)) as near,
+        ):
+            _difference(near(inputs)[0], expected)
+            # They take turns, so that a machine which slows down slows both.
+            turns = [(_seconds(session, inputs), _seconds(near, inputs)) for _ in range(calls)]
+            alone_ms, channel_ms = (1000 * median(times) for times in zip(*turns, strict=True))
+        before, requests = self._cpu_ms(), len(self.sent)
+        ms = 1000 * median(_seconds(model.run, inputs) for _ in range(calls))
+        cpu_ms, sent = self._cpu_ms(before, calls), self.sent[requests:]
+        factor, added_ms = _GOALS[task, where]
+        goal_ms, trips, size = factor * alone_ms + added_ms, len(sent) / calls, sum(sent) // calls
+        return Row(
+            model=ready.card.title + (f", {_TOKENS} tokens" if task == "embed" else ""),
+            runtime=where,
+            alone_ms=round(alone_ms, 1),
+            ms=round(ms, 1),
+            goal_ms=round(goal_ms, 1),
+            holds=ms <= goal_ms,
+            difference=difference,
+            requests=round(trips, 1),
+            sent_bytes=size,
+            pays_from={
+                link.name: round((ms + trips * link.round_trip_ms + size / (125 * link.mbit)) / alone_ms, 1)
+                for link in LINKS
+            },
+            cpu_ms=cpu_ms,
+            channel_ms=round(channel_ms, 1),
+            channel_holds=channel_ms <= 1.1 * alone_ms + 10 if where == "native" else None,
+        )
+
+    def bulk(self, count: int) -> Bulk:
+        ready, texts = Ready("embed", "embed", {}), _sentences(count)
+        cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+        session = _session(ready)  # its runs may overlap, each in the thread that calls it
+        with ThreadPoolExecutor(cores) as pool:
+            for some in (texts[: count // 4], texts):  # the first round warms up
+                began = time.perf_counter()
+                batches = ready.batches(some)
+                expected = batches.vectors([part for (part,) in pool.map(session, batches)], None, 0)
+                alone_s = time.perf_counter() - began
+        self.edge.embed(texts, runtime="native", progress=False)  # servers start a process for each core
+        before, tasks, began = self._cpu_ms(), len(self.edge.journal.tasks()), time.perf_counter()
+        vectors = self.edge.embed(texts, runtime="native", progress=False)
+        seconds, cpu_ms = time.perf_counter() - began, self._cpu_ms(before)
+        _difference(vectors, expected)
+        return Bulk(
+            sentences=count,
+            tokens=vectors.tokens,
+            cores=cores,
+            alone_s=round(alone_s, 2),
+            seconds=round(seconds, 2),
+            goal_s=round(_BULK_GOAL * alone_s, 2),
+            holds=seconds <= _BULK_GOAL * alone_s,
+            tasks=len(self.edge.journal.tasks()) - tasks,
+            cpu_ms=cpu_ms,
+        )
+
+    def _cpu_ms(self, before: Mapping[str, float] | None = None, calls: int = 1) -> dict[str, float]:
+        now = {"client": 1000 * time.process_time(), **self.nodes.cpu_ms()}
+        return {part: round((ms - (before or {}).get(part, 0)) / calls, 1) for part, ms in now.items()}
+
+
+def _session(ready: Ready) -> Callable[[Arrays], Sequence[Any]]:
+    os.environ["ORT_DISABLE_TELEMETRY"] = "1"
+    import onnxruntime
+
+    options = onnxruntime.SessionOptions()
+    options.intra_op_num_threads = 1
+    session = onnxruntime.InferenceSession(ready.caller.file.path, options, providers=["CPUExecutionProvider"])
+    return lambda inputs: session.run(None, inputs)
+
+
+def _sentences(count: int) -> list[str]:
+    """Of 5 to 20 words, as in the usual tests of sentence vectors."""
+    rng, words = np.random.default_rng(0), _WORDS.split()
+    return [" ".join(rng.choice(words, rng.integers(5, 21))) + "." for _ in range(count)]
+
+
+def _seconds(call: Callable[[Arrays], object], inputs: Arrays) -> float:
+    began = time.perf_counter()
+    call(inputs)
+    return time.perf_counter() - began
+
+
+def _difference(ours: Any, expected: Any) -> float:
+    difference = float(np.abs(ours - expected).max())
+    if not difference <= _TOLERANCE:
+        raise Broken(f"a result differs from that of onnxruntime by {difference:.1e}")
+    return difference
