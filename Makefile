@@ -55,7 +55,7 @@ ifeq ($(wildcard $(BIN)/uv),)
   endif
 endif
 
-.PHONY: help redis test-oldest test-integration test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-full realtime-platforms realtime-apart realtime-ray after-platforms left-out check layers house \
+.PHONY: help redis test-oldest test-integration test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-kubernetes test-full realtime-platforms realtime-apart realtime-ray after-platforms left-out check layers house \
 	compile-units compile-tests compile-runtime test-compiled quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -180,6 +180,10 @@ test-browser: $(VENV)/.references node_modules/.ready ## of those, only the boar
 
 test-full: $(VENV)/.tools run/kubernetes/bin/kube-apiserver ## all tiers with what CI leaves out, all seeds, and new examples: hours
 	TEST_SIZE=full PYTEST_ADDOPTS=--hypothesis-profile=random $(MAKE) -j1 -k test test-compiled test-slow test-realtime IN_CI=
+
+test-kubernetes: $(VENV)/.dev ## docs/clusters.md in new namespaces of kubectl's context CONTEXT; a file in VALUES may name the images
+	@[ -n '$(CONTEXT)' ] || { echo 'name a cluster of `kubectl config get-contexts`: make test-kubernetes CONTEXT=NAME' >&2; exit 1; }
+	TEST_KUBE_CONTEXT='$(CONTEXT)' TEST_HELM_VALUES='$(abspath $(VALUES))' $(PYTEST) -vv -x --durations 0 tests/helm/test_real_cluster.py
 
 left-out: $(VENV)/.dev node_modules/.ready ## the tests that CI leaves out, and what each needs
 	@$(PYTEST) -qq --collect-only -m needs $$(grep -rl --include='test_*.py' mark.needs tests) | grep ' needs '
