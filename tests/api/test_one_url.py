@@ -1,7 +1,9 @@
 """A client with one URL outlives that node, unless its user forbids it. All times are virtual."""
 
 import asyncio
+import dataclasses
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -80,17 +82,34 @@ def test_a_user_can_forbid_it(platform: Virtual, monkeypatch: pytest.MonkeyPatch
         platform.client()
     hosts = platform.simulated.network.hosts
     hosts["alias.test"] = hosts[host_of_node_0(platform)]
-    with (
-        platform.client(nodes=["http://alias.test"], only_given_nodes=True) as edge,
-        pytest.raises(Refused, match="the input could only go to"),
-    ):
-        edge.submit(spin())
+    with platform.client(nodes=["http://alias.test"], only_given_nodes=True) as edge:
+        assert edge.quote(spin()).source_url == "http://alias.test"
+        with pytest.raises(Refused, match="the input could only go to"):
+            edge.submit(dataclasses.replace(spin(), source=1))
     monkeypatch.setenv("EDGORA_ONLY_GIVEN_NODES", "true")
     with platform.client(platform.funded(), nodes=platform.urls[:1]) as edge:
         edge.compute(spin())
         kill(platform)
         with pytest.raises(Unavailable):
             edge.submit(spin(), patience_ms=10_000)
+
+
+@pytest.mark.parametrize("published", ["answers", "is silent", "is another server"])
+def test_a_given_url_stands_for_its_server_unless_the_published_one_answers(
+    platform: Virtual, published: str, request: pytest.FixtureRequest
+) -> None:
+    hosts, wallet = platform.simulated.network.hosts, platform.funded()
+    request.addfinalizer(partial(hosts.update, dict(hosts)))
+    by_node = {entry[0]: entry for entry in hosts.values()}
+    if published == "is silent":
+        hosts.clear()
+    elif published == "is another server":
+        hosts.update(dict.fromkeys(hosts, by_node[1]))
+    hosts["tunnel.test"] = by_node[0]
+    with platform.client(wallet, nodes=["http://tunnel.test"]) as edge:
+        assert edge.quote(spin()).source_url == (platform.urls[0] if published == "answers" else "http://tunnel.test")
+        assert edge.finish(edge.compute(spin()).task).state == "SETTLED"
+        assert list(edge.session.members) == list(platform.urls), "a node's own word makes it no validator"
 
 
 def test_a_later_process_starts_without_it(platform: Virtual, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -50,6 +50,8 @@ def test_another_validators_lost_disk_counts_as_a_failure(platform: Virtual, mon
 
     monkeypatch.setattr(platform.simulated.consensus[2], "status", without_log)
     assert seen_at_node_0(platform) == (0, "warn", 1)
+    assert [platform.get("/readyz?voting=true", node).status_code for node in range(4)] == [200, 200, 503, 200]
+    assert platform.get("/readyz", 2).status_code == 200, "it still serves clients"
     assert "validator 2 has lost its disk" in finding(platform, "failures")["sentence"]
     assert finding(platform, "consensus", node=2)["verdict"] == "bad"
     platform.run(platform.simulated.kill(3))
@@ -65,6 +67,22 @@ def test_a_validator_that_gives_no_status_is_not_relied_on(platform: Virtual) ->
     hosts[next(name for name, (node, _) in hosts.items() if node == 1)] = (1, nonsense)
     assert seen_at_node_0(platform) == (1, "warn", 1)
     assert platform.get("/v1/tolerance").json()["unconfirmed"] == [1]
+
+
+def test_a_validator_that_its_peers_do_not_reach_says_so(platform: Virtual) -> None:
+    def troubles() -> list[str]:
+        platform.sleep(25)
+        with mock.patch("asyncio.run", platform.run):
+            done = CliRunner().invoke(app, ["status", "--node", "http://tunnel.test", "--json"])
+        return [node["sentence"] for node in json.loads(done.stdout)["nodes"] if "do not reach" in node["sentence"]]
+
+    hosts = platform.simulated.network.hosts
+    name = next(name for name, (node, _) in hosts.items() if node == 1)
+    hosts["tunnel.test"] = hosts.pop(name)
+    [trouble] = troubles()
+    assert name in trouble
+    hosts[name] = hosts["tunnel.test"]
+    assert troubles() == []
 
 
 def test_a_validator_that_is_short_of_gas_says_what_to_send(platform: Virtual) -> None:

@@ -201,6 +201,8 @@ def test_an_import_goes_into_an_empty_home_only(home, tmp_path) -> None:
     for taken in (home, home / "signer.key"):
         with pytest.raises(Refused, match="not an empty folder"):
             import_node(archive, taken)
+    (tmp_path / "volume/lost+found").mkdir(parents=True)
+    assert import_node(archive, tmp_path / "volume")
 
 
 def test_a_damaged_backup_is_refused(home, tmp_path) -> None:

@@ -30,6 +30,7 @@ from edgora.client.network.nodes import (
     weak_quorum_size,
 )
 from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Tell, TimeOnline, Together, UnixTime
+from edgora.client.network.tunnels import learn_tunnels
 from edgora.crypto.seal import ContentKey, Envelope, SharedKey
 from edgora.wire import errors, rest
 from edgora.wire.ledger.state_proof import StateProof
@@ -48,6 +49,7 @@ __all__ = [
     "get",
     "get_listing",
     "leave_if_cut_off",
+    "published_url",
     "require_quorum",
     "retry_unavailable",
     "server_url",
@@ -207,11 +209,13 @@ def _fetch_listing(session: Session) -> Flow[Listing]:
     if claimed := sorted({server.id for server in certified if server.admitted}):
         proven = dict(zip(claimed, (yield Together([_is_admitted(session, each) for each in claimed])), strict=True))
         certified = [replace(server, admitted=proven.get(server.id, False)) for server in certified]
+    signers = set(map(hex0x, session.known()[0].validators))
+    by_signer = {server.signer: published_url(session, server) for server in certified if server.signer in signers}
+    session.learn_members(filter(None, by_signer.values()))
+    published = {server.id: url for server in certified if (url := published_url(session, server))}
+    yield from learn_tunnels(session, infos, published)
     current = session.listing = Listing(at_ms, info, certified)
     session.shared_keys.clear()
-    signers = set(map(hex0x, session.known()[0].validators))
-    by_signer = {server.signer: server_url(session, server) for server in certified if server.signer in signers}
-    session.learn_members(filter(None, by_signer.values()))
     return current
 
 
@@ -233,6 +237,12 @@ def _version_of(info: rest.Info) -> int:
 
 def server_url(session: Session, server: rest.Server) -> str | None:
     """Return the URL at which this client reaches a server, or None if it has not published its URLs and keys."""
+    url = published_url(session, server)
+    return url and session.tunnels.get(server.id, url)
+
+
+def published_url(session: Session, server: rest.Server) -> str | None:
+    """Return the URL that the ledger certifies for a server. Only an answer from there counts as that server's word."""
     if server.keys is None:
         return None
     return (server.keys.network_url if session.inside else server.keys.public_url).rstrip("/")

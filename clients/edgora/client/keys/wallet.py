@@ -25,10 +25,14 @@ def read_secret_file(path: Path) -> bytes:
     """Read a key file. Raises Refused if it is unreadable, or if other users have access to it."""
     data = read_file(path, SMALL_FILE_BYTES, "key")
     if (mode := path.stat().st_mode & 0o777) & 0o077 and path.is_file():  # a pipe keeps nothing for others to read
+        is_mounted = hasattr(os, "statvfs") and os.statvfs(path).f_flag & os.ST_RDONLY
+        if is_mounted and not mode & 0o037:  # Kubernetes gives a Secret to root, and the pod reads it by its group
+            return data
+        chmod = f"chmod 600 {shlex.quote(str(path))}"
         raise Refused(
             f"key file {path} has mode {mode:04o}; others can read it",
             field="key",
-            fix=f"chmod 600 {shlex.quote(str(path))}",
+            fix=f"{chmod}, or mount its Secret with defaultMode: 0440" if is_mounted else chmod,
         )
     return data
 

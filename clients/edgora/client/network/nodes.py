@@ -108,6 +108,10 @@ class Nodes:
     link: Link = field(default_factory=Link, compare=False, repr=False)
     measured_nearest: str | None = None
     """The given node that has proved clearly nearer than the first (`account.nearness`)."""
+    tunnels: Mapping[int, str] = field(default_factory=dict)
+    """By server id, the given URL that takes the place of the server's published one (`tunnels`)."""
+    confirmed_urls: set[str] = field(default_factory=set)
+    """The published URLs that need no tunnel, because their server has answered there."""
 
     @property
     def nearest_node(self) -> str:
@@ -352,6 +356,7 @@ def demote_node(nodes: Nodes, base: str) -> Flow[None]:
     if nodes.link.is_offline:
         return
     nodes.responsive.discard(base)
+    nodes.confirmed_urls.discard(base)
     nodes.demoted[base] = (yield Now()) + _DEMOTION_MS
 
 

@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import compress
 
-from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, server_url
+from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, published_url
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import ask_several, decode_reply, weak_quorum_size
 from edgora.client.network.steps import Flow, Http, Pause, Together
@@ -39,7 +39,7 @@ def validators_agree(
         yield Pause(pause_ms)
         with suppress(EdgoraError):
             listed = (yield from get_listing(session, CACHE_TTL_MS)).servers
-            urls = [url for s in listed if s.signer in signers and (url := server_url(session, s))]
+            urls = [url for s in listed if s.signer in signers and (url := published_url(session, s))]
             if not (urls := [url for url in urls if url not in agreeing]):
                 break
             agreeing.update(compress(urls, (yield Together([agrees(url) for url in urls]))))

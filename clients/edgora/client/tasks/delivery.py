@@ -409,7 +409,9 @@ def _holder_urls(session: Session, holders: Sequence[int]) -> Flow[list[str]]:
     servers = sorted(platform.servers, key=lambda server: (server.id != holders[0], server.id not in holders))
     urls = {server.id: url for server in servers if (url := server_url(session, server)) is not None}
     strangers = [urls.pop(number) for number in list(urls) if is_unnamed_stranger(session, platform, number)]
-    return [*urls.values(), *session.nodes, *strangers]
+    # A client that needs a tunnel to one server is unlikely to reach the others.
+    members = sorted(urls.values(), key=lambda url: url not in session.tunnels.values())
+    return [*members, *session.nodes, *strangers]
 
 
 def _was_slow(session: Session, offer: Offer, result: CertifiedResult) -> Flow[bool]:

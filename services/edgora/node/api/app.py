@@ -144,5 +144,5 @@ def _correct_statuses(path: str, method: str, operation: dict[str, Any]) -> None
     if method in {"post", "put"}:
         for status, response in errors(*_BODY_ERRORS).items():
             responses[str(status)] = response
-    if path in {"/healthz", "/readyz", "/metrics"}:  # they take no input that could be invalid
+    if path in {"/healthz", "/metrics"}:  # they take no input that could be invalid
         responses.pop("400", None)

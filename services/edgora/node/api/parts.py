@@ -88,7 +88,12 @@ def create_app(
         events.router(services.streams),
         tx.router(services.gateway, rate_limits.txs),
         operations.router(
-            services.health.ready, metrics_text, services.faucet, services.builds, development=chain.is_development
+            services.health.ready,
+            metrics_text,
+            services.faucet,
+            services.builds,
+            development=chain.is_development,
+            why_not_voting=services.health.why_not_voting,
         ),
         operations.tolerance_router(services.roll_call),
         joining.router(member, consensus, settings),

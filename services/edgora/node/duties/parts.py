@@ -71,10 +71,10 @@ class MarketParts:
             OldKeyCleanup(member, data.content_keys, data.storage.blobs, settings.sealing_key_file, data.document_hash),
             Cleanup(member, data.storage, data.files.kept),
         ]
+        own_reach = OwnReach(consensus, data.peers, data.directory, member.index)
+        self.duties.append(own_reach)
         if member.index >= len(member.genesis.validators):
-            own_reach = OwnReach(consensus, data.peers, data.directory)
             self.adverts.withheld = own_reach.trouble
-            self.duties.append(own_reach)
         if settings.endorsement:
             self.duties.append(Endorsing(member, bytes.fromhex(settings.endorsement)))
         if (params := work_params(member.genesis)) is not None:

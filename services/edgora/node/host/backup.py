@@ -36,6 +36,8 @@ _SKIPPED_FILES = frozenset(("consensus.sock", "consensus.toml", "lock"))
 """Files that a node creates anew at each start."""
 _TASK_FILES = "files"
 """The folder of tasks' files: gigabytes that clients and other servers bring again."""
+_LOST_AND_FOUND = "lost+found"
+"""A new volume has this folder, and still counts as empty."""
 
 
 class _Manifest(msgspec.Struct, forbid_unknown_fields=True):
@@ -112,7 +114,7 @@ def import_node(archive: Path | BinaryIO, home: Path, *, votes: bool = False) ->
     With `votes`, the caller confirms the conditions of rule 3, and the node may vote. Raises Refused if the archive is
     damaged, the home is not empty, or `votes` is set for the backup of an observer.
     """
-    if home.exists() and (not home.is_dir() or any(home.iterdir())):
+    if home.exists() and (not home.is_dir() or _contents(home)):
         raise Refused(f"{home} is not an empty folder", field="home", fix="restore into an empty folder or a new one")
     try:
         home.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -176,11 +178,15 @@ def _verify(manifest: _Manifest, home: Path, *, votes: bool) -> None:
             raise Refused(f"{name} in the archive is damaged", field="archive", fix="take another backup")
 
 
+def _contents(home: Path) -> list[Path]:
+    return [path for path in home.iterdir() if path.name != _LOST_AND_FOUND]
+
+
 def _clear(home: Path) -> None:
     """Delete the contents of `home`. Keep the folder itself, because it may be a mount point."""
     if not home.is_dir():
         return
-    for path in home.iterdir():
+    for path in _contents(home):
         if path.is_dir() and not path.is_symlink():
             shutil.rmtree(path)
         else:

@@ -11,6 +11,7 @@ from edgora.node.chain.gas_meter import GasMeter
 from edgora.node.chain.gas_money import GasMoney
 from edgora.node.chain.memory import ChainMemory
 from edgora.node.duties.duty import Duty
+from edgora.node.duties.own_reach import OwnReach
 from edgora.node.serving.earnings import Earnings
 from edgora.node.view import resources
 from edgora.node.view.engines import engine_trouble
@@ -20,6 +21,7 @@ from edgora.ports.consensus import Consensus
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import Reason, TaskState
+from edgora.wire.rest.tolerance import NOT_VOTING
 
 __all__ = ["Health"]
 
@@ -75,6 +77,7 @@ class Health:
             sales_trouble=sales_trouble,
             pay_trouble=pay_trouble,
             standing_trouble=self._earnings.standing_trouble() if self._earnings else "",
+            reach_trouble=next((duty.unreached for duty in self._duties if isinstance(duty, OwnReach)), ""),
         )
 
     def _earning_troubles(self) -> tuple[str, str]:
@@ -121,6 +124,16 @@ class Health:
             "sales_trouble": float(bool(sales_trouble)),
             "pay_trouble": float(bool(pay_trouble)),
         }
+
+    async def why_not_voting(self) -> str:
+        """Return why this node is no part of a quorum, or "" if it votes."""
+        try:
+            status = await self._consensus.status()
+        except Unavailable as error:
+            return f"the consensus process is away: {error.detail}"
+        is_validator = any(voter.index == self._member.index for voter in status.voters)
+        cause = NOT_VOTING.get(status.waiting, "") if is_validator else "is not a validator"
+        return cause and f"this node {cause}"
 
     async def ready(self) -> rest.Health:
         """Return the body of /readyz.

@@ -411,6 +411,8 @@ class Status:
     """Why finished work is not paid, and what to do. Empty if no payment is overdue."""
     standing_trouble: str = ""
     """Why it sells only what other servers leave, until when, and what to do. Empty unless it comes last."""
+    reach_trouble: str = ""
+    """That the validators get no answer at this node's URL, and what to do. Empty unless they have said so."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,9 +5,9 @@ from dataclasses import dataclass
 
 from edgora.wire.rest.ledger import Status, Voter
 
-__all__ = ["Tolerance", "tolerance_of"]
+__all__ = ["NOT_VOTING", "Tolerance", "tolerance_of"]
 
-_NOT_VOTING = {
+NOT_VOTING = {
     "ALARM": "has stopped voting for good",
     "FIRST_START": "has not begun to vote",
     "LOST_LOG": "has lost its disk and must be replaced",
@@ -39,7 +39,7 @@ def tolerance_of(statuses: Mapping[int, Status], witness: Status | None = None) 
     A link does not show that a validator only observes, so each one's own status decides. `witness` names the
     validators, and speaks for those without a status. By default it is the first status of a node that votes.
     """
-    witness = witness or min(statuses.values(), key=lambda status: status.waiting in _NOT_VOTING)
+    witness = witness or min(statuses.values(), key=lambda status: status.waiting in NOT_VOTING)
     causes = {voter.index: _why_not_voting(voter, statuses.get(voter.index)) for voter in witness.voters}
     voting = [server for server, cause in causes.items() if not cause]
     unconfirmed = [server for server in voting if server not in statuses]
@@ -58,6 +58,6 @@ def tolerance_of(statuses: Mapping[int, Status], witness: Status | None = None) 
 
 def _why_not_voting(voter: Voter, own: Status | None) -> str:
     if own is not None:
-        return _NOT_VOTING.get(own.waiting if own.alarm is None else "ALARM", "")
+        return NOT_VOTING.get(own.waiting if own.alarm is None else "ALARM", "")
     is_heard = voter.connected and voter.last_heard_ms is not None and voter.last_heard_ms < _SILENT_MS
     return "" if is_heard else "is silent"

@@ -1,7 +1,9 @@
 """Keys and journal: what must survive, and what must be refused."""
 
+import os
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -25,6 +27,20 @@ def test_a_saved_wallet_is_private_and_loads_as_the_same_keys(tmp_path, wallet) 
     again = Wallet.load(path)
     assert again.address == wallet.address
     assert again.sealing.public.digest == wallet.sealing.public.digest
+
+
+def test_a_group_may_read_a_key_only_on_a_read_only_mount(tmp_path, wallet, monkeypatch) -> None:
+    path = tmp_path / "key"
+    wallet.save(path)
+    path.chmod(0o440)
+    with pytest.raises(Refused, match="mode 0440"):
+        Wallet.load(path)
+    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=os.ST_RDONLY))
+    assert Wallet.load(path).address == wallet.address
+    path.chmod(0o644)
+    with pytest.raises(Refused, match="mode 0644") as refused:
+        Wallet.load(path)
+    assert "defaultMode" in refused.value.fix
 
 
 def test_a_key_file_is_never_overwritten(tmp_path, wallet) -> None:

@@ -20,6 +20,9 @@ __all__ = ["router", "tolerance_router"]
 _METRICS_MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 _OrderId = Annotated[str, Query(max_length=64, description="Any random text. An order with the same id is paid once.")]
+_Voting = Annotated[
+    bool, Query(description="Count the node as ready only while it votes, as a disruption budget must.")
+]
 
 
 def router(
@@ -29,6 +32,7 @@ def router(
     builds: Builds | None = None,
     *,
     development: bool = False,
+    why_not_voting: Callable[[], Awaitable[str]] | None = None,
 ) -> APIRouter:
     """Build the operations routes. On a `development` chain, a node may have a `faucet`."""
     routes = lazy_router(tags=["operations"])
@@ -40,9 +44,11 @@ def router(
         return rest.Health(ok=True, detail="up")
 
     @routes.get("/readyz", responses={503: {"model": rest.Health, "description": "not ready"}})
-    async def readyz(response: Response) -> rest.Health:
+    async def readyz(response: Response, voting: _Voting = False) -> rest.Health:
         """Whether this node is ready: it has an active view and no alarm, sees the chain, and lags by few blocks."""
         health = await check_readiness()
+        if health.ok and voting and why_not_voting and (cause := await why_not_voting()):
+            health = rest.Health(ok=False, detail=cause)
         response.status_code = 200 if health.ok else 503
         return health
 
