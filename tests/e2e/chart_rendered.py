@@ -18,6 +18,8 @@ with helm_python.Chart.load(chart) as loaded:
     made = loaded.render(values, name="edgora", namespace="market")
 parts = [part for name, text in made.items() if name.endswith(".yaml") for part in yaml.safe_load_all(text) if part]
 for part in parts:
+    if part["apiVersion"] == "monitoring.coreos.com/v1":  # the Prometheus Operator's, which has no schema here
+        continue
     for version in ("1.27", "1.37"):  # the oldest that Chart.yaml admits, and the newest
         kubernetes_validate.validate(part, version, strict=True)
 json.dump(parts, sys.stdout)

@@ -40,6 +40,26 @@ def parts() -> dict[tuple[str, str], dict[str, Any]]:
     return rendered(sellers={"replicas": 3, "secret": "wallet", "settings": {"EDGORA_ADVERT__CORES": 16}})
 
 
+@pytest.fixture(scope="module")
+def trial() -> dict[tuple[str, str], dict[str, Any]]:
+    """With every part, in a shared cluster."""
+    return rendered(
+        chain={},
+        trial=True,
+        paused=[3],
+        science={"enabled": True},
+        models=["classify"],
+        monitoring={"enabled": True},
+        sellers={"autoscaling": {"maxReplicas": 5}, "nodeSelector": {"pool": "spot"}},
+        resources={
+            "seller": {"requests": {"cpu": "250m", "memory": "1Gi"}, "limits": {"cpu": "500m", "memory": "1Gi"}}
+        },
+        nodeSelector={"pool": "ours"},
+        podLabels={"team": "edge"},
+        podSecurityContext={"runAsUser": 1000710000},
+    )
+
+
 def pods(parts: dict[tuple[str, str], dict[str, Any]]) -> dict[str, dict[str, Any]]:
     found = {name: part for (kind, name), part in parts.items() if kind in {"StatefulSet", "Deployment"}}
     return {name: part["spec"]["template"] for name, part in found.items()}
@@ -72,21 +92,24 @@ def test_sellers_have_names_of_their_own_and_reach_the_links_of_the_nodes(parts)
     ]
 
 
-def test_the_command_line_takes_what_containers_are_given(parts: dict[tuple[str, str], dict[str, Any]]) -> None:
+def test_the_command_line_takes_what_containers_are_given(parts, trial) -> None:
     seen = set()
-    for pod in pods(parts).values():
-        for container in pod["spec"]["containers"]:
-            if container["image"].startswith("edgora-"):
+    for pod in (*pods(parts).values(), *pods(trial).values()):
+        for container in (*pod["spec"]["containers"], *pod["spec"].get("initContainers", ())):
+            if container["image"].startswith("edgora-") and "command" not in container:
                 context = typer.main.get_command(app).make_context("edgora", list(container["args"]))
                 while hasattr(context.command, "resolve_command"):  # a group of verbs
                     words = [*context._protected_args, *context.args]
                     name, command, words = context.command.resolve_command(context, words)
                     context = command.make_context(name, words, parent=context)
                 seen.add(context.command_path)
-    assert seen == {"edgora node run", "edgora node join", "edgora allocators"}
+    verbs = "node run", "node join", "allocators", "gateway", "board", "fleet", "runtime serve", "model install"
+    assert seen == {f"edgora {verb}" for verb in verbs}
 
 
-def test_no_container_may_do_more_than_it_must(parts: dict[tuple[str, str], dict[str, Any]]) -> None:
+@pytest.mark.parametrize("release", ["parts", "trial"])
+def test_no_container_may_do_more_than_it_must(release: str, request: pytest.FixtureRequest) -> None:
+    parts = request.getfixturevalue(release)
     for name, pod in pods(parts).items():
         spec = pod["spec"]
         assert spec["automountServiceAccountToken"] is False
@@ -100,6 +123,53 @@ def test_no_container_may_do_more_than_it_must(parts: dict[tuple[str, str], dict
             for (kind, _), policy in parts.items()
             if kind == "NetworkPolicy"
         ), f"{name} is under no policy"
+
+
+def test_every_pod_fits_a_shared_cluster(trial) -> None:
+    jobs = {name: part["spec"]["template"] for (kind, name), part in trial.items() if kind == "Job"}
+    for name, pod in (pods(trial) | jobs | {"test": trial["Pod", "edgora-test"]}).items():
+        spec = pod["spec"]
+        assert spec["nodeSelector"] == {"pool": "spot" if name == "edgora-seller" else "ours"}, name
+        assert (pod["metadata"]["labels"]["team"], spec["securityContext"]["runAsUser"]) == ("edge", 1000710000), name
+        for container in (*spec["containers"], *spec.get("initContainers", ())):
+            assert set(container["resources"]["requests"]) == {"cpu", "memory"}, name
+            assert "memory" in container["resources"]["limits"], name
+
+
+def test_a_trial_admits_no_stranger_and_native_code_sees_no_key(trial) -> None:
+    for (kind, name), part in trial.items():
+        if kind == "NetworkPolicy":
+            assert all(rule.get("from") for rule in part["spec"].get("ingress", ())), name
+    assert "--listen=127.0.0.1:8070" in pods(trial)["edgora-gateway"]["spec"]["containers"][0]["args"]
+    node, science = pods(trial)["edgora-node0"]["spec"]["containers"]
+    assert science["securityContext"]["runAsUser"] == 1000710001
+    of_node, of_science = ({mount["name"] for mount in each["volumeMounts"]} for each in (node, science))
+    assert of_science & {*of_node, "keys"} == {"environments"}
+
+
+def test_only_a_trial_deletes_volumes_and_only_a_voter_is_ready(parts, trial) -> None:
+    for release in (parts, trial):
+        node = release["StatefulSet", "edgora-node3"]["spec"]
+        assert ("persistentVolumeClaimRetentionPolicy" in node) == (release is trial)
+        assert node["template"]["spec"]["containers"][0]["readinessProbe"]["httpGet"]["path"] == "/readyz?voting=true"
+
+
+def test_sellers_sell_their_limit_and_leave_their_number_to_the_autoscaler(trial, monkeypatch) -> None:
+    assert settings_of(pods(trial)["edgora-seller"]["spec"]["containers"][0], monkeypatch).advert.cores == 0.5
+    target = trial["HorizontalPodAutoscaler", "edgora-seller"]["spec"]["scaleTargetRef"]
+    assert "replicas" not in trial[target["kind"], target["name"]]["spec"]
+
+
+def test_prometheus_gets_composes_rules_and_every_allocators_port(trial) -> None:
+    [endpoint] = trial["PodMonitor", "edgora-node"]["spec"]["podMetricsEndpoints"]
+    job, groups = endpoint["relabelings"][0]["replacement"], []
+    for name in ("rules.yml", "alerts.yml"):
+        text = (CHART.parents[1] / "prometheus" / name).read_text()
+        groups += yaml.safe_load(text.replace('job="node"', f'job="{job}"'))["groups"]
+    assert trial["PrometheusRule", "edgora-rules"]["spec"]["groups"] == groups, "copy them to the chart's folder rules"
+    ports = {p["name"]: p["containerPort"] for p in pods(trial)["edgora-allocators"]["spec"]["containers"][0]["ports"]}
+    scraped = trial["PodMonitor", "edgora-allocators"]["spec"]["podMetricsEndpoints"]
+    assert [ports[each["port"]] for each in scraped] == [8190, 8191, 8192, 8193]
 
 
 def test_a_member_with_its_own_cluster_runs_its_own_node(tmp_path: Path) -> None:
@@ -184,6 +254,11 @@ def test_the_dashboard_is_the_one_for_grafana(parts: dict[tuple[str, str], dict[
     [
         ({}, "--set chain.rpc=URL"),
         (RPC | {"nodes": ["x"]}, "nodes"),
+        (
+            RPC | {"trial": True, "genesis": {"configMap": "ours"}, "ingress": {"host": "node{i}.example.org"}},
+            "Leave out chain.rpc, genesis.configMap, ingress.host",
+        ),
+        (RPC | {"gateway": {"enabled": True, "secret": "wallet"}}, "gateway.tokenSecret is empty"),
         (RPC | {"image": "x"}, "image"),
         ({"chain": {"rpc": "ws://x"}}, "chain.rpc must begin with http"),
         (RPC | {"ingress": {"host": "one.example.org"}}, "put {i}"),

@@ -42,6 +42,8 @@ class Node:
     """Whether its pod has passed the startup probe."""
     ready: bool = False
     state: str = "has no pod"
+    paused: bool = False
+    """Whether its pod only holds the volume, and so never becomes ready."""
 
 
 class Cluster:
@@ -90,6 +92,7 @@ class Cluster:
             started=any(item["name"] == "node" and item.get("started") for item in containers),
             ready=any(item["type"] == "Ready" and item["status"] == "True" for item in status.get("conditions", ())),
             state="is " + next((wait["reason"] for wait in waits if "reason" in wait), status["phase"]),
+            paused="edgora/paused" in pod["metadata"].get("annotations", {}),
         )
 
     def status(self, node: Node) -> Any:
@@ -155,7 +158,7 @@ class Rollout:
             return "pods that did not run start anew"
         if self._last is not None:
             now = next(node for node in nodes if node.name == self._last.name)
-            if now.uid == self._last.uid or not now.started or (self._last.ready and not now.ready):
+            if now.uid == self._last.uid or not now.started or (self._last.ready and not (now.ready or now.paused)):
                 return f"{now.name} {now.state}, and is not ready"
             self._last = None
         if outdated := [node for node in nodes if node.outdated]:

@@ -46,14 +46,14 @@ metadata:
   labels: {{ include "edgora.labels" (list $ "rollout") | nindent 4 }}
   annotations:
     helm.sh/hook: post-upgrade,post-rollback
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-delete-policy: before-hook-creation
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   backoffLimit: 0
-  ttlSecondsAfterFinished: 86400 # Helm does not remove a failed hook when it uninstalls
+  ttlSecondsAfterFinished: 86400 # Helm does not remove a hook when it uninstalls
   template:
     metadata:
-      labels: {{ include "edgora.labels" (list $ "rollout") | nindent 8 }}
+      labels: {{ include "edgora.podLabels" (list $ "rollout") | nindent 8 }}
     spec: {{ include "edgora.pod" $ | nindent 6 }}
       serviceAccountName: {{ $name }}
       restartPolicy: Never
@@ -68,8 +68,7 @@ spec:
             {{- range $sets }}
             - {{ . }}=http://{{ . }}:8000
             {{- end }}
-          terminationMessagePolicy: FallbackToLogsOnError
-          resources: { requests: { cpu: 50m, memory: 64Mi }, limits: { memory: 64Mi } }
+          resources: {{ with .Values.resources.job }}{{ toJson . }}{{ else }}{ requests: { cpu: 50m, memory: 64Mi }, limits: { memory: 64Mi } }{{ end }}
           {{- include "edgora.container" $ | nindent 10 }}
           volumeMounts:
             - { name: rollout, mountPath: /rollout, readOnly: true }

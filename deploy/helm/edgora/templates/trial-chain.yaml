@@ -1,0 +1,71 @@
+{{- if .Values.trial }}
+{{ include "edgora.service" (list $ "chain" 8545) }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+{{ include "edgora.metadata" (list $ "chain") }}
+spec: # compose's development chain, whose state survives a kill
+  serviceName: {{ .Release.Name }}-chain
+  podManagementPolicy: Parallel # or an upgrade could not replace a pod that never started
+  selector:
+    matchLabels: {{ include "edgora.selector" (list $ "chain") | nindent 6 }}
+  {{- include "edgora.template" (list $ "chain") | nindent 2 }}
+      initContainers:
+        - name: script
+          image: {{ include "edgora.node.image" $ }}
+          command:
+            - python
+            - -c
+            - import importlib.resources as r, shutil; shutil.copy(r.files("edgora.adapters") / "keep_anvil.sh", "/tmp")
+          resources: {{ include "edgora.resources" (list $ "chain") }}
+          {{- include "edgora.container" $ | nindent 10 }}
+          volumeMounts:
+            - { name: tmp, mountPath: /tmp }
+      containers:
+        - name: chain
+          image: {{ .Values.images.chain }}
+          command: # anvil ends now and then to forget old blocks, and the kubelet would wait ever longer to restart it
+            - bash
+            - -c
+            - |
+              trap 'kill $!; wait; exit' TERM
+              while true; do
+                bash /tmp/keep_anvil.sh /chain/anvil.json anvil "$@" &
+                wait $! || exit
+                sleep 1
+              done
+            - chain
+          args: [--host=0.0.0.0, --port=8545, --chain-id=31337, --no-cors, --base-fee=0, --gas-price=0]
+          env:
+            - { name: HOME, value: /chain }
+          ports:
+            - { name: http, containerPort: 8545 }
+          readinessProbe: { tcpSocket: { port: http }, periodSeconds: 3 }
+          resources: {{ include "edgora.resources" (list $ "chain") }}
+          {{- include "edgora.container" $ | nindent 10 }}
+          volumeMounts:
+            - { name: home, mountPath: /chain }
+            - { name: tmp, mountPath: /tmp }
+      volumes:
+        - { name: tmp, emptyDir: { sizeLimit: 256Mi } }
+  {{- include "edgora.claim" (list $ "1Gi") | nindent 2 }}
+---
+{{ include "edgora.service" (list $ "chain-door" 8545) }}
+---
+apiVersion: apps/v1
+kind: Deployment
+{{ include "edgora.metadata" (list $ "chain-door") }}
+spec: # the port to forward for a wallet. It refuses strangers' web pages, which anvil would serve
+  selector:
+    matchLabels: {{ include "edgora.selector" (list $ "chain-door") | nindent 6 }}
+  {{- include "edgora.template" (list $ "chain-door") | nindent 2 }}
+      containers:
+        - name: door
+          image: {{ include "edgora.node.image" $ }}
+          command: [python, -m, edgora.adapters.chain.door, "8545", {{ .Release.Name }}-chain]
+          ports:
+            - { name: http, containerPort: 8545 }
+          readinessProbe: { tcpSocket: { port: http } }
+          resources: {{ include "edgora.resources" (list $ "board") }}
+          {{- include "edgora.container" $ | nindent 10 }}
+{{- end }}
