@@ -23,6 +23,9 @@ from pydantic import BaseModel
 
 import edgora
 from edgora import testing
+from edgora.allocator import claims
+from edgora.allocator.base import Solution
+from edgora.allocator.registry import Problem, Solvers
 from edgora.city import settings as city
 from edgora.cli import app
 from edgora.client import model_tools, tools
@@ -67,7 +70,13 @@ INTERNAL_MEMBERS = {
     testing.Platform: {"__init__", "entered"},
 }
 """What only the SDK uses of these classes. Whatever the reference lists has to keep working."""
-INTERNAL_BASES = {Model: [ModelBase], edgora.Outputs: [Answer], testing.Platform: [Hosted]}
+INTERNAL_BASES = {
+    Model: [ModelBase],
+    edgora.Outputs: [Answer],
+    testing.Platform: [Hosted],
+    Problem: [Solvers],
+    Solution: [claims.Solution],
+}
 """Their members are listed with the class."""
 
 TOOL_VALUES = {
@@ -83,13 +92,18 @@ TOOL_VALUES = {
 
 ALLOCATOR_INTERFACES = {
     "edgora.allocator.registry": "problem draw solve evaluate Policy Problem",
-    "edgora.allocator.solvers": "Solver Search Found",
+    "edgora.allocator.solvers": "Solver Search Found PaperProblem",
+    "edgora.allocator.base": "BaseProblem StrictStruct SolverOptions Solution Score",
+    "edgora.allocator.fleet.radio_plan": "PlanConverter",
+    "edgora.allocator.fleet.plan_messages": "PlanRequest",
+    "edgora.allocator.decisions": "Resources",
+    "edgora.allocator.fleet.mining": "MinerFactory Miner SlotObservation SlotPayoff",
     "edgora.allocator.table": "Table",
     "edgora.allocator.live": "LiveRound LivePolicy",
     "edgora.allocator.view": "RoundView",
     "edgora.allocator.learn.problem": "Learning Trained",
     "edgora.allocator.experiment": "sweep Results",
-    "edgora.allocator.papers": "Paper",
+    "edgora.allocator.papers": "Paper Demo",
     "edgora.lab.policy_sim": "run_virtual",
     "edgora.lab.policy_sim.env": "AgentPolicy",
     "edgora.lab.policy_sim.device_env": "DeviceAgent",
@@ -460,7 +474,7 @@ def class_section(kind: type, heading: str = "##") -> Iterator[str]:
     """The docstring of a class, its constructor unless that takes the fields, its fields, and its methods."""
     yield f"{heading} {kind.__name__}"
     yield class_doc(kind)
-    docs = field_docs(kind)
+    docs = {name: doc for one in (*INTERNAL_BASES.get(kind, ()), kind) for name, doc in field_docs(one).items()}
     if issubclass(kind, enum.Enum):
         yield table(("name", "value", "what"), ((f"`{m.name}`", m.value, docs.get(m.name, "")) for m in kind))
         return
@@ -491,6 +505,7 @@ def class_section(kind: type, heading: str = "##") -> Iterator[str]:
 
 def format_type(hint: object) -> str:
     text = hint if isinstance(hint, str) else inspect.formatannotation(hint)
+    text = text.replace("~", "")  # the mark of a type variable
     # Before Python 3.14, a union with a Literal is spelt out.
     text = re.sub(r"Optional\[(Literal\[[^]]*\])\]", r"\1 | None", text)
     text = re.sub(r"Union\[(\w+|Literal\[[^]]*\]), (\w+|Literal\[[^]]*\])\]", r"\1 | \2", text)

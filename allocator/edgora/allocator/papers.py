@@ -15,9 +15,10 @@ import importlib
 import importlib.metadata
 import logging
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
+from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 from edgora.wire import extras
@@ -26,6 +27,7 @@ from edgora.wire.errors import NotFound, Refused
 __all__ = [
     "DEFAULT_PAPER",
     "ENTRY_POINT_GROUP",
+    "Demo",
     "EnvBenchmark",
     "GrowthBenchmark",
     "Paper",
@@ -35,8 +37,11 @@ __all__ = [
     "load_part",
     "names",
     "names_offering",
+    "outside_code",
+    "outside_descriptions",
     "paper",
     "policy_name",
+    "require_fields",
     "split_policy_name",
 ]
 
@@ -48,6 +53,18 @@ _log = logging.getLogger(__name__)
 
 Part = Literal["problem", "rounds", "plans", "mining", "learners", "goals", "reproduction"]
 
+_SOLVING = ("solver", "search", "foreign")
+_FILES = ("load_instance", "dump_instance", "load_solution", "dump_solution")
+_MEMBERS: Mapping[Part, tuple[str, ...]] = {
+    "problem": ("name", "solvers", "draw", *_FILES, *_SOLVING, "nothing", "solution", "score"),
+    "rounds": _SOLVING,
+    "plans": ("instance", "resources"),
+    "mining": ("baselines", "create_miner"),
+    "learners": ("algorithms", "train", "evaluate", "check_evaluation"),
+}
+"""What the platform uses of each part. The parts' protocols say the same, but importing them would load numpy."""
+_ADD_IT = "add that as docs/reference/allocator_api.md describes"
+
 
 def add_cwd_to_path() -> None:
     """Put the working directory on `sys.path`, as `python -m` does, so that a user's modules can be imported."""
@@ -56,7 +73,7 @@ def add_cwd_to_path() -> None:
 
 
 class UnusablePaper(Refused):
-    """A registered paper cannot be imported. The message gives the cause."""
+    """A registered paper cannot be imported, or lacks something. The message gives the cause."""
 
 
 class GrowthBenchmark(NamedTuple):
@@ -86,11 +103,25 @@ class EnvBenchmark(NamedTuple):
 
 
 @dataclass(frozen=True, kw_only=True)
+class Demo:
+    """What `edgora demo --paper` runs. It compares the scenario's algorithm with `Paper.baseline` and with `best`."""
+
+    scenario: str | Path
+    """The full path of a scenario's file, or the name of a bundled scenario."""
+    key: Literal["policy", "fleet.allocation", "fleet.mining.policy"] = "policy"
+    """The scenario's key that names the algorithm: one of the paper's `rounds`, `plans` or `mining`."""
+    best: str = ""
+    """The best known solver, as a value of that key."""
+    measures: tuple[tuple[str, str], ...] = (("utility", "utility, gwei"),)
+    """What is compared. Each pair is a figure's name, as for `edgora experiment --show`, and its label."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class Paper:
     """What a paper offers. Each `str` field is a part: a `module:object` path, imported on demand, or "" if absent."""
 
     problem: str
-    """`registry.Problem`: draws random instances, and reads, solves and scores instances."""
+    """A `BaseProblem`, or any other `registry.Problem`: draws, reads, solves and scores instances."""
     rounds: str = ""
     """`registry.Solvers` that take a `live.LiveRound`: policies for live rounds."""
     plans: str = ""
@@ -110,7 +141,7 @@ class Paper:
     compared: tuple[str, ...] = ()
     """The paper's own algorithm and our solver, for `edgora bench solvers`."""
     about: str = ""
-    """The problem in one sentence, for the allocator's REST API."""
+    """The problem in one sentence, for the allocator's REST API and the board."""
     example: tuple[tuple[str, object], ...] = ()
     """The settings that draw the instance of that API's examples, if the default one takes long to solve."""
     baseline: str = ""
@@ -123,6 +154,8 @@ class Paper:
     """Whether its `rounds` also grant the hash power of work rounds."""
     rounds_by: Literal["utility", "latency"] = "utility"
     """By what the paper judges a round of tasks."""
+    demo: Demo | None = None
+    """What `edgora demo --paper` runs."""
 
 
 @cache
@@ -168,10 +201,47 @@ def load_part(name: str, kind: Part, field: str = "problem") -> Any:
     path = getattr(paper(name, field), kind)
     if not path:
         raise Refused(f"{name} has no {kind}: use {' or '.join(names_offering(kind)) or 'another paper'}", field=field)
-    return _import(name, path, field)
+    part = _import(name, path, field)
+    if isinstance(part, type) and hasattr(part, "lacks_for"):
+        raise UnusablePaper(f"{path} is a class", field=field, fix=f"name an object of it as the paper's {kind}")
+    if hasattr(part, "lacks_for") and (missing := part.lacks_for(kind)):  # a `BaseProblem`
+        raise UnusablePaper(f"{path} lacks {', '.join(missing)}, which {kind} need", field=field, fix=_ADD_IT)
+    if missing := [member for member in _MEMBERS.get(kind, ()) if not hasattr(part, member)]:
+        detail = f"{path} of the paper {name} lacks {', '.join(missing)}"
+        _warn_once(detail)
+        return _IncompletePart(part, missing, detail, field)
+    return part
 
 
-def names_offering(kind: Part | Literal["items", "growth", "environments", "compared"]) -> tuple[str, ...]:
+class _IncompletePart:
+    """A part that lacks members. Only their use is refused, since a paper without the base class may never need them."""
+
+    def __init__(self, part: object, missing: Sequence[str], detail: str, field: str) -> None:
+        self.__state = part, missing, detail, field
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), self.__state
+
+    def __getattr__(self, member: str) -> Any:
+        part, missing, detail, field = self.__state
+        if member in missing:
+            raise UnusablePaper(detail, field=field, fix=_ADD_IT)
+        return getattr(part, member)
+
+
+@cache
+def _warn_once(detail: str) -> None:
+    _log.warning("%s; whatever needs that will be refused", detail)
+
+
+def require_fields(what: str, fields: Sequence[str], present: Container[str]) -> None:
+    """Raise UnusablePaper unless all `fields` are `present` in something that a paper has returned."""
+    if missing := [field for field in fields if field not in present]:
+        fix = "derive the problem from edgora.allocator.base.BaseProblem, which provides that"
+        raise UnusablePaper(f"{what} lacks {', '.join(missing)}", field="problem", fix=fix)
+
+
+def names_offering(kind: Part | Literal["items", "growth", "environments", "compared", "demo"]) -> tuple[str, ...]:
     """Return the names of the papers that offer `kind`. Papers that cannot be imported are skipped with a warning."""
     matches = []
     for name in names():
@@ -181,6 +251,30 @@ def names_offering(kind: Part | Literal["items", "growth", "environments", "comp
         except UnusablePaper as error:
             _log.warning("passed over: %s", error.detail)
     return tuple(matches)
+
+
+def outside_code(name: str) -> list[str]:
+    """Return the paths of the parts that decide for a paper that is not bundled. Edgora's version does not cover them."""
+    if name not in names() or _is_bundled(name):
+        return []
+    found = paper(name)
+    return [path for path in (found.problem, found.rounds, found.plans, found.mining) if path]
+
+
+def _is_bundled(name: str) -> bool:
+    return _registered()[name].startswith("edgora.")
+
+
+def outside_descriptions() -> dict[str, str]:
+    """Return the `about` of each usable paper that is not bundled. Ours stay unimported, because they need numpy."""
+    found = {}
+    for name in names():
+        if not _is_bundled(name):
+            try:
+                found[name] = paper(name).about
+            except UnusablePaper as error:
+                _log.warning("passed over: %s", error.detail)
+    return found
 
 
 def _import(name: str, path: str, field: str) -> Any:

@@ -91,20 +91,38 @@ class Problem(Solvers, Protocol):
 
     name: str
     solvers: tuple[str, ...]
+    """The names that `solver` accepts."""
 
-    def draw(self, seed: int, settings: Settings) -> Instance: ...
-    def load_instance(self, data: bytes) -> Instance: ...
-    def dump_instance(self, instance: Instance) -> bytes: ...
-    def load_solution(self, data: bytes, instance: Instance) -> Any: ...
-    def dump_solution(self, solution: Any) -> bytes: ...
-    def score(self, instance: Instance, solution: Any) -> Any: ...
+    def draw(self, seed: int, settings: Settings) -> Instance:
+        """Return a random instance. Raises Refused for a setting."""
+        ...
+
+    def load_instance(self, data: bytes) -> Instance:
+        """Parse an instance's file. Raises Refused."""
+        ...
+
+    def dump_instance(self, instance: Instance) -> bytes:
+        """Encode an instance as a JSON object."""
+        ...
+
+    def load_solution(self, data: bytes, instance: Instance) -> Any:
+        """Parse a solution's file. Raises Refused."""
+        ...
+
+    def dump_solution(self, solution: Any) -> bytes:
+        """Encode a solution as a JSON object."""
+        ...
+
+    def score(self, instance: Instance, solution: Any) -> Any:
+        """Check a solution's plan and claims, and return an object with the fields of `Score`."""
+        ...
 
     def nothing(self, instance: Instance) -> Found:
         """Return a trivial feasible plan, for a search that was interrupted before it found any."""
         ...
 
     def solution(self, instance: Instance, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Any:
-        """Check the plan's constraints, compute its objective, and return the solution document."""
+        """Check the plan's constraints, compute its objective, and return a document like `Solution`."""
         ...
 
 
@@ -122,7 +140,7 @@ class PolicyRunner:
             self._solver = solvers.solver(name.rpartition(":")[2], settings)  # without a `PAPER:` prefix
         elif settings:
             raise Refused(f"{name} is a user's policy and takes no settings", field=next(iter(settings)))
-        self.libraries = self._solver.libraries if self._solver else ()
+        self.libraries: tuple[str, ...] = getattr(self._solver, "libraries", ())
 
     @property
     def stoppable(self) -> bool:
@@ -133,7 +151,7 @@ class PolicyRunner:
         """Return the time limit `asked` for, or the policy's default. None means no limit."""
         if asked is not None:
             return asked
-        return self._solver.default_limit_s if self._solver else _USER_BUDGET_S
+        return getattr(self._solver, "default_limit_s", None) if self._solver else _USER_BUDGET_S
 
     def search(self, instance: Instance, search: Search) -> Found:
         if self._user is None:
@@ -217,6 +235,7 @@ def solve(
             raise
         found = search.best or paper_problem.nothing(instance)
     wall_s, cpu_s = time.perf_counter() - wall_start, time.process_time() - cpu_start
+    papers.require_fields(f"the result of {problem_name}'s search()", ("info",), dir(found))
     found = dataclasses.replace(found, info={**found.info, "versions": versions(chosen.libraries)})
     return paper_problem.solution(instance, chosen.name, seed, found, wall_s, cpu_s)
 

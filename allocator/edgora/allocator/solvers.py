@@ -139,11 +139,16 @@ class SolverOptions(StrictStruct, frozen=True):
     """Base class for solvers. By default, a solver has no time limit and depends only on NumPy."""
 
     default_limit_s: ClassVar[float | None] = None
+    """The time limit in seconds if `--time-limit` is not given."""
     libraries: ClassVar[tuple[str, ...]] = ("numpy",)
+    """The distributions whose versions a solution records."""
 
 
 class PaperProblem(ABC):
-    """A `registry.Problem` that delegates to a paper's `instances` and `solutions` modules."""
+    """A `registry.Problem` that delegates to a paper's `instances` and `solutions` modules.
+
+    The bundled papers use it, because their files have formats of their own. A new paper derives from `BaseProblem`.
+    """
 
     name: str
     solver_classes: Mapping[str, str | type[Any]]

@@ -33,6 +33,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from edgora.adapters.faults.http_faults import HttpFaults
 from edgora.adapters.net.http_relay import HttpRelay
 from edgora.adapters.net.web_server import run_web_server
+from edgora.allocator import papers
 from edgora.board.faults import fault_routes
 from edgora.board.kernels import shipped_kernels
 from edgora.board.models import ServedModels, model_routes
@@ -137,6 +138,7 @@ def build_board(
     """
     static = StaticFiles(directory=STATIC)
     kernels = shipped_kernels()
+    questions = papers.outside_descriptions()
     shelf = ServedModels(settings.models)
     relay = HttpRelay()
     allocator_url = allocator or (lambda: settings.allocator)
@@ -165,6 +167,7 @@ def build_board(
             "faults": bool(faults),
             "development": nodes.development,
             "kernels": kernels,
+            "papers": questions,
             "models": shelf.listing(),
             "phones": phone_link,
             "rivals": settings.rivals,

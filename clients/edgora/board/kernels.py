@@ -7,21 +7,12 @@ from dataclasses import dataclass
 from typing import Final, Literal
 
 from edgora.kernels import Manifest, load, names
+from edgora.kernels.bundled import result_suffix
 
 __all__ = ["BoardKernel", "KernelOption", "shipped_kernels"]
 
 FileKind = Literal["picture", "octets", "json", "nothing"]
 
-_FILE_KINDS: Final[dict[str, FileKind]] = {
-    "sobel": "picture",
-    "blur": "picture",
-    "hashpuzzle": "octets",
-    "nftcheck": "json",
-    "matmul": "nothing",
-    "spin": "nothing",
-    "cachemiss": "nothing",
-}
-"""The kind of input file that each kernel takes. The page runs matmul without one, on generated matrices."""
 _DERIVED_ARGUMENTS: Final = {"width", "height", "channels"}
 """The arguments that are derived from the input picture, and therefore not offered as options."""
 
@@ -49,15 +40,17 @@ class BoardKernel:
     args_octets: int
     """The length of the kernel's packed arguments."""
     options: list[KernelOption]
+    suffix: str = ".json"
+    """The suffix of a result's file."""
 
 
 def _options(manifest: Manifest) -> list[KernelOption]:
-    if _FILE_KINDS[manifest.name] == "json":  # the JSON file holds all arguments
+    if manifest.file == "json":  # the JSON file holds all arguments
         return []
     return [
         KernelOption(name=a.name, meaning=a.meaning, least=a.least, most=a.most, default=a.default)
         for a in manifest.arguments
-        if a.type in {"u32", "u64"} and a.name not in _DERIVED_ARGUMENTS
+        if a.type in {"u32", "u64"} and not (manifest.file == "picture" and a.name in _DERIVED_ARGUMENTS)
     ]
 
 
@@ -65,13 +58,14 @@ def shipped_kernels() -> list[BoardKernel]:
     """Return all bundled kernels."""
     return [
         BoardKernel(
-            digest=f"0x{load(name).digest.hex()}",
-            name=name,
-            title=load(name).manifest.title,
-            summary=load(name).manifest.summary,
-            file=_FILE_KINDS[name],
-            args_octets=load(name).manifest.arguments_octets,
-            options=_options(load(name).manifest),
+            digest=f"0x{manifest.digest}",
+            name=manifest.name,
+            title=manifest.title,
+            summary=manifest.summary,
+            file="nothing" if manifest.file == "optional" else manifest.file,  # the page asks only for what is needed
+            args_octets=manifest.arguments_octets,
+            options=_options(manifest),
+            suffix=result_suffix(manifest.name),
         )
-        for name in names()
+        for manifest in (load(name).manifest for name in names())
     ]

@@ -12,10 +12,11 @@
 A bundled kernel's arguments bound the fuel that it can use, so its orders never run out of fuel.
 """
 
+from dataclasses import replace
 from typing import Final
 
 from edgora.client.account.orders import Order
-from edgora.kernels import load
+from edgora.kernels import Kernel, load
 from edgora.kernels.bundled import (
     Option,
     Options,
@@ -42,6 +43,7 @@ __all__ = [
     "order_for_kernel",
     "order_for_module",
     "order_for_raster",
+    "order_within_bounds",
     "parse_options",
     "to_kernel_input",
     "to_kernel_output",
@@ -63,7 +65,11 @@ def order_for_kernel(kernel: str, file: bytes, options: Options) -> Order:
 
 def order_for_input(kernel: str, plaintext: bytes) -> Order:
     """Build an order for a bundled kernel from a packed input, with sufficient fuel, memory and output limits."""
-    loaded = load(kernel)
+    return replace(order_within_bounds(load(kernel), plaintext), label=kernel)
+
+
+def order_within_bounds(loaded: Kernel, plaintext: bytes) -> Order:
+    """Build an order for any kernel from a packed input, with the limits that its manifest gives."""
     manifest = loaded.manifest
     task = TaskInput.unpack(plaintext)
     values = manifest.unpack(task.args)
@@ -74,7 +80,6 @@ def order_for_input(kernel: str, plaintext: bytes) -> Order:
         fuel_limit=manifest.fuel_limit(data_octets, values),
         output_octets=manifest.output_octets(data_octets, values),
         memory_pages=manifest.memory_pages(data_octets, values),
-        label=kernel,
     )
 
 

@@ -9,7 +9,6 @@ Both parts call the same kernel. The merged result is byte-identical to the resu
 import struct
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Final
 
 from edgora.kernels import Manifest, Value, load, names
 from edgora.kernels.images import Raster, Strips
@@ -52,11 +51,12 @@ def split(kernel: str, plaintext: bytes, share: float) -> Halves:
     task = TaskInput.unpack(plaintext)
     manifest = load(kernel).manifest
     values = {name: value for name, value in manifest.unpack(task.args).items() if isinstance(value, int)}
-    rows = values["m" if kernel == "matmul" else "height"]
+    rows = values["height" if manifest.file == "picture" else "m"]
     if rows < 2:
         raise SplitRefused(f"a {kernel} of one row cannot be split")
     cut = min(max(round(share * rows), 1), rows - 1)
-    return _SPLITTERS[kernel](manifest, values, task.data, cut)
+    splitter = _split_picture if manifest.file == "picture" else _split_matmul
+    return splitter(manifest, values, task.data, cut)
 
 
 def _pack_input(manifest: Manifest, values: Mapping[str, Value], data: bytes) -> bytes:
@@ -95,10 +95,3 @@ def _checked_body(output: bytes, header: bytes, octets: int) -> bytes:
     if not output.startswith(header) or len(output) != len(header) + octets:
         raise WireError(f"{len(output)} bytes are not the output of a part of {octets}")
     return output[len(header) :]
-
-
-_SPLITTERS: Final[dict[str, Callable[[Manifest, Mapping[str, int], bytes, int], Halves]]] = {
-    "matmul": _split_matmul,
-    "sobel": _split_picture,
-    "blur": _split_picture,
-}

@@ -13,7 +13,7 @@ from edgora.client.proofs import Strip
 from edgora.kernels import load
 from edgora.kernels.bundled import Options, parse_options
 from edgora.kernels.images import MAX_SAMPLES, MAX_TILED_SAMPLES, Raster, Strips
-from edgora.kernels.pictures import default_blur_radius
+from edgora.kernels.pictures import default_options
 from edgora.wire.errors import TooLarge
 
 __all__ = ["TilePosition", "TileResults", "Tiles", "rebuild_outputs"]
@@ -62,16 +62,14 @@ class Tiles(TileResults):
     """The orders for one picture, built on demand as you iterate. A small picture is a single tile."""
 
     def __init__(self, kernel: str, file: bytes, options: Options, most_fuel: int = _MAX_TILE_FUEL) -> None:
-        """Decode a picture file and cut it into tiles for `kernel`, which is "sobel" or "blur".
+        """Decode a picture file and cut it into tiles for `kernel`, such as "sobel" or "blur".
 
         `most_fuel` is the fuel limit of one task, as `client.most_fuel()` returns it. Raises Refused if the file or an
         option does not suit the kernel.
         """
         self._kernel = kernel
         raster = Raster.from_file(file, MAX_TILED_SAMPLES)
-        self._options = parse_options(options)
-        if kernel == "blur":
-            self._options.setdefault("radius", default_blur_radius(raster))
+        self._options = default_options(load(kernel).manifest, raster) | parse_options(options)
         sizes = {"width": raster.width, "height": raster.height, "channels": raster.channels}
         load(kernel).manifest.pack({**sizes, **self._options})  # called only to refuse bad options now
         self._raster = raster

@@ -8,6 +8,7 @@ A run:
 
 plan            the fleet's settings, and the arrivals and positions drawn from them
 workload        a task's input, and the check of its result
+own_tasks       the same for a user's own kernel or program
 fleet           runs all UEs: the entry point
 records         what a run returns
 

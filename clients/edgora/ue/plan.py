@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple
 
 import msgspec
 
+from edgora.kernels import names as bundled_kernels
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -25,6 +26,7 @@ __all__ = [
     "Refunds",
     "draw_arrivals",
     "draw_positions",
+    "own_paths",
     "planning_pause_ms",
     "servers_by_distance",
     "with_duration",
@@ -119,7 +121,9 @@ class Fleet(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tru
     area_m: PositiveFloat = 400.0
     """Side length of the square that contains the devices and servers, in metres."""
     kernels: dict[str, Weight] = msgspec.field(default_factory=lambda: dict(_DEFAULT_KERNELS))
-    """Relative share of the tasks for each kernel. Given enough tasks, each kernel with a share runs at least once."""
+    """Relative share of the tasks for each kernel. Given enough tasks, each kernel with a share runs at least once.
+    A key is a bundled kernel's name, or the path of your own kernel or WASI program (city.md).
+    """
     margin: tuple[PositiveInt, PositiveInt] = (2, 40)
     """Range of the margin that a device bids above the highest ask of a live server, drawn uniformly. It is in gwei/Mfuel,
     or in thousandths of that where all asks are below 1.
@@ -190,10 +194,25 @@ class Arrival(NamedTuple):
     is_long: bool = False
     job: "DecidedTask | None" = None
     """The task of a workload. It has its own sizes, price and deadline."""
+    path: Path | None = None
+    """The folder or module of a task type that is not bundled."""
 
     @classmethod
     def of(cls, job: "DecidedTask") -> "Arrival":
         return cls(int(job.at_ms), job.ue, job.workload, job.number, margin=0, fate="settle", job=job)
+
+
+def own_paths(fleet: Fleet) -> dict[str, Path]:
+    """Return the paths of the user's own task types that have a share, by their names in reports. Raises Refused."""
+    paths: dict[str, Path] = {}
+    for key, share in fleet.kernels.items():
+        if share > 0 and key not in bundled_kernels():
+            name = Path(key).stem
+            if name in paths or name in bundled_kernels():
+                detail = f"{key} has the same name as {paths.get(name, 'a bundled kernel')}"
+                raise Refused(detail, field="fleet.kernels", fix="rename it")
+            paths[name] = Path(key)
+    return paths
 
 
 def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
@@ -202,7 +221,9 @@ def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
     The times follow a Poisson process or a trace. Devices take turns, and kernels are drawn by their shares. The tasks that
     are meant to be refunded come early in the run.
     """
-    names = sorted(name for name, share in fleet.kernels.items() if share > 0)
+    paths = own_paths(fleet)
+    shares = {Path(key).stem: share for key, share in fleet.kernels.items() if share > 0}
+    names = sorted(shares)
     if not names:
         raise Refused("fleet.kernels: at least one kernel needs a share above 0", field="fleet.kernels")
     refund_count = refunds.cancelled + refunds.expired
@@ -210,7 +231,7 @@ def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
         raise Refused(f"plan: {refund_count} refunds planned among {fleet.tasks} tasks", field="plan")
     rng = random.Random(f"arrivals {seed}")  # noqa: S311 - a scenario must repeat
     kernels = names[: fleet.tasks]  # each kernel once; the rest are drawn
-    kernels += rng.choices(names, [fleet.kernels[n] for n in names], k=fleet.tasks - len(kernels))
+    kernels += rng.choices(names, [shares[n] for n in names], k=fleet.tasks - len(kernels))
     rng.shuffle(kernels)
     fates: list[Fate] = []
     fates.extend("cancel" for _ in range(refunds.cancelled))
@@ -229,7 +250,9 @@ def draw_arrivals(fleet: Fleet, refunds: Refunds, seed: int) -> list[Arrival]:
             at_s = next_s
         margin = rng.randint(*fleet.margin)
         input_seed = seed * 1_000_003 + number  # the large prime keeps the inputs of different runs apart
-        arrivals.append(Arrival(int(1000 * at_s), number % fleet.ues, kernel, input_seed, margin, fate))
+        arrivals.append(
+            Arrival(int(1000 * at_s), number % fleet.ues, kernel, input_seed, margin, fate, path=paths.get(kernel))
+        )
     puzzles = [i for i, arrival in enumerate(arrivals) if (arrival.kernel, arrival.fate) == ("hashpuzzle", "settle")]
     for number in puzzles[: fleet.long_tasks]:
         arrivals[number] = arrivals[number]._replace(is_long=True)

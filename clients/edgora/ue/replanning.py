@@ -121,7 +121,9 @@ class TaskCache:
         if number not in self._drawn:
             arrival = self._arrivals[number]
             if arrival.job is None:
-                drawing = asyncio.to_thread(draw_task, arrival.kernel, arrival.seed, is_long=arrival.is_long)
+                drawing = asyncio.to_thread(
+                    draw_task, arrival.kernel, arrival.seed, is_long=arrival.is_long, path=arrival.path
+                )
             else:
                 drawing = asyncio.to_thread(job_task, arrival.job)
             self._drawn[number] = asyncio.ensure_future(drawing)

@@ -1,7 +1,8 @@
-"""The tasks of simulated UEs: a bundled WASM kernel, an input drawn from a seed, and a check of the result."""
+"""The tasks of simulated UEs: a WASM module, an input drawn from a seed, and a check of the result."""
 
 from collections.abc import Callable
 from dataclasses import replace
+from pathlib import Path
 from typing import NamedTuple
 
 from edgora.city.jobs import DecidedTask
@@ -9,7 +10,7 @@ from edgora.city.settings import MIN_FUEL
 from edgora.client import Order
 from edgora.client.kernels import demo_input, order_for_input
 from edgora.kernels import load
-from edgora.kernels.bundled import to_kernel_input, verify_output
+from edgora.kernels.bundled import folder_of, to_kernel_input, verify_output
 from edgora.wire.tasks.inputs import TaskInput
 
 __all__ = ["DrawnTask", "air_bits", "draw_task", "job_task"]
@@ -26,7 +27,7 @@ class DrawnTask(NamedTuple):
     kernel: str
     order: Order
     check: Callable[[bytes], bool]
-    """Returns whether an output is correct, by recomputing it outside the sandbox."""
+    """Returns whether an output is correct, by computing it again."""
 
 
 def air_bits(octets: int, *, is_call: bool = False) -> float:
@@ -34,8 +35,15 @@ def air_bits(octets: int, *, is_call: bool = False) -> float:
     return 8.0 * (_CALL_OCTETS + octets if is_call else _OVERHEAD_OCTETS + 4.0 * octets / 3.0)
 
 
-def draw_task(kernel: str, seed: int, *, is_long: bool = False) -> DrawnTask:
-    """Draw a task for this kernel. The same seed gives the same task. The only long task is a hash puzzle."""
+def draw_task(kernel: str, seed: int, *, is_long: bool = False, path: Path | None = None) -> DrawnTask:
+    """Draw a task for this kernel. The same seed gives the same task. The only long task is a hash puzzle.
+
+    `path` is the folder or module of a task type that is not bundled.
+    """
+    if path is not None or folder_of(kernel).check is None:
+        from edgora.ue.own_tasks import draw_own_task  # only these need a WASM engine
+
+        return DrawnTask(kernel, *draw_own_task(path or folder_of(kernel).path, seed))
     plaintext = to_kernel_input(kernel, *_LONG_PUZZLE) if is_long else demo_input(kernel, seed)
 
     def check(output: bytes) -> bool:

@@ -9,9 +9,10 @@ from edgora.city.settings import CitySettings
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.scenario.effects import unused_keys
-from edgora.ue.plan import Arrival, draw_arrivals, with_duration
+from edgora.ue.plan import Arrival, draw_arrivals, own_paths, with_duration
 from edgora.ue.records import TaskRecord
 from edgora.ue.roaming import Roaming
+from edgora.ue.workload import draw_task
 from edgora.wire.market.transactions import RoundInstance
 
 __all__ = ["Load", "kernel_arrivals", "uncounted"]
@@ -94,6 +95,8 @@ class Load:
 
 def kernel_arrivals(scenario: Scenario, city: City) -> list[Arrival]:
     """Return the tasks of a scenario without workloads, but for those whose phone is absent."""
+    for name, path in own_paths(scenario.fleet).items():
+        draw_task(name, 0, path=path)  # refuses a faulty one before a platform starts
     drawn = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
     return [arrival for arrival in drawn if city.profiles[arrival.ue].is_present(arrival.at_ms)]
 

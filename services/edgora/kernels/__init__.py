@@ -1,8 +1,8 @@
 """The bundled kernels: WASM binaries, and manifests that say how to call them and what a call costs.
 
-Each kernel has a folder with its source `NAME.wat`, its binary `NAME.wasm`, its manifest `NAME.json`, and an
-`__init__.py` with its file formats and its check. A new one is also named in `_NAMES` here and in `bundled`. Devices
-have this package too, so it needs no WASM engine: `compute.kernels` builds the binaries, and CI checks every byte.
+A kernel is one folder, with its source `NAME.wat`, its binary `NAME.wasm` and its manifest `NAME.json`. An optional
+`__init__.py` has its check, and any file format that a manifest cannot describe (`folder`). Devices have this package
+too, so it needs no WASM engine: `compute.kernels` builds the binaries, and CI checks every byte.
 
 No kernel uses WASI: all have the bare form of wire/tasks/module.py. A call's input is its arguments, then its data. Arguments
 are in the manifest's order, little endian, without padding. Fuel, output size and memory each have an upper bound
@@ -17,21 +17,35 @@ tested against it.
 import math
 from collections.abc import Mapping
 from functools import cache
-from importlib.resources import files
+from pathlib import Path
 from typing import Literal, NamedTuple
 
 import msgspec
 
 from edgora.wire.errors import NotFound, Refused
+from edgora.wire.text import parse_json
 from edgora.wire.units import Fuel, ModuleDigest, Octets
 
-__all__ = ["Argument", "Bound", "Kernel", "Manifest", "Term", "Value", "load", "names"]
+__all__ = [
+    "FOLDER",
+    "Argument",
+    "Bound",
+    "Field",
+    "Kernel",
+    "Manifest",
+    "Term",
+    "Value",
+    "load",
+    "names",
+    "parse_manifest",
+]
 
 Value = int | bytes
 
 _PAGE_OCTETS = 65_536
 _WIDTHS = {"u32": 4, "u64": 8, "bytes20": 20, "bytes32": 32}
-_NAMES = ("blur", "cachemiss", "hashpuzzle", "matmul", "nftcheck", "sobel", "spin")
+FOLDER = Path(__file__).parent
+"""Holds a folder for each kernel, and the WAT files that several of them include."""
 
 
 class Argument(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -63,6 +77,15 @@ class Argument(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if isinstance(value, bytes) or not self.least <= value <= maximum:
             raise Refused(f"{self.name} is {value!r}; {self.least} to {maximum} are allowed", field=self.name)
         return value.to_bytes(width, "little")
+
+
+class Field(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One field of a kernel's output."""
+
+    name: str
+    type: Literal["u8", "u32", "u64", "bytes20", "bytes32"]
+    flag: bool = False
+    """Whether the number stands for true or false."""
 
 
 class Term(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -105,6 +128,12 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The bound on memory, in bytes. `memory_pages` rounds it up to whole pages."""
     splittable: bool = False
     """Whether a call can be split into parts whose results combine into the full result (`client.split`)."""
+    file: Literal["picture", "octets", "json", "optional", "nothing"] = "octets"
+    """The kind of input file that the kernel takes. With "optional", it also runs without one."""
+    fields: tuple[Field, ...] = ()
+    """The output's layout, if that is fixed. A result is then saved as JSON."""
+    example: tuple[tuple[str, int], ...] = ()
+    """The arguments with which simulated devices call it, as pairs of name and value."""
 
     def pack(self, values: Mapping[str, Value]) -> bytes:
         """Encode arguments in the kernel's layout. Raises Refused for a missing, unknown or out-of-range argument."""
@@ -164,16 +193,39 @@ class Kernel(NamedTuple):
         return ModuleDigest(bytes.fromhex(self.manifest.digest))
 
 
+def parse_manifest(name: str, file: bytes) -> Manifest:
+    """Parse the manifest of the folder `name`. Raises Refused."""
+    what = f"{name}.json"
+    manifest = parse_json(file, Manifest, what, "kernel")
+    if manifest.name != name:
+        raise Refused(f"{what} has the name {manifest.name!r}", field="kernel", fix=f"name it {name}, like its folder")
+    used = {
+        one for bound in (manifest.fuel, manifest.output, manifest.memory) for term in bound.terms for one in term.of
+    }
+    used |= {*dict(manifest.example), *(("width", "height", "channels") if manifest.file == "picture" else ())}
+    if unknown := used - {argument.name for argument in manifest.arguments if argument.type.startswith("u")}:
+        detail = f"{what} needs {', '.join(sorted(unknown))} among its integer arguments"
+        raise Refused(detail, field="kernel", fix='add that to "arguments"')
+    if manifest.splittable and name != "matmul" and (manifest.file != "picture" or manifest.fields):
+        detail = f"{what} is splittable, but does not turn a picture into a picture"
+        raise Refused(detail, field="kernel", fix='write "splittable": false')
+    return manifest
+
+
+@cache
 def names() -> tuple[str, ...]:
-    """Return the names of all bundled kernels."""
-    return _NAMES
+    """Return the names of all bundled kernels, which are those of the folders here."""
+    return tuple(sorted({file.parent.name for pattern in ("*/*.json", "*/*.wat") for file in FOLDER.glob(pattern)}))
 
 
 @cache
 def load(name: str) -> Kernel:
-    """Load a bundled kernel. Raises NotFound, which lists the available names."""
-    if name not in _NAMES:
-        raise NotFound(f"no kernel {name!r}; there are {', '.join(_NAMES)}", field="kernel")
-    package = files(__name__) / name
-    manifest = msgspec.json.decode((package / f"{name}.json").read_bytes(), type=Manifest)
-    return Kernel(manifest, (package / f"{name}.wasm").read_bytes())
+    """Load a bundled kernel. Raises NotFound, which lists the available names, or Refused if its folder is faulty."""
+    if name not in names():
+        raise NotFound(f"no kernel {name!r}; there are {', '.join(names())}", field="kernel")
+    try:
+        manifest, wasm = ((FOLDER / name / f"{name}{suffix}").read_bytes() for suffix in (".json", ".wasm"))
+    except FileNotFoundError as error:
+        fix = f"write {name}.wat and {name}.json, and run `make artifacts`"
+        raise Refused(f"the kernel {name} lacks {error.filename}", field="kernel", fix=fix) from None
+    return Kernel(parse_manifest(name, manifest), wasm)

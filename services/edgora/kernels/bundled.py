@@ -1,12 +1,12 @@
 """The bundled kernels by name: from a file to an input, from an output to a file, and whether a result is right."""
 
+import importlib
 import struct
 from collections.abc import Mapping
-from typing import Final, Protocol
+from functools import cache
 
-from edgora.kernels import Manifest, blur, cachemiss, hashpuzzle, load, matmul, nftcheck, sobel, spin
-from edgora.kernels.checking import Values
-from edgora.kernels.formats import Input
+from edgora.kernels import FOLDER, load, names
+from edgora.kernels.folder import KernelFolder
 from edgora.wire.errors import Refused, WireError
 from edgora.wire.tasks.inputs import TaskInput
 
@@ -14,6 +14,7 @@ __all__ = [
     "Option",
     "Options",
     "demo_input",
+    "folder_of",
     "from_kernel_output",
     "parse_options",
     "result_suffix",
@@ -29,33 +30,17 @@ Option = str | int
 Options = Mapping[str, Option]
 
 
-class _Folder(Protocol):
-    """What the `__init__.py` in a kernel's folder defines."""
-
-    SUFFIX: str
-
-    def read_input(self, manifest: Manifest, file: bytes, options: Mapping[str, int], /) -> Input: ...
-    def demo_input(self, manifest: Manifest, seed: int, /) -> Input: ...
-    def to_file(self, output: bytes, /) -> bytes: ...
-    def from_file(self, file: bytes, /) -> bytes: ...
-    def check(self, values: Values, data: bytes, output: bytes, /) -> bool: ...
-
-
-_FOLDERS: Final[dict[str, _Folder]] = {
-    "blur": blur,
-    "cachemiss": cachemiss,
-    "hashpuzzle": hashpuzzle,
-    "matmul": matmul,
-    "nftcheck": nftcheck,
-    "sobel": sobel,
-    "spin": spin,
-}
+@cache
+def folder_of(kernel: str) -> KernelFolder:
+    """Return a bundled kernel's formats and check. Raises NotFound."""
+    manifest = load(kernel).manifest
+    return KernelFolder(FOLDER / kernel, manifest, importlib.import_module(f"edgora.kernels.{kernel}"))
 
 
 def to_kernel_input(kernel: str, file: bytes, options: Options) -> bytes:
     """Build the packed input of a bundled kernel from a file's content and options."""
     manifest = load(kernel).manifest
-    args, data = _FOLDERS[kernel].read_input(manifest, file, parse_options(options))
+    args, data = folder_of(kernel).read_input(manifest, file, parse_options(options))
     return TaskInput(args, data).pack()
 
 
@@ -76,7 +61,7 @@ def _parse_number(name: str, value: Option) -> int:
 def demo_input(kernel: str, seed: int) -> bytes:
     """Return a small packed example input for a bundled kernel. The same seed gives the same input."""
     manifest = load(kernel).manifest
-    return TaskInput(*_FOLDERS[kernel].demo_input(manifest, seed)).pack()
+    return TaskInput(*folder_of(kernel).demo_input(manifest, seed)).pack()
 
 
 def from_kernel_output(kernel: str, output: bytes) -> tuple[bytes, str]:
@@ -85,25 +70,25 @@ def from_kernel_output(kernel: str, output: bytes) -> tuple[bytes, str]:
     Pictures become ".png", and the other bundled kernels give ".json". The output of your own program is returned
     unchanged, with ".bin". Raises WireError if `output` does not have the kernel's format.
     """
-    if kernel not in _FOLDERS:
+    if kernel not in names():
         return output, ".bin"
     try:
-        return _FOLDERS[kernel].to_file(output), _FOLDERS[kernel].SUFFIX
+        return folder_of(kernel).to_file(output), folder_of(kernel).suffix
     except struct.error:
         raise WireError(f"{len(output)} bytes are not a result of {kernel}") from None
 
 
 def result_suffix(kernel: str) -> str:
     """Return the suffix of the files that `from_kernel_output` makes."""
-    return _FOLDERS[kernel].SUFFIX
+    return folder_of(kernel).suffix
 
 
 def to_kernel_output(kernel: str, file: bytes) -> bytes:
     """Convert a file from `from_kernel_output` back to the kernel's output. Raises Refused for other files."""
-    if kernel not in _FOLDERS:
+    if kernel not in names():
         return file
     try:
-        return _FOLDERS[kernel].from_file(file)
+        return folder_of(kernel).from_file(file)
     except (Refused, KeyError, TypeError, ValueError, struct.error):
         raise Refused(f"the file is not a result of {kernel}", field="output") from None
 
@@ -115,4 +100,6 @@ def verify_output(kernel: str, plaintext: bytes, output: bytes) -> bool:
     """
     manifest = load(kernel).manifest
     task = TaskInput.unpack(plaintext)
-    return _FOLDERS[kernel].check(manifest.unpack(task.args), task.data, output)
+    if (check := folder_of(kernel).check) is None:
+        raise Refused(f"{kernel} has no check", field="kernel", fix="define check() in its folder's __init__.py")
+    return check(manifest.unpack(task.args), task.data, output)

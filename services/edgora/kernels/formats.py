@@ -2,27 +2,24 @@
 
 import hashlib
 import struct
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from typing import Any, TypeVar
 
 import msgspec
 
-from edgora.kernels import Manifest
+from edgora.kernels import Field
 from edgora.wire import text
 from edgora.wire.encoding.exact_json import MAX_EXACT
 
-__all__ = ["Input", "fields_from_json", "fields_to_json", "options_input", "parse_json", "seeded_bytes", "to_json"]
+__all__ = ["Input", "fields_from_json", "fields_to_json", "parse_json", "seeded_bytes", "to_json"]
 
 _T = TypeVar("_T")
+_STRUCT_FORMATS = {"u8": "B", "u32": "I", "u64": "Q", "bytes20": "20s", "bytes32": "32s"}
 
 
 Input = tuple[bytes, bytes]
 """A kernel's packed arguments and its data."""
-
-
-def options_input(manifest: Manifest, _file: bytes, options: Mapping[str, int]) -> Input:
-    return manifest.pack(options), b""
 
 
 def parse_json(file: bytes, kind: type[_T]) -> _T:
@@ -38,27 +35,31 @@ def to_json(document: Mapping[str, object]) -> bytes:
     return msgspec.json.format(msgspec.json.encode(document), indent=2) + b"\n"
 
 
-def fields_to_json(formats: Mapping[str, str], output: bytes, flag: str | None = None) -> bytes:
-    """Convert an output of fixed fields, given in order with their `struct` formats. The field `flag` is a boolean."""
-    fields: dict[str, object] = {}
-    for name, value in zip(formats, struct.unpack("<" + "".join(formats.values()), output), strict=True):
+def _layout(fields: Sequence[Field]) -> struct.Struct:
+    return struct.Struct("<" + "".join(_STRUCT_FORMATS[field.type] for field in fields))
+
+
+def fields_to_json(fields: Sequence[Field], output: bytes) -> bytes:
+    """Convert an output of fixed fields to a JSON object."""
+    document: dict[str, object] = {}
+    for field, value in zip(fields, _layout(fields).unpack(output), strict=True):
         if isinstance(value, bytes):
-            fields[name] = value.hex()
+            document[field.name] = value.hex()
         else:
-            fields[name] = bool(value) if name == flag else value
+            document[field.name] = bool(value) if field.flag else value
             if value > MAX_EXACT:  # JavaScript rounds the number, which released programs read
-                fields[f"{name}_text"] = str(value)
-    return to_json(fields)
+                document[f"{field.name}_text"] = str(value)
+    return to_json(document)
 
 
-def fields_from_json(formats: Mapping[str, str], file: bytes) -> bytes:
+def fields_from_json(fields: Sequence[Field], file: bytes) -> bytes:
     """Undo `fields_to_json`."""
     document = parse_json(file, dict[str, Any])
-    output = b""
-    for name, struct_format in formats.items():
-        value = bytes.fromhex(document[name]) if struct_format == "32s" else _exact_integer(document, name)
-        output += struct.pack(f"<{struct_format}", value)
-    return output
+    values = [
+        bytes.fromhex(document[field.name]) if field.type.startswith("bytes") else _exact_integer(document, field.name)
+        for field in fields
+    ]
+    return _layout(fields).pack(*values)
 
 
 def _exact_integer(document: Mapping[str, Any], name: str) -> int:

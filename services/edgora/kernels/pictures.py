@@ -13,7 +13,8 @@ from edgora.wire.errors import Refused
 __all__ = [
     "SUFFIX",
     "default_blur_radius",
-    "demo_input",
+    "default_options",
+    "demo_picture",
     "from_file",
     "raster_input",
     "read_input",
@@ -37,27 +38,36 @@ def raster_input(manifest: Manifest, raster: Raster, options: Mapping[str, int])
     derived = {"width", "height", "channels"} & set(options)
     if derived:
         raise Refused(f"{min(derived)} follows from the picture", field=min(derived))
-    values = {"width": raster.width, "height": raster.height, "channels": raster.channels, **options}
-    if manifest.name == "blur":
-        radius = values.setdefault("radius", default_blur_radius(raster))
-        if radius >= min(raster.width, raster.height):
-            raise Refused(f"radius {radius} needs a picture larger than that on both sides", field="radius")
+    values = {"width": raster.width, "height": raster.height, "channels": raster.channels}
+    values |= {**default_options(manifest, raster), **options}
+    has_radius = any(argument.name == "radius" for argument in manifest.arguments)
+    if has_radius and (radius := values.get("radius", 0)) >= min(raster.width, raster.height):
+        raise Refused(f"radius {radius} needs a picture larger than that on both sides", field="radius")
     return manifest.pack(values), raster.samples
 
 
-def default_blur_radius(raster: Raster) -> int:
-    """Return 4 pixels, or the largest radius that a smaller picture allows."""
-    return min(4, raster.width - 1, raster.height - 1)
+def default_options(manifest: Manifest, raster: Raster) -> dict[str, int]:
+    """Return the default of the kernel's `radius` for this picture, if it has one."""
+    return {
+        argument.name: default_blur_radius(raster, argument.default)
+        for argument in manifest.arguments
+        if argument.name == "radius" and argument.default is not None
+    }
 
 
-def demo_input(manifest: Manifest, seed: int) -> Input:
-    """Build an input from a small crop of the bundled photo."""
+def default_blur_radius(raster: Raster, usual: int = 4) -> int:
+    """Return the `usual` radius in pixels, or the largest one that a smaller picture allows."""
+    return min(usual, raster.width - 1, raster.height - 1)
+
+
+def demo_picture(seed: int) -> Raster:
+    """Return a small crop of the bundled photo."""
     picture = Raster.from_file(photo())
     width, height = 96, 72
     x, y = struct.unpack("<II", seeded_bytes("crop", seed, 8))
     left = x % (picture.width - width + 1)
     top = y % (picture.height - height + 1)
-    return raster_input(manifest, picture.crop(left, top, width, height), {})
+    return picture.crop(left, top, width, height)
 
 
 def to_file(output: bytes) -> bytes:

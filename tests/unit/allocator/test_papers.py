@@ -9,9 +9,13 @@ import pytest
 
 from edgora.allocator import papers, registry
 from edgora.allocator.allocd.engine import WARM_UP_ROUND
+from edgora.allocator.experiment.pieces import input_digest
+from edgora.allocator.experiment.problem import ProblemWork
 from edgora.allocator.live import propose
 from edgora.allocator.policies import live_policy
-from edgora.wire.errors import NotFound, Refused
+from edgora.lab.demo.one_paper import scenario_of
+from edgora.lab.experiments.sweep import ScenarioWork
+from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.market.transactions import Allocation, Reason
 
 
@@ -90,3 +94,78 @@ def test_every_part_that_a_paper_names_is_there(name: str) -> None:
 def test_names_are_listed_without_importing_a_paper() -> None:
     code = "import sys; from edgora.allocator import papers; assert papers.names(); assert 'numpy' not in sys.modules"
     subprocess.run([sys.executable, "-c", code], check=True)
+
+
+COUNTING = """
+    from edgora.allocator.base import BaseProblem, Found, SolverOptions, StrictStruct
+    from edgora.allocator.papers import Paper
+
+    class One(SolverOptions, frozen=True):
+        def solve(self, instance, search): return Found(1)
+
+    class Auction(BaseProblem):
+        name, settings_type, instance_type, solver_classes = "auction", StrictStruct, StrictStruct, {"one": One}
+        plan_type = int
+        def objective(self, instance, plan): return plan
+        def generate(self, seed, settings): return settings
+        def slack(self, instance, plan): return {}
+        def trivial_plan(self, instance): return 0
+
+    AUCTION = Auction()
+    PAPER = Paper(problem="my_auction:AUCTION", rounds="my_auction:AUCTION")
+"""
+
+
+@pytest.mark.parametrize(
+    ("right", "wrong", "why"),
+    [
+        ("plan_type = int\n        def objective", "def worth", r"Auction lacks plan_type, objective\(\)"),
+        ("def solve", "def run", r"solve\(\) for the solver one"),
+        ("StrictStruct, {", "dict, {", "StrictStruct as instance_type"),
+        ("Auction()", "Auction", "is a class"),
+        ("Found(1)", "1", "One returned int"),
+        ("Found(1)", "1 / 0", "One raised ZeroDivisionError"),
+        ("Found(1)", "Found('one')", "no plan of auction"),
+    ],
+)
+def test_a_mistake_in_a_derived_problem_is_named(install, right: str, wrong: str, why: str) -> None:
+    install(COUNTING.replace(right, wrong))
+    with pytest.raises(EdgoraError, match=why):
+        registry.solve("auction", "one", None)
+
+
+def test_a_derived_problem_needs_more_only_for_rounds_and_a_demo(install) -> None:
+    install(COUNTING)
+    assert registry.solve("auction", "one", None).objective == 1
+    with pytest.raises(Refused, match="lacks from_round"):
+        papers.load_part("auction", "rounds")
+    with pytest.raises(Refused, match="auction has no demo"):
+        scenario_of("auction")
+
+
+def test_an_experiment_reuses_no_result_of_an_edited_paper(install, tmp_path: Path) -> None:
+    install(source := COUNTING.replace("plan_type = int", "plan_type, from_round = int, id"))
+    works = (
+        (ProblemWork("auction"), {"solver": "one"}),
+        (ScenarioWork("paper-mta", "virtual"), {"policy": "auction:one"}),
+    )
+    before = {input_digest(work.checked_inputs(settings)) for work, settings in works}
+    (tmp_path / "my_auction.py").write_text(textwrap.dedent(source.replace("Found(1)", "Found(2)")))
+    assert before.isdisjoint(input_digest(work.checked_inputs(settings)) for work, settings in works)
+
+
+def test_a_problem_without_the_base_class_works_as_far_as_it_goes(install, caplog) -> None:
+    install("""
+        from edgora.allocator.papers import Paper
+
+        class Auction:
+            def draw(self, seed, settings): return [seed]
+
+        AUCTION, PAPER = Auction(), Paper(problem="my_auction:AUCTION")
+    """)
+    assert registry.draw(registry.problem("auction"), 3, {}) == [3]
+    with pytest.raises(Refused) as refused:
+        registry.solve("auction", "one", [3])
+    members = {name for name in (*dir(registry.Problem), *registry.Problem.__annotations__) if name[0] != "_"}
+    assert set(refused.value.detail.partition(" lacks ")[2].split(", ")) == members - {"draw"}
+    assert caplog.text.count(refused.value.detail) == 1

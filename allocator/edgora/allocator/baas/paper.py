@@ -1,6 +1,6 @@
 """The entry points through which the platform uses the BaaS paper."""
 
-from edgora.allocator.papers import EnvBenchmark, Paper
+from edgora.allocator.papers import Demo, EnvBenchmark, Paper
 
 __all__ = ["PAPER"]
 
@@ -17,6 +17,12 @@ PAPER = Paper(
     baseline="qlearning",
     has_grants=True,
     rounds_by="latency",
+    demo=Demo(
+        scenario="paper-baas",
+        best="baas:priced",
+        # The two terms of its utility that differ: every task is served, so the revenue at a fixed price does not.
+        measures=(("compute_ms", "computing latency, ms"), ("grants_reputation", "reputation of hash power")),
+    ),
     goals="edgora.allocator.baas.goals:measure",
     reproduction="edgora.allocator.baas.reproduction",
     items=("fig4", "fig5", "fig6", "fig7", "table2", "table3", "training"),

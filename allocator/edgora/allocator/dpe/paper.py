@@ -3,7 +3,7 @@
 Sizes are (users, servers). The printed rows are (users, servers, seconds) of DAUR, the paper's algorithm.
 """
 
-from edgora.allocator.papers import GrowthBenchmark, Paper
+from edgora.allocator.papers import Demo, GrowthBenchmark, Paper
 
 __all__ = ["PAPER"]
 
@@ -15,6 +15,12 @@ PAPER = Paper(
     live_solvers=("priced", "daur", "gucro", "aauco", "gucaa", "rucaa"),
     baseline="gucaa",
     measure="processing efficiency",
+    demo=Demo(
+        scenario="paper-dpe",
+        key="fleet.allocation",
+        best="dpe:priced",
+        measures=(("plan_objective", "efficiency, as planned"), ("plan_met_objective", "efficiency, as met")),
+    ),
     goals="edgora.allocator.dpe.goals:measure",
     reproduction="edgora.allocator.dpe.reproduction",
     items=("table2", "fig2", "fig3", "fig4", "fig5", "fig6", "fig7"),

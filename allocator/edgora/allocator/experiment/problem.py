@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from edgora.allocator import registry
+from edgora.allocator import papers, registry
 from edgora.allocator.experiment.pieces import Cell, Settings, input_digest
 from edgora.allocator.formats.files import MAX_FILE_BYTES
 from edgora.allocator.learn.problem import ignore_progress, never_stop
@@ -63,13 +63,15 @@ class ProblemWork:
         solver, options, limit_s, draw_settings = _split_solver_settings(self._problem, settings)
         registry.policy(self.name, solver, settings=options)
         self._instance(0, draw_settings)
-        inputs = {
+        inputs: dict[str, object] = {
             "problem": self.name,
             "solver": solver,
             "own": options,
             "time_limit_s": limit_s,
             "draw": draw_settings,
         }
+        if code := papers.outside_code(self.name):  # a stored result is not reused after an edit
+            inputs["code"] = code
         return inputs if self._places is None else {**inputs, "data": [file.sha256 for file in self._places.sources]}
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:

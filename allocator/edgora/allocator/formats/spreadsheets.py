@@ -68,7 +68,8 @@ def read_csv(text: str, kind: type[Any], what: str) -> dict[str, Any]:
     if heading_row is None:
         detail = f"{what} is neither a JSON document nor a table: no line names its columns"
         raise Refused(detail, field="$", fix=f"name them as the fields: {', '.join(field_types)}")
-    document: dict[str, Any] = {"seed": None, "params": {}}  # for a hand-written table, which no seed has drawn
+    absent: dict[str, Any] = {"seed": None, "params": {}}  # for a hand-written table, which no seed has drawn
+    document = {name: value for name, value in absent.items() if name in field_types}
     # A field with only one allowed value needs no column.
     document |= {
         name: info.values[0] for name, info in field_types.items() if isinstance(info, msgspec.inspect.LiteralType)
@@ -102,7 +103,7 @@ def read_csv(text: str, kind: type[Any], what: str) -> dict[str, Any]:
             for row, value in zip(matrix, values, strict=True):
                 row.append(value)
         elif param:
-            document[name][param] = values[0]
+            document.setdefault(name, {})[param] = values[0]
         else:
             document[name] = values if _axes(field_types[name]) else values[0]
     return document

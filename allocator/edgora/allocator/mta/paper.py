@@ -1,6 +1,6 @@
 """The entry points through which the platform uses the mta paper."""
 
-from edgora.allocator.papers import GrowthBenchmark, Paper
+from edgora.allocator.papers import Demo, GrowthBenchmark, Paper
 
 __all__ = ["PAPER"]
 
@@ -11,6 +11,7 @@ PAPER = Paper(
     compared=("qlearning", "priced"),
     live_solvers=("exact", "priced", "qlearning-explore", "qlearning", "greedy", "random"),
     baseline="greedy",
+    demo=Demo(scenario="paper-mta", best="exact"),
     goals="edgora.allocator.mta.goals:measure",
     reproduction="edgora.allocator.mta.reproduction",
     items=("fig2", "fig3", "fig4"),

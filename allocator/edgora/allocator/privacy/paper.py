@@ -1,6 +1,6 @@
 """The entry points through which the platform uses the privacy paper."""
 
-from edgora.allocator.papers import EnvBenchmark, Paper
+from edgora.allocator.papers import Demo, EnvBenchmark, Paper
 
 __all__ = ["PAPER"]
 
@@ -17,6 +17,16 @@ PAPER = Paper(
     live_solvers=("VI", "DRLO", "RLO", "myopic", "EO", "NO"),
     baseline="RLO",
     measure="reward of a slot",
+    demo=Demo(
+        scenario="paper-privacy",
+        key="fleet.mining.policy",
+        best="VI",
+        measures=(
+            ("mining_reward", "reward of a slot"),
+            ("mining_privacy", "privacy of a slot"),
+            ("mining_cost", "cost of a slot"),
+        ),
+    ),
     goals="edgora.allocator.privacy.goals:measure",
     reproduction="edgora.allocator.privacy.reproduction",
     items=("fig4", "fig5", "fig6", "fig7", "table2", "table3"),

@@ -1,6 +1,6 @@
 """The entry points through which the platform uses the tcr paper."""
 
-from edgora.allocator.papers import GrowthBenchmark, Paper
+from edgora.allocator.papers import Demo, GrowthBenchmark, Paper
 
 __all__ = ["PAPER"]
 
@@ -12,6 +12,12 @@ PAPER = Paper(
     live_solvers=("priced", "dashf", "gucro", "aauco", "gucaa", "rucaa"),
     baseline="gucaa",
     measure="trust per cost",
+    demo=Demo(
+        scenario="paper-tcr",
+        key="fleet.allocation",
+        best="tcr:priced",
+        measures=(("plan_objective", "trust per cost, as planned"), ("plan_met_objective", "trust per cost, as met")),
+    ),
     goals="edgora.allocator.tcr.goals:measure",
     reproduction="edgora.allocator.tcr.reproduction",
     items=("table2", "fig3", "fig4", "fig5", "fig6", "fig7", "fig8", "fig9"),

@@ -44,7 +44,7 @@ def demo(
             "--paper",
             metavar="NAME",
             help="Run one paper's system with its own algorithm, and compare that with its baseline and our best "
-            "solver: mta, baas, tcr, dpe or privacy.",
+            "solver: mta, baas, tcr, dpe, privacy, or a paper that you have installed.",
         ),
     ] = None,
     out: Annotated[

@@ -111,7 +111,7 @@ def _findings(report: Report) -> Iterator[tuple[str, str]]:
         if call.channel_ms is not None:
             direct = f"{call.channel_ms:g} ms in a channel, which is a direct line to one server"
             yield "Speed", f"that call takes {call.plain_ms:g} ms through the ledger, and {direct}"
-    yield "Results", f"{report.verified:,} were computed again outside the sandbox, and are right"
+    yield "Results", f"{report.verified:,} were computed again by their devices, and are right"
     if (outcome := report.outcome) is not None and outcome.policy:
         decided = f"{outcome.policy} decided {outcome.rounds_decided:,} of {outcome.rounds:,} rounds of scheduling"
         missed = sum(task.missed for task in outcome.tasks)

@@ -153,6 +153,7 @@ def solve(
         file.write(definition.dump_solution(solution))
     # The summary leaves out the lists, which are only in the file.
     summary = {key: value for key, value in msgspec.to_builtins(solution).items() if not isinstance(value, list)}
+    papers.require_fields(f"the solution of {problem}", ("objective", "bound", "wall_s"), summary)
     objective = "breaks a constraint" if summary["objective"] is None else f"objective {summary['objective']:.6f}"
     if "goal" in summary:
         objective += " (maximised)" if summary["goal"] == "max" else " (minimised)"
@@ -182,6 +183,8 @@ def score(
         raise Refused(f"{min(others)} has no part in a score", field=min(others), fix="set only instance.NAME")
     parsed = registry.read_instance(definition, _read_file(instance, "--instance"), options)
     report = definition.score(parsed, definition.load_solution(_read_file(solution, "--solution"), parsed))
+    needed = ("solver", "objective", "slack", "problems", "holds")
+    papers.require_fields(f"the {type(report).__name__} from {problem}'s score()", needed, dir(report))
     verdict = "not feasible" if report.objective is None else f"feasible, objective {report.objective:.6f}"
     lines = [f"{report.solver}: {verdict}"]
     for constraint, slacks in report.slack.items():

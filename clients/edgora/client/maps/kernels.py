@@ -28,7 +28,7 @@ from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tiles import TilePosition, TileResults, Tiles
-from edgora.kernels import load
+from edgora.kernels import load, names
 from edgora.kernels.bundled import Options, parse_options
 from edgora.user_files import read_file
 from edgora.wire.errors import Refused
@@ -39,20 +39,22 @@ from edgora.wire.units import Wei, ceil_div
 
 __all__ = ["KernelCall", "KernelInput", "KernelResult", "KernelWork", "check_file", "largest_file", "quote_kernel"]
 
-_PICTURE_KERNELS = ("sobel", "blur")
-_KERNELS_WITHOUT_FILE = ("spin", "cachemiss")
 _MAX_PICTURE_BYTES = 2**30
-"""More than the largest picture that is taken has uncompressed, with four channels of 16 bits."""
+"""An upper bound on the size of a decoded picture, with four channels of 16 bits."""
+
+
+def _file_kind(kernel: str) -> str:
+    return load(kernel).manifest.file if kernel in names() else "octets"
 
 
 def largest_file(kernel: str) -> int:
-    """Numbers as indented JSON take many times the space that they have in a kernel's input."""
-    return _MAX_PICTURE_BYTES if kernel in _PICTURE_KERNELS else 16 * MAX_INPUT
+    """Return the size limit of a kernel's file. It exceeds that of an input, since numbers take more space as JSON."""
+    return _MAX_PICTURE_BYTES if _file_kind(kernel) == "picture" else 16 * MAX_INPUT
 
 
 def check_file(kernel: str, content: bytes, what: str) -> None:
-    """Refuse a file that a kernel would take for none: its owner would pay for a result that is not the file's."""
-    if kernel in _KERNELS_WITHOUT_FILE:
+    """Refuse an empty file, or one that the kernel ignores. Its owner would pay for an unrelated result."""
+    if _file_kind(kernel) == "nothing":
         if content:
             raise Refused(f"{kernel} would not read {what}", field="FILE", fix="leave the file out")
     elif not content:
@@ -69,7 +71,8 @@ class KernelInput:
         content = read_file(file, largest_file(kernel), "FILE") if isinstance(file, os.PathLike) else bytes(file)
         if isinstance(file, os.PathLike):
             check_file(kernel, content, str(file))
-        self.tiles = Tiles(kernel, content, options) if kernel in _PICTURE_KERNELS else None
+        manifest = load(kernel).manifest
+        self.tiles = Tiles(kernel, content, options) if manifest.file == "picture" and manifest.splittable else None
         self.orders: Iterable[Order] = self.tiles or (order_for_kernel(kernel, content, options),)
 
     def __len__(self) -> int:

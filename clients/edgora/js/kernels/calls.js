@@ -4,7 +4,7 @@
 import { concat, hex0x, unhex, utf8 } from "../wire/bytes.js";
 import { badEncoding, EdgoraError, refused } from "../wire/errors.js";
 import { keccak } from "../wire/hashing.js";
-import { packArguments, getManifest } from "./manifest.js";
+import { packArguments, getManifest, TYPE_OCTETS } from "./manifest.js";
 import { shake256 } from "../vendor/noble-hashes/sha3.js";
 
 /** @import { Octets } from "../wire/bytes.js" */
@@ -119,12 +119,8 @@ function nftcheckCall(file, options) {
   return { values, data: concat(...path, utf8(proof.metadata)) };
 }
 
-/** @type {Record<string, (file: Octets, options: Options) => Call>} */
-const CALL_BUILDERS = {
-  matmul: matmulCall, hashpuzzle: hashpuzzleCall, nftcheck: nftcheckCall,
-  spin: (_, options) => ({ values: options, data: new Uint8Array() }),
-  cachemiss: (_, options) => ({ values: options, data: new Uint8Array() }),
-};
+/** The kernels whose folder has its own `read_input`. Any other follows its manifest. */
+const CALL_BUILDERS = new Map(Object.entries({ matmul: matmulCall, hashpuzzle: hashpuzzleCall, nftcheck: nftcheckCall }));
 
 /**
  * Build the arguments and data for a kernel that takes no picture.
@@ -132,18 +128,18 @@ const CALL_BUILDERS = {
  * @param {Octets} file
  * @param {Options} options
  */
-export const buildCall = (kernel, file, options) => CALL_BUILDERS[kernel](file, options);
+export const buildCall = (kernel, file, options) =>
+  CALL_BUILDERS.get(kernel)?.(file, options) ?? { values: options, data: getManifest(kernel).file === "nothing" ? new Uint8Array() : file };
 
 /**
- * Decode the output of a kernel that takes no picture, into the same fields that the command line prints.
- * Each kernel's manifest gives the layout, under `result`.
+ * Decode an output that is no picture into the same fields that the command line prints.
+ * Each kernel's manifest gives the layout, under `fields`. Without those, only the raw output has the result.
  * @param {string} kernel
  * @param {Octets} output
  * @returns {Record<string, unknown>}
  */
 export function decodeValue(kernel, output) {
   const view = new DataView(output.buffer, output.byteOffset, output.length);
-  const hexSlice = (/** @type {number} */ from, /** @type {number} */ to) => hex0x(output.subarray(from, to)).slice(2);
   try {
     if (kernel === "matmul") {
       const [m, n] = [view.getUint32(0, true), view.getUint32(4, true)];
@@ -151,14 +147,15 @@ export function decodeValue(kernel, output) {
       const row = (/** @type {number} */ i) => Array.from({ length: n }, (_, j) => view.getFloat64(8 + 8 * (i * n + j), true));
       return { m, n, c: Array.from({ length: m }, (_, i) => row(i)) };
     }
-    if (kernel === "hashpuzzle") {
-      const [tries, nonce] = [view.getBigUint64(4, true), view.getBigUint64(12, true)];
-      return { found: view.getUint32(0, true) === 1, tries, nonce, digest: hexSlice(20, 52) };
-    }
-    if (kernel === "nftcheck") {
-      return { valid: view.getUint8(0) === 1, metadata_hash: hexSlice(1, 33), leaf: hexSlice(33, 65), root: hexSlice(65, 97) };
-    }
-    return { value: view.getBigUint64(0, true) };
+    let end = 0;
+    return Object.fromEntries((getManifest(kernel).fields ?? []).map(({ name, type, flag }) => {
+      const part = output.subarray(end, end + TYPE_OCTETS[type]);
+      end += TYPE_OCTETS[type];
+      if (end > output.length) throw new RangeError();
+      if (type.startsWith("bytes")) return [name, hex0x(part).slice(2)];
+      const number = part.reduceRight((sum, octet) => (sum << 8n) | BigInt(octet), 0n);
+      return [name, flag ? number !== 0n : type === "u64" ? number : Number(number)];
+    }));
   } catch (error) {
     if (error instanceof EdgoraError) throw error;
     throw badEncoding(`${output.length} bytes are not a result of ${kernel}`);

@@ -94,6 +94,7 @@ const sliceRows = ({ width, channels, data }, top, bottom) => ({
  */
 export function chooseStrips(kernel, { width, height, channels }, options, maxFuel = MAX_STRIP_FUEL) {
   const halo = Number(options.radius ?? 1n); // sobel has no radius, and reads one row
+  if (!getManifest(kernel).splittable) return { width, height, halo, count: 1 };
   // Estimate the fuel per row from a short strip.
   const probeRows = Math.min(height, 2 * halo + 64);
   const values = { ...options, width: BigInt(width), height: BigInt(probeRows), channels: BigInt(channels) };

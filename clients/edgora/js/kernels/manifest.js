@@ -24,18 +24,24 @@ import { SHIPPED } from "./shipped.js";
  * @property {string} data what follows the arguments
  * @property {string} result
  * @property {boolean} [splittable]
+ * @property {"picture" | "octets" | "json" | "optional" | "nothing"} [file] the kind of input
+ * @property {{name: string, type: string, flag?: boolean}[]} [fields] the output's layout, if that is fixed
+ * @property {[string, number][]} [example] the arguments of simulated tasks
  * @property {Bound} fuel
  * @property {Bound} output in bytes
  * @property {Bound} memory in bytes
  */
 
-const TYPE_OCTETS = /** @type {Record<string, number>} */ ({ u32: 4, u64: 8, bytes20: 20, bytes32: 32 });
+export const TYPE_OCTETS = /** @type {Record<string, number>} */ ({ u8: 1, u32: 4, u64: 8, bytes20: 20, bytes32: 32 });
 
 /** Look up a shipped kernel by name. Throws if there is none. @param {string} name */
 export function getManifest(name) {
   if (Object.hasOwn(SHIPPED, name)) return SHIPPED[name];
   throw new EdgoraError("not_found", `no kernel '${name}'; there are ${Object.keys(SHIPPED).join(", ")}`, { field: "kernel" });
 }
+
+/** Whether this is the name of a shipped kernel that takes a picture. @param {string} name */
+export const takesPicture = (name) => Object.hasOwn(SHIPPED, name) && SHIPPED[name].file === "picture";
 
 /** @param {Argument} argument @param {bigint | Uint8Array} value */
 function packArgument({ name, type, least = 0, most }, value) {

@@ -3,7 +3,7 @@
 import { concat, utf8 } from "../wire/bytes.js";
 import { refused } from "../wire/errors.js";
 import { buildCall, toBigInts, decodeValue } from "./calls.js";
-import { kernelWasm, callLimits, packArguments, getManifest } from "./manifest.js";
+import { kernelWasm, callLimits, packArguments, getManifest, takesPicture } from "./manifest.js";
 import { prepareModule } from "./modules.js";
 import { arePixels, toPicture, readRaster, cutStrip, chooseStrips, writeRaster } from "./images.js";
 import { encode } from "../wire/shapes.js";
@@ -32,9 +32,7 @@ import { TaskInput } from "../wire/structures.js";
  */
 
 export const PROGRAM_OPTIONS = /** @type {const} */ (["files", "publicFiles", "env", "seconds", "memory"]);
-const IMAGE_KERNELS = ["sobel", "blur"];
 const DEFAULT_OUTPUT_OCTETS = 1_048_576; // for the user's own module
-const DEFAULT_BLUR_RADIUS = 4;
 
 /** @param {InputFile} file @returns {Promise<Octets>} */
 async function readOctets(file) {
@@ -56,7 +54,7 @@ async function readOctets(file) {
 export async function readRequest(kernel, file, { args = {}, fuelLimit, outputOctets, memoryPages }, readPicture) {
   const callOptions = { args, fuelLimit, outputOctets, memoryPages };
   if (typeof kernel !== "string") return { kernel: "", module: kernel, input: await readOctets(file ?? ""), ...callOptions };
-  if (!IMAGE_KERNELS.includes(kernel)) return { kernel, module: null, input: await readOctets(file ?? ""), ...callOptions };
+  if (!takesPicture(kernel)) return { kernel, module: null, input: await readOctets(file ?? ""), ...callOptions };
   if (!arePixels(file)) {
     if (!file) throw refused(`${kernel} needs a picture`, { field: "FILE" });
     if (!readPicture) {
@@ -82,7 +80,7 @@ export function isProgram(kernel, options) {
 }
 
 /** Whether the request is for an image kernel, and so can be split into several tasks. @param {Request} request */
-export const isImageRequest = ({ kernel }) => IMAGE_KERNELS.includes(kernel);
+export const isImageRequest = ({ kernel }) => takesPicture(kernel);
 
 /** @param {string} kernel @param {Values} values @param {Octets} data @returns {Order} */
 function kernelOrder(kernel, values, data) {
@@ -106,7 +104,7 @@ export function prepareOrders(request, maxFuel) {
   }
   const options = toBigInts(args);
   const withFuelLimit = (/** @type {Order} */ order) => ({ ...order, fuelLimit: fuelLimit ?? order.fuelLimit });
-  if (!IMAGE_KERNELS.includes(kernel)) {
+  if (!takesPicture(kernel)) {
     const { values, data } = buildCall(kernel, input, options);
     const order = withFuelLimit(kernelOrder(kernel, values, data));
     return { count: 1, build: () => order, strips: null };
@@ -115,8 +113,9 @@ export function prepareOrders(request, maxFuel) {
   const reservedName = ["channels", "height", "width"].find((name) => name in options);
   if (reservedName) throw refused(`${reservedName} follows from the picture`, { field: reservedName });
   const shorterSide = Math.min(picture.width, picture.height);
-  if (kernel === "blur") {
-    options.radius ??= BigInt(Math.min(DEFAULT_BLUR_RADIUS, shorterSide - 1));
+  const radius = getManifest(kernel).arguments.find(({ name }) => name === "radius");
+  if (radius) {
+    if (radius.default !== undefined) options.radius ??= BigInt(Math.min(radius.default, shorterSide - 1));
     if (options.radius >= shorterSide) {
       throw refused(`radius ${options.radius} needs a picture larger than that on both sides`, { field: "radius" });
     }
@@ -150,4 +149,4 @@ function ownModuleOrder({ args, input, fuelLimit = 0, outputOctets = DEFAULT_OUT
  * @param {Octets} output
  */
 export const decodeOutput = (kernel, output) =>
-  kernel === "" ? {} : IMAGE_KERNELS.includes(kernel) ? { picture: readRaster(output) } : { value: decodeValue(kernel, output) };
+  kernel === "" ? {} : takesPicture(kernel) && !getManifest(kernel).fields?.length ? { picture: readRaster(output) } : { value: decodeValue(kernel, output) };

@@ -12,6 +12,7 @@ import msgspec
 
 from edgora.deploy.scenario.model import Scenario
 from edgora.deploy.scenario.parsing import SAME_KEYS, parse
+from edgora.kernels import names as bundled_kernels
 from edgora.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire.errors import Refused
 from edgora.wire.numpy_values import from_numpy
@@ -39,7 +40,7 @@ def override(tables: dict[str, Any], settings: Sequence[str]) -> dict[str, Any]:
             value = msgspec.json.decode(text)
         except (msgspec.DecodeError, RecursionError):
             value = text
-        *parents, leaf = path.split(".")
+        *parents, leaf = path.split(".", 2 if path.startswith("fleet.kernels.") else -1)  # as in own.wasm
         table: Any = tables
         for name in parents:
             if isinstance(table, list):  # e.g. servers.0.speed
@@ -81,15 +82,19 @@ def _beside(scenario: Path, name: str) -> str:
     return str((scenario.parent / name).absolute()) if name and os.path.exists(scenario.parent / name) else name  # noqa: PTH110 - Path.exists raises for a long name
 
 
-def _lower_keys(value: Any) -> Any:
-    """Convert all keys to lower case, recursively. Scenario keys are all in lower case."""
+def _lower_keys(value: Any, table: str = "") -> Any:
+    """Convert all keys to lower case, recursively, except for the paths in `fleet.kernels`."""
     if isinstance(value, dict):
+        paths = {key for key in value if table == ".fleet.kernels" and key.lower() not in bundled_kernels()}
         spellings: dict[str, str] = {}
         for key in value:
             if (other := spellings.setdefault(key.lower(), key)) != key:
                 detail = f"the keys {other} and {key} are one, because a scenario ignores letter case"
                 raise Refused(detail, field=key, fix="rename or remove one of them")
-        return {key.lower(): _lower_keys(inner) for key, inner in value.items()}
+        return {
+            key if key in paths else key.lower(): _lower_keys(inner, f"{table}.{key.lower()}")
+            for key, inner in value.items()
+        }
     return [_lower_keys(inner) for inner in value] if isinstance(value, list) else value
 
 
@@ -130,4 +135,9 @@ def load(path: Path | None, settings: Sequence[str] | Mapping[str, object] = ())
             )
         if isinstance(models := tables.get("models"), list):
             tables["models"] = [_beside(path, model) if isinstance(model, str) else model for model in models]
-    return parse(override(tables, settings))
+    scenario = parse(override(tables, settings))
+    if path is None:
+        return scenario
+    shares = scenario.fleet.kernels
+    kernels = {key if key in bundled_kernels() else _beside(path, key): share for key, share in shares.items()}
+    return msgspec.structs.replace(scenario, fleet=msgspec.structs.replace(scenario.fleet, kernels=kernels))

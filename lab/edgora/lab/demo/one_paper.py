@@ -8,7 +8,7 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Literal
 
 import msgspec
 import numpy as np
@@ -22,55 +22,10 @@ from edgora.deploy.scenario import Scenario, load
 from edgora.lab.demo.run import run_demo
 from edgora.wire.errors import Refused
 
-__all__ = ["PAPERS", "Comparison", "Measure", "PaperRun", "Row", "run_paper", "scenario_of"]
+__all__ = ["Comparison", "PaperRun", "Row", "run_paper", "scenario_of"]
 
-
-class Measure(NamedTuple):
-    figure: str
-    """Its name among the figures of a run (`RunOutcome.figures`)."""
-    label: str
-
-
-class _Paper(NamedTuple):
-    key: str
-    """The scenario's key that names the algorithm."""
-    ours: str
-    measures: tuple[Measure, ...]
-
-
-PAPERS: Mapping[str, _Paper] = {
-    "mta": _Paper("policy", "exact", (Measure("utility", "utility, gwei"),)),
-    "baas": _Paper(
-        "policy",
-        "baas:priced",
-        (  # The two terms of its utility that differ: every task is served, so the revenue at a fixed price does not.
-            Measure("compute_ms", "computing latency, ms"),
-            Measure("grants_reputation", "reputation of hash power"),
-        ),
-    ),
-    "tcr": _Paper(
-        "fleet.allocation",
-        "tcr:priced",
-        (
-            Measure("plan_objective", "trust per cost, as planned"),
-            Measure("plan_met_objective", "trust per cost, as met"),
-        ),
-    ),
-    "dpe": _Paper(
-        "fleet.allocation",
-        "dpe:priced",
-        (Measure("plan_objective", "efficiency, as planned"), Measure("plan_met_objective", "efficiency, as met")),
-    ),
-    "privacy": _Paper(
-        "fleet.mining.policy",
-        "VI",
-        (
-            Measure("mining_reward", "reward of a slot"),
-            Measure("mining_privacy", "privacy of a slot"),
-            Measure("mining_cost", "cost of a slot"),
-        ),
-    ),
-}
+_PARTS: Mapping[str, papers.Part] = {"policy": "rounds", "fleet.allocation": "plans", "fleet.mining.policy": "mining"}
+"""The part of a paper whose algorithms each key of a scenario names."""
 
 
 class Row(msgspec.Struct, kw_only=True):
@@ -105,11 +60,28 @@ class PaperRun(msgspec.Struct, kw_only=True):
     """Of the real run. Its `notes` say what keeps a figure from being its algorithm's."""
 
 
+def _demo_of(paper: str) -> papers.Demo:
+    if paper not in papers.names():
+        fix = f"take one of {', '.join(papers.names_offering('demo'))}"
+        raise Refused(f"there is no paper {paper!r} to run", field="paper", fix=fix)
+    if (demo := papers.paper(paper, "paper").demo) is None:
+        raise Refused(f"the paper {paper} has no demo", field="paper", fix="give its Paper demo=Demo(scenario=...)")
+    if demo.key not in _PARTS:
+        raise Refused(f"{paper}'s demo has the key {demo.key!r}", field="paper", fix=f"use one of {', '.join(_PARTS)}")
+    papers.load_part(paper, _PARTS[demo.key], "paper")  # a running platform would fall back to another policy
+    return demo
+
+
 def scenario_of(paper: str) -> Path:
-    """Return the name of the paper's bundled scenario. Raises Refused."""
-    if paper not in PAPERS:
-        raise Refused(f"there is no paper {paper!r} to run", field="paper", fix=f"take one of {', '.join(PAPERS)}")
-    return Path(f"paper-{paper}")
+    """Return the scenario of the paper's demo. Raises Refused."""
+    return Path(_demo_of(paper).scenario)
+
+
+def _baseline_of(paper: str, key: str) -> str:
+    """Return the value of the scenario's key that names the paper's baseline, or "" if it has none."""
+    baseline = papers.paper(paper).baseline
+    needs_no_prefix = (paper, key) == ("privacy", "fleet.mining.policy")
+    return baseline if needs_no_prefix or not baseline else papers.policy_name(paper, baseline)
 
 
 def run_paper(
@@ -123,10 +95,9 @@ def run_paper(
     verbose: bool = False,
 ) -> PaperRun:
     """Run the paper once in real time, and its rivals with `repeats` seeds in virtual time. The plot goes into `out`."""
-    name = scenario_of(paper)
-    scenario, (key, ours, measures) = load(name, settings), PAPERS[paper]
-    baseline = papers.paper(paper).baseline
-    baseline = baseline if key == "fleet.mining.policy" else papers.policy_name(paper, baseline)
+    demo = _demo_of(paper)
+    name, key = Path(demo.scenario), demo.key
+    scenario = load(name, settings)
     algorithm: str = attrgetter(key)(scenario)
     if not algorithm:
         raise Refused(f"{key} is empty, so no algorithm of {paper} would run", field=key)
@@ -142,7 +113,8 @@ def run_paper(
     real = report.outcome.figures()
 
     role = "the paper's" if algorithm == attrgetter(key)(load(name)) else "as set"
-    roles = {algorithm: role, baseline: "its baseline", ours: "our best"}
+    roles = {algorithm: role, _baseline_of(paper, key): "its baseline", demo.best: "our best"}
+    roles.pop("", None)  # a paper need not name either
     seeds = list(range(scenario.seed, scenario.seed + repeats))
     progress.print(f"comparing {', '.join(roles)} in virtual time", highlight=False)
     virtual = {
@@ -150,7 +122,7 @@ def run_paper(
         for rival in roles
     }
     comparisons = []
-    for figure, label in measures:
+    for figure, label in demo.measures:
         values = {rival: [run.get(figure) for run in runs] for rival, runs in virtual.items()}
         rows = [Row(time="real", algorithm=algorithm, role=roles[algorithm], value=real.get(figure))]
         rows += [_virtual_row(rival, roles[rival], values, algorithm) for rival in roles]
@@ -160,7 +132,7 @@ def run_paper(
             f"a run of {row.algorithm} in virtual time gave no {figure}" for row in rows[1:] if row.mean is None
         ]
         comparisons.append(Comparison(figure=figure, label=label, rows=rows))
-    plot = _save_plot(out, str(name), comparisons, seeds)
+    plot = _save_plot(out, f"paper-{paper}", comparisons, seeds)
     return PaperRun(paper=paper, seeds=seeds, comparisons=comparisons, plot=str(plot), report=report)
 
 

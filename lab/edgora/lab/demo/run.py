@@ -2,7 +2,7 @@
 
 A device (`ue`) is a phone or headset that hands out tasks. The "built-in city" is the default scenario, with four servers.
 
-Every result is recomputed outside the sandbox, and every balance is read from the contract. `edgora demo --serve` keeps
+Every result is recomputed by its device, and every balance is read from the contract. `edgora demo --serve` keeps
 the platform running instead.
 """
 

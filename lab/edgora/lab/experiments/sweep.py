@@ -15,8 +15,10 @@ from typing import get_args
 import msgspec
 from rich.console import Console
 
+from edgora.allocator import papers
 from edgora.allocator.experiment.pieces import Cell, Detailed, Settings
 from edgora.allocator.experiment.sweeps import Time
+from edgora.allocator.fleet.plan_messages import split_policies
 from edgora.allocator.outcomes import RunOutcome, TaskOutcome
 from edgora.allocator.policies import policy_runner
 from edgora.deploy.accounts import Accounts
@@ -24,6 +26,7 @@ from edgora.deploy.reports.run import Report
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.scenario.effects import unused_keys
 from edgora.lab.demo import load_demo_scenario, run_scenario
+from edgora.ue.plan import own_paths
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = ["DEMO_SCENARIO", "ScenarioWork", "report_metrics"]
@@ -66,7 +69,17 @@ class ScenarioWork:
                 policy_runner(scenario.policy, 0, {})
             except NotFound as error:
                 raise Refused(error.detail, field="policy", fix=error.fix) from None
-        return [msgspec.to_builtins(scenario.public()), time, self._tasks or time == "real"]
+        inputs = [msgspec.to_builtins(scenario.public()), time, self._tasks or time == "real"]
+        policies = (scenario.policy, scenario.fleet.mining.policy, *split_policies(scenario.fleet.allocation))
+        for policy in (*policies, *(server.policy for server in scenario.servers)):
+            inputs += papers.outside_code(papers.split_policy_name(policy, "")[0])
+        if not scenario.workloads and (paths := own_paths(scenario.fleet)):
+            from edgora.ue.own_tasks import draw_own_task, files_of  # only these need a WASM engine
+
+            for path in paths.values():
+                draw_own_task(path, 0)  # it refuses a faulty one
+                inputs += map(str, files_of(path))  # a stored result is not reused after one of them has changed
+        return inputs
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell] | Detailed:
         scenario, time = self._run_of(settings, seed)

@@ -1,4 +1,4 @@
-"""The tasks of a scenario: those of its workloads, or else the bundled kernels that its fleet draws."""
+"""The tasks of a scenario: those of its workloads, or else the kernels and programs that its fleet draws."""
 
 from collections.abc import Sequence
 from functools import cache
@@ -10,10 +10,10 @@ from edgora.client import Order
 from edgora.client.split import splittable
 from edgora.deploy.load import kernel_arrivals
 from edgora.deploy.scenario import Scenario
-from edgora.kernels import load
 from edgora.ue.plan import Arrival, Fate
 from edgora.ue.workload import draw_task
 from edgora.wire.errors import Refused
+from edgora.wire.tasks.module import module_digest
 from edgora.wire.units import FINE_PER_WHOLE, Fuel, Millis, Octets
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ def errands_of(scenario: Scenario, city: City) -> list[CountedTask]:
     for number, arrival in enumerate(kernel_arrivals(scenario, city)):
         known = samples.setdefault((arrival.kernel, arrival.is_long), [])
         if is_new := len(known) < (1 if arrival.is_long else _SAMPLES):
-            order = draw_task(arrival.kernel, arrival.seed, is_long=arrival.is_long).order
+            order = draw_task(arrival.kernel, arrival.seed, is_long=arrival.is_long, path=arrival.path).order
             known.append(errand_of(scenario, arrival, order))
         sample = known[-1 if is_new else number % len(known)]
         job = sample.job._replace(number=number, at_ms=arrival.at_ms, ue=arrival.ue)
@@ -66,11 +66,13 @@ def errands_of(scenario: Scenario, city: City) -> list[CountedTask]:
 
 
 def errand_of(scenario: Scenario, arrival: Arrival, order: Order) -> CountedTask:
-    """Return the errand of an order for a bundled kernel, which is run once in the real sandbox to count its fuel."""
+    """Return the errand of an order, which is run once in the real sandbox to count its fuel."""
     from edgora.compute.limits import MAX_WALL_MS, Limits
 
     limits = Limits(Fuel(order.fuel_limit), order.memory_pages, Octets(order.output_octets), Millis(MAX_WALL_MS))
-    result = _sandbox().run(order.module, order.plaintext, limits, digest=load(arrival.kernel).digest)
+    result = _sandbox().run(
+        order.module, order.plaintext, limits, digest=module_digest(order.module), runtime=order.runtime
+    )
     job = DecidedTask(
         number=-1,
         at_ms=arrival.at_ms,

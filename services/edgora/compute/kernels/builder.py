@@ -1,27 +1,27 @@
 """Builds the kernel binaries, which are committed to git, from their WebAssembly text (WAT) sources."""
 
 import re
-from importlib.resources import files
-from pathlib import Path
 from typing import Final
 
 import msgspec
 
 from edgora import kernels
 from edgora.compute.runtimes.classic.engine import assemble
-from edgora.kernels import Manifest
 from edgora.wire.tasks.module import inspect
 
-__all__ = ["binary", "check", "source", "write"]
+__all__ = ["binary", "check", "source", "with_includes", "write"]
 
 _INCLUDE: Final = re.compile(r"^\s*;; include (\S+)\n", re.MULTILINE)
-_FOLDER: Final = Path(str(files(kernels.__name__)))
-"""Holds a folder for each kernel, and the WAT files that several of them include."""
+_FOLDER: Final = kernels.FOLDER
 
 
 def source(name: str) -> str:
     """Return a kernel's WAT source with its includes expanded."""
-    text = (_FOLDER / name / f"{name}.wat").read_text(encoding="utf-8")
+    return with_includes((_FOLDER / name / f"{name}.wat").read_text(encoding="utf-8"))
+
+
+def with_includes(text: str) -> str:
+    """Replace each line `;; include FILE` with that file of `edgora.kernels`."""
     return _INCLUDE.sub(lambda match: (_FOLDER / match[1]).read_text(encoding="utf-8"), text)
 
 
@@ -48,6 +48,6 @@ def write() -> None:
         manifest_path = _FOLDER / name / f"{name}.json"
         document = msgspec.json.decode(manifest_path.read_bytes(), type=dict[str, object])
         document["digest"] = inspect(wasm).digest.hex()
-        msgspec.convert(document, Manifest)  # only to validate it
+        kernels.parse_manifest(name, msgspec.json.encode(document))  # only to validate it
         (_FOLDER / name / f"{name}.wasm").write_bytes(wasm)
         manifest_path.write_bytes(msgspec.json.format(msgspec.json.encode(document), indent=2) + b"\n")

@@ -1,29 +1,10 @@
 """cachemiss: a synthetic load of random reads from memory."""
 
 import struct
-from typing import Final
 
-from edgora.kernels import Manifest
 from edgora.kernels.checking import LCG_INCREMENT, LCG_MULTIPLIER, U64_MASK, Values, int_arg, require_bounded
-from edgora.kernels.formats import Input, fields_from_json, fields_to_json, options_input
 
-__all__ = ["SUFFIX", "check", "demo_input", "from_file", "read_input", "to_file"]
-
-SUFFIX = ".json"
-_OUTPUT_FIELDS: Final = {"value": "Q"}
-read_input = options_input
-
-
-def demo_input(manifest: Manifest, seed: int) -> Input:
-    return manifest.pack({"pages": 64, "steps": 200_000, "seed": seed % 2**64}), b""
-
-
-def to_file(output: bytes) -> bytes:
-    return fields_to_json(_OUTPUT_FIELDS, output)
-
-
-def from_file(file: bytes) -> bytes:
-    return fields_from_json(_OUTPUT_FIELDS, file)
+__all__ = ["check"]
 
 
 def check(values: Values, _data: bytes, output: bytes) -> bool:

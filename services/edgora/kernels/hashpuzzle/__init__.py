@@ -7,12 +7,10 @@ from typing import Final
 
 from edgora.kernels import Manifest
 from edgora.kernels.checking import STEP_BUDGET, U64_MASK, Values, int_arg, sample_indices
-from edgora.kernels.formats import Input, fields_from_json, fields_to_json, seeded_bytes
+from edgora.kernels.formats import Input, seeded_bytes
 
-__all__ = ["SUFFIX", "check", "demo_input", "from_file", "read_input", "to_file"]
+__all__ = ["check", "demo_input", "read_input"]
 
-SUFFIX = ".json"
-_OUTPUT_FIELDS: Final = {"found": "I", "tries": "Q", "nonce": "Q", "digest": "32s"}
 _PUZZLE_OUTPUT: Final = struct.Struct("<IQQ32s")
 
 
@@ -26,14 +24,6 @@ def read_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> I
 
 def demo_input(manifest: Manifest, seed: int) -> Input:
     return read_input(manifest, seeded_bytes("header", seed, 80), {"bits": 4})
-
-
-def to_file(output: bytes) -> bytes:
-    return fields_to_json(_OUTPUT_FIELDS, output, flag="found")
-
-
-def from_file(file: bytes) -> bytes:
-    return fields_from_json(_OUTPUT_FIELDS, file)
 
 
 def check(values: Values, data: bytes, output: bytes) -> bool:

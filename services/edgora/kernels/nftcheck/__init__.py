@@ -1,21 +1,17 @@
 """nftcheck: whether a token, its owner and its metadata are a leaf under a Merkle root."""
 
 from collections.abc import Mapping
-from typing import Final
 
 import msgspec
 
 from edgora.kernels import Manifest, Value
 from edgora.kernels.checking import Values, bytes_arg, int_arg
-from edgora.kernels.formats import Input, fields_from_json, fields_to_json, parse_json, seeded_bytes
+from edgora.kernels.formats import Input, parse_json, seeded_bytes
 from edgora.wire.chain.coins import has_valid_case
 from edgora.wire.encoding.hashing import keccak, merkle_leaf, merkle_path, merkle_root
 from edgora.wire.errors import Refused
 
-__all__ = ["SUFFIX", "check", "demo_input", "from_file", "read_input", "to_file"]
-
-SUFFIX = ".json"
-_OUTPUT_FIELDS: Final = {"valid": "B", "metadata_hash": "32s", "leaf": "32s", "root": "32s"}
+__all__ = ["check", "demo_input", "read_input"]
 
 
 class _TokenProof(msgspec.Struct, forbid_unknown_fields=True):
@@ -75,14 +71,6 @@ def demo_input(manifest: Manifest, seed: int) -> Input:
         metadata='{"name": "forged"}' if seed % 4 == 3 else documents[index],
     )
     return read_input(manifest, msgspec.json.encode(claim), {})
-
-
-def to_file(output: bytes) -> bytes:
-    return fields_to_json(_OUTPUT_FIELDS, output, flag="valid")
-
-
-def from_file(file: bytes) -> bytes:
-    return fields_from_json(_OUTPUT_FIELDS, file)
 
 
 def check(values: Values, data: bytes, output: bytes) -> bool:

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from functools import lru_cache
 
 from edgora.kernels.checking import Values, int_arg
-from edgora.kernels.pictures import SUFFIX, demo_input, from_file, read_input, rows_match, to_file
+from edgora.kernels.pictures import rows_match
 
-__all__ = ["SUFFIX", "check", "demo_input", "from_file", "read_input", "to_file"]
+__all__ = ["check"]
 
 
 def check(values: Values, data: bytes, output: bytes) -> bool:

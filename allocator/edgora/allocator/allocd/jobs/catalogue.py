@@ -13,6 +13,7 @@ import msgspec
 from edgora.allocator import papers, registry
 from edgora.allocator.allocd.jobs.short_work import DrawRequest, ScoreRequest, SolveRequest
 from edgora.allocator.allocd.rest.document import Json, Schemas, request_body
+from edgora.allocator.base import BaseProblem, Score, Solution
 
 __all__ = ["Catalogue", "ProblemEntry", "SolverEntry", "read_catalogue"]
 
@@ -71,7 +72,7 @@ def _add_paper(catalogue: Catalogue, name: str) -> None:
         algorithm=next(iter(paper.compared), None),
         solvers=problem.solvers,
         learners=tuple(registry.learning(name).algorithms) if paper.learners else (),
-        settings=_settings(*getattr(getattr(problem, "instances", None), "DRAW_SETTINGS", ())),
+        settings=_settings(*_settings_types(problem)),
     )
     classes = getattr(problem, "solver_classes", {})
     catalogue.problems.append(entry)
@@ -88,10 +89,7 @@ def _add_paper(catalogue: Catalogue, name: str) -> None:
 
 def _add_operations(catalogue: Catalogue, name: str, problem: registry.Problem, solve: Json) -> None:
     schemas = Schemas(name.title())
-    instance, solution, score = (
-        schemas.of(getattr(getattr(problem, module, None), kind, Json))  # a user's paper need not name its types
-        for module, kind in (("instances", "InstanceFile"), ("solutions", "Solution"), ("solutions", "Score"))
-    )
+    instance, solution, score = map(schemas.of, _document_types(problem))
     typed = {"instance": instance, "solution": solution, "solver": {"type": "string", "enum": list(problem.solvers)}}
     drawn = problem.draw(0, solve["draw"])
     trivial = problem.dump_solution(problem.solution(drawn, "trivial", 0, problem.nothing(drawn), 0.0, 0.0))
@@ -104,6 +102,22 @@ def _add_operations(catalogue: Catalogue, name: str, problem: registry.Problem, 
         fields = schemas.components[name.title() + kind.__name__]["properties"]
         fields |= {field: schema for field, schema in typed.items() if field in fields}
     catalogue.components |= schemas.components
+
+
+def _settings_types(problem: object) -> tuple[Any, ...]:
+    if isinstance(problem, BaseProblem):
+        return (problem.settings_type,)
+    return getattr(getattr(problem, "instances", None), "DRAW_SETTINGS", ())
+
+
+def _document_types(problem: object) -> tuple[Any, ...]:
+    """Return the types of a problem's instance, solution and score."""
+    if isinstance(problem, BaseProblem):
+        return problem.instance_type, Solution, Score
+    return tuple(
+        getattr(getattr(problem, module, None), kind, Json)  # a user's paper need not name its types
+        for module, kind in (("instances", "InstanceFile"), ("solutions", "Solution"), ("solutions", "Score"))
+    )
 
 
 def _settings(*kinds: Any) -> Json:

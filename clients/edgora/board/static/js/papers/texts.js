@@ -1,4 +1,4 @@
-// What the page says about the five papers and their solvers. Another paper gets its page too, without these words.
+// What the page says about the five papers and their solvers. Another paper gets its page too, with its own description.
 
 // In the order in which they act on a task.
 export const PAPERS = new Map(Object.entries({
@@ -31,8 +31,16 @@ const SOLVERS = new Map(Object.entries({
   gucaa: "greedy, equal shares", rucaa: "random, equal shares", aauco: "best servers, equal shares", gucro: "greedy, best shares",
 }));
 
-// Return the words for a policy such as "tcr:dashf".
-export const solverName = (policy) => SOLVERS.get(policy.replace(/^\w+:/, "")) ?? policy.replace(/^(baas|privacy):/, "");
+// Return the words for a policy such as "tcr:dashf". The solvers of a user's `paper` keep their own names.
+export function solverName(policy, paper) {
+  const solver = policy.replace(/^[\w-]+:/, "");
+  if (paper && !PAPERS.has(paper)) return solver;
+  return SOLVERS.get(solver) ?? policy.replace(/^(baas|privacy):/, "");
+}
+
+// Return what is said about each paper, by name. `questions` has a sentence for each of the user's own, from /board.json.
+export const knownPapers = (questions = {}) =>
+  new Map([...PAPERS, ...Object.entries(questions).map(([name, question]) => [name, { question }])]);
 
 // What a visitor must know to read a decision of each kind.
 export const NOTES = {

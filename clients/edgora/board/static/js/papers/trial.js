@@ -44,7 +44,7 @@ export class Trial {
 
   show(decision) {
     this.decision = decision;
-    if (decision.instance && !this.select.length) setChildren(this.select, decision.instance.solvers.map((name) => h("option", { value: name }, solverName(name))));
+    if (decision.instance && !this.select.length) setChildren(this.select, decision.instance.solvers.map((name) => h("option", { value: name }, solverName(name, decision.paper))));
     this.form.hidden = !this.hasAllocator || !decision.instance;
     setText(this.status, !this.hasAllocator ? "To try other solvers, open a board that knows an allocator: edgora board --allocator URL."
       : decision.instance ? "Trying a solver changes nothing on the ledger." : "This instance was not kept, so no other solver can try it.");
@@ -66,21 +66,21 @@ export class Trial {
     const solver = this.select.value;
     this.isHeld = true;
     this.release.hidden = false;
-    setText(this.status, `Solving with ${solverName(solver)}. The first try also starts the solvers, which takes some seconds.`);
+    setText(this.status, `Solving with ${solverName(solver, this.decision.paper)}. The first try also starts the solvers, which takes some seconds.`);
     try {
       const answer = await solve(this.decision, solver, signal);
       const { algorithm, baseline, solver_ms, instance } = this.decision;
       for (const policy of [baseline, solver_ms === null ? algorithm : null]) {
-        const name = policy?.replace(/^\w+:/, "");
+        const name = policy?.replace(/^[\w-]+:/, "");
         if (instance.solvers.includes(name) && !this.#times.has(policy)) {
           this.#times.set(policy, await solve(this.decision, name, signal).then((again) => again.solver_ms, () => signal.throwIfAborted()));
         }
       }
       this.#answers.set(solver, answer);
       this.#paint();
-      setChildren(this.picture, h("h3", {}, `Your try: ${solverName(solver)}`), drawDecision(answer, this.servers));
+      setChildren(this.picture, h("h3", {}, `Your try: ${solverName(solver, this.decision.paper)}`), drawDecision(answer, this.servers));
       setText(this.status, "The page stays on this decision while you compare. Nothing has changed on the ledger.");
-      announce(`${solverName(solver)}: ${formatValue(answer.value)}`);
+      announce(`${solverName(solver, this.decision.paper)}: ${formatValue(answer.value)}`);
     } catch (error) {
       if (!signal.aborted) setText(this.status, problemText(error));
     }
@@ -89,7 +89,7 @@ export class Trial {
   #paint() {
     const { decision } = this;
     const row = (policy, role, value, ms, compared = verdict(decision, value)) => [
-      [solverName(policy), " ", h("small", { class: "muted" }, role)], formatValue(value), formatTime(ms ?? this.#times.get(policy)), compared];
+      [solverName(policy, decision.paper), " ", h("small", { class: "muted" }, role)], formatValue(value), formatTime(ms ?? this.#times.get(policy)), compared];
     setChildren(this.values, table(`${capitalize(decision.measure)}; ${decision.is_lower_better ? "less" : "more"} is better`,
       ["Solver", { text: "Value", class: "num" }, { text: "Time", class: "num" }, "Compared"], [
         row(decision.algorithm, "decided", decision.value, decision.solver_ms, ""),

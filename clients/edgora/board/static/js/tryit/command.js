@@ -1,7 +1,6 @@
 // Builds the `edgora submit` command that does the same as the form, quoted for a POSIX shell.
 
 const SHELL_SAFE = /^[A-Za-z0-9_@%+=:,./-]+$/;
-const IMAGE_KERNELS = new Set(["sobel", "blur"]);
 
 // Quote one word for sh. Throw if it contains a control character, because a terminal would act on that character when
 // the command is pasted.
@@ -14,10 +13,9 @@ function shellQuote(word) {
 const asPath = (name) => (name.startsWith("-") ? `./${name}` : name);
 
 // Return the result's file name: next to the input, and never the input's own name.
-export function resultName(kernel, path) {
-  const suffix = IMAGE_KERNELS.has(kernel) ? ".png" : ".json";
+export function resultName({ name, suffix }, path) {
   const stem = path.replace(/\.[^./]*$/, "");
-  return `${path ? stem : "result"}-${kernel}${suffix}`;
+  return `${path ? stem : "result"}-${name}${suffix}`;
 }
 
 // Return the command line. `kernel` is an entry from /board.json; its `file` is the kind of input that it takes.

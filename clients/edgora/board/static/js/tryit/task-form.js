@@ -212,10 +212,10 @@ export class TaskForm {
     this.depositButton.disabled = false;
   }
 
-  #commandLine({ kernel, name, args, model, texts }) {
+  #commandLine({ name, args, model, texts }) {
     const nodes = this.platform.config.nodes.map(({ url }) => url);
     if (model) return modelCommand({ task: model, path: name, texts, nodes });
-    return submitCommand({ kernel: this.#selectedKernel, path: name, options: args, nodes, out: resultName(kernel, name) });
+    return submitCommand({ kernel: this.#selectedKernel, path: name, options: args, nodes, out: resultName(this.#selectedKernel, name) });
   }
 
   async #send(event) {

@@ -4,7 +4,7 @@ import { append, capitalize, copyableCommand, h, link, setChildren, timeElement 
 import { pageHead, showRecord, stopAll } from "../explorer/pages.js";
 import { roundLink } from "../links.js";
 import { drawDecision } from "../papers/picture.js";
-import { KINDS, NOTES, PAPERS, solverName } from "../papers/texts.js";
+import { KINDS, knownPapers, NOTES, PAPERS, solverName } from "../papers/texts.js";
 import { formatValue, Trial } from "../papers/trial.js";
 import { lines } from "../plot.js";
 import { Poller } from "../requests.js";
@@ -17,12 +17,13 @@ export const mount = (root, platform, params) => (params.route === "paper" ? mou
 
 function mountPapers(root, platform) {
   append(root, pageHead("Papers", "Five papers each simulate a part of a market for edge computing. Here their algorithms can decide about real tasks."));
+  const known = knownPapers(platform.config.papers);
   return stopAll(showRecord(root, platform, "/v1/papers", ({ items }) => {
     const decisions = new Map(items.map(({ name, newest }) => [name, newest]));
-    return h("div", { class: "cards paper-cards" }, [...new Set([...PAPERS.keys(), ...decisions.keys()])].map((name) => {
-      const [about, newest] = [PAPERS.get(name), decisions.get(name)];
+    return h("div", { class: "cards paper-cards" }, [...new Set([...known.keys(), ...decisions.keys()])].map((name) => {
+      const [about, newest] = [known.get(name), decisions.get(name)];
       return h("div", { class: "panel" }, h("h2", {}, link(`#/paper/${name}`, titleOf(name))), h("p", {}, about?.question),
-        h("p", { class: "muted" }, newest ? `Newest ${newest.measure}: ${formatValue(newest.value)} by ${solverName(newest.algorithm)}, and ${formatValue(newest.baseline_value)} by the baseline.`
+        h("p", { class: "muted" }, newest ? `Newest ${newest.measure}: ${formatValue(newest.value)} by ${solverName(newest.algorithm, name)}, and ${formatValue(newest.baseline_value)} by the baseline.`
           : "This node knows no decision yet."));
     }));
   }));
@@ -31,14 +32,14 @@ function mountPapers(root, platform) {
 const titleOf = (name) => (PAPERS.has(name) ? `${name}: ${PAPERS.get(name).title}` : name);
 
 function mountPaper(root, platform, { id: name, query }) {
-  const about = PAPERS.get(name);
+  const about = knownPapers(platform.config.papers).get(name);
   const servers = platform.config.nodes.map(({ index }) => index);
   const [waiting, picture, history] = [h("div", {}, h("p", {}, "Asking the node.")), h("div", {}), h("div", {})];
   let [newest, plot, seenKey] = [null, null, ""];
   const showNewest = () => {
     const number = newest.kind === "round" ? roundLink(newest.number) : `${KINDS.get(newest.kind)} ${newest.number}`;
-    setChildren(picture, h("p", {}, `${capitalize(solverName(newest.algorithm))} decided `, number, " at ", timeElement(newest.time_ms), ".", CONTESTS.get(newest.is_contested)), drawDecision(newest, servers),
-      h("p", { class: "muted" }, NOTES[newest.kind]));
+    setChildren(picture, h("p", {}, `${capitalize(solverName(newest.algorithm, name))} decided `, number, " at ", timeElement(newest.time_ms), ".", CONTESTS.get(newest.is_contested)), drawDecision(newest, servers),
+      PAPERS.has(name) ? h("p", { class: "muted" }, NOTES[newest.kind]) : null);
     trial.show(newest);
   };
   const trial = new Trial(platform.config.allocator, servers, showNewest);
@@ -59,7 +60,7 @@ function mountPaper(root, platform, { id: name, query }) {
     const [first] = latest ? await get(`/${name}/decisions?limit=1&kind=${kind}&instance=true${contested}`) : [];
     seenKey = JSON.stringify(latest);
     body.hidden = !first;
-    setChildren(waiting, first ? null : !about ? h("p", {}, "No paper of this name has decided here. ", link("#/papers", "All papers"), ".") : [h("p", { class: "muted" }, `This node knows no decision of ${name} since its start. This demo runs all five papers, as compose does:`),
+    setChildren(waiting, first ? null : !PAPERS.has(name) ? h("p", {}, "No paper of this name has decided here. ", link("#/papers", "All papers"), ".") : [h("p", { class: "muted" }, `This node knows no decision of ${name} since its start. This demo runs all five papers, as compose does:`),
       copyableCommand("edgora demo --serve")]);
     if (!first) return;
     newest = first;
@@ -78,8 +79,8 @@ function mountPaper(root, platform, { id: name, query }) {
 // Return one line for each algorithm that has decided, and one for the baseline.
 function seriesOf(decisions) {
   const points = new Map();
-  for (const { algorithm, value, baseline, baseline_value, time_ms } of decisions) {
-    for (const [name, y] of [[solverName(algorithm), value], [`baseline: ${solverName(baseline ?? "")}`, baseline_value]]) {
+  for (const { paper, algorithm, value, baseline, baseline_value, time_ms } of decisions) {
+    for (const [name, y] of [[solverName(algorithm, paper), value], [`baseline: ${solverName(baseline ?? "", paper)}`, baseline_value]]) {
       if (y !== null) points.set(name, [...points.get(name) ?? [], [time_ms, y]]);
     }
   }
