@@ -183,7 +183,7 @@ test-full: $(VENV)/.tools run/kubernetes/bin/kube-apiserver ## all tiers with wh
 
 test-kubernetes: $(VENV)/.dev ## docs/clusters.md in new namespaces of kubectl's context CONTEXT; a file in VALUES may name the images
 	@[ -n '$(CONTEXT)' ] || { echo 'name a cluster of `kubectl config get-contexts`: make test-kubernetes CONTEXT=NAME' >&2; exit 1; }
-	TEST_KUBE_CONTEXT='$(CONTEXT)' TEST_HELM_VALUES='$(abspath $(VALUES))' $(PYTEST) -vv -x --durations 0 tests/helm/test_real_cluster.py
+	TEST_KUBE_CONTEXT='$(CONTEXT)' TEST_HELM_VALUES='$(abspath $(VALUES))' $(PYTEST) -vv --durations 0 tests/helm/test_real_cluster.py
 
 left-out: $(VENV)/.dev node_modules/.ready ## the tests that CI leaves out, and what each needs
 	@$(PYTEST) -qq --collect-only -m needs $$(grep -rl --include='test_*.py' mark.needs tests) | grep ' needs '
