@@ -6,21 +6,28 @@ The source folders (contracts, services, allocator, clients, deploy, lab, cli) e
 editable install, `extend_path` joins them; in a wheel, they are already merged.
 """
 
+import sys
 from importlib import import_module
 from pkgutil import extend_path
 from typing import TYPE_CHECKING
 
-from edgora import compat
-from edgora.compat.hook import when_imported as _when_imported
-
 __path__ = extend_path(__path__, __name__)
-compat.install()
-_when_imported(  # joblib has no entry points, and to import it here would take too long
-    "joblib.parallel",
-    lambda joblib: joblib.register_parallel_backend(
-        "edgora", lambda **options: import_module("edgora.client.joblib_backend").Backend(**options)
-    ),
-)
+
+# A node's processes run only today's code, so they do without the wrappers that keep old calls working.
+_NODE_PROGRAMS = ("edgora.node.app", "edgora.node.consensus_app", "edgora.node.forks", "edgora.compute.runtimes.")
+_program = sys.orig_argv[-len(sys.argv)] if sys.argv[:1] == ["-m"] else ""  # while Python looks for that module
+if not _program.startswith(_NODE_PROGRAMS):
+    from edgora import compat
+    from edgora.compat.hook import when_imported as _when_imported
+
+    compat.install()
+    _when_imported(  # joblib has no entry points, and to import it here would take too long
+        "joblib.parallel",
+        lambda joblib: joblib.register_parallel_backend(
+            "edgora", lambda **options: import_module("edgora.client.joblib_backend").Backend(**options)
+        ),
+    )
+
 __version__ = "0.5.0"
 
 __all__ = [

@@ -30,9 +30,11 @@ SCENARIOS = Path(__file__).parents[2] / "deploy" / "scenarios"
 
 
 def children(process: "subprocess.Popen[bytes]") -> dict[int, str]:
-    """Its direct children: process id and command line. Not the shell that ends them if it cannot: that waits for 40 s."""
+    """Its children and their forks: process id and command line. Not the shell that ends them if it cannot: that waits for 40 s."""
     pids = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
     found = {int(pid): Path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ") for pid in pids}
+    for server in [psutil.Process(pid) for pid, command in found.items() if "edgora.node.forks" in command]:
+        found |= {fork.pid: found[server.pid] for fork in server.children()}
     return {pid: command for pid, command in found.items() if not command.startswith("/bin/sh")}
 
 
@@ -80,7 +82,9 @@ def test_up_submit_and_what_was_killed_comes_back(tmp_path: Path, monkeypatch: p
         left = children(process)
         assert len(left) >= 10  # two of each node, the chain, and the board
         assert [
-            pid for pid in (process.pid, *(c.pid for c in psutil.Process(process.pid).children())) if may_dump(pid)
+            pid
+            for pid in (process.pid, *left, *(c.pid for c in psutil.Process(process.pid).children()))
+            if may_dump(pid)
         ] == []
         process.kill()
         process.wait()

@@ -147,3 +147,11 @@ assert "edgora.node.consensus_app" not in sys.modules
 def test_the_consensus_process_starts_by_its_released_name():
     done = subprocess.run([sys.executable, "-m", "edgora.node.consensus", "-h"], check=True, capture_output=True)
     assert b"--config" in done.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("program", ["edgora.node.app", "edgora.node.consensus_app"])
+def test_a_nodes_processes_load_neither_old_names_nor_the_laboratory(program):
+    done = subprocess.run([sys.executable, "-v", "-m", program, "-h"], check=True, capture_output=True, text=True)
+    loaded = {name for name in ("market", "compat", "lab") if f"import 'edgora.{name}'" in done.stderr}
+    assert loaded == {"market"}

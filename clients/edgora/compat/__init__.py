@@ -1,7 +1,7 @@
 """Keeps the programs of earlier releases working. This is the only place that knows old names.
 
-`edgora/__init__.py` installs an import hook, and nothing else imports this package. The hook gives each module its old
-names once the module has loaded, so a class is the same object under all its names.
+`edgora/__init__.py` installs an import hook, and nothing else imports this package. A node's processes run without it.
+The hook gives each module its old names once the module has loaded, so a class is the same object under all its names.
 
 modules    a module that moved
 names      a function, class, constant or member that was renamed or moved

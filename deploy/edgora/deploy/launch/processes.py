@@ -35,6 +35,7 @@ from edgora.board.settings import CLIENT_HEADER, board_origins, ready_models
 from edgora.compute.runtimes.children.system import forbid_core_dumps
 from edgora.deploy.launch.allocator_port import describe_allocator, listen_for_allocator
 from edgora.deploy.launch.folder_lock import FolderLock
+from edgora.deploy.launch.fork_server import ForkServer, start_fork_server
 from edgora.deploy.launch.log_files import LogFiles
 from edgora.deploy.launch.phones import (
     choose_address,
@@ -412,6 +413,7 @@ def run_platform(
         if not _external_chain_url(setup.scenario):
             chain_port = _choose_port(ports.chain or _ANVIL_PORT, "the chain", report)
         listener = stack.enter_context(listen_for_allocator(ports.allocator, report)) if with_allocators else None
+        forks = start_fork_server(lock.group, stack)
         services = start_services(
             setup,
             folder,
@@ -481,7 +483,9 @@ def run_platform(
                 supervisors = [keep_running(name, backing.run, report) for name, backing in services.backing.items()]
                 for name, factory in parts.items():
                     supervisors.append(
-                        keep_running(name, partial(_run_fresh_children, factory, lock.group, logs, report), report)
+                        keep_running(
+                            name, partial(_run_fresh_children, factory, lock.group, forks, logs, report), report
+                        )
                     )
                 supervisors += [logs.keep_small()] if logs else []
                 announcer = asyncio.create_task(announce_when_ready(gateway_url))
@@ -529,9 +533,13 @@ def _external_chain_url(scenario: Scenario) -> str:
 
 
 async def _run_fresh_children(
-    factory: _ChildFactory, group: ChildGroup, logs: LogFiles | None, report: Callable[[str], None]
+    factory: _ChildFactory,
+    group: ChildGroup,
+    forks: ForkServer | None,
+    logs: LogFiles | None,
+    report: Callable[[str], None],
 ) -> tuple[str, int]:
-    name, status = await run_until_one_ends([*map(logs.logged, factory())] if logs else factory(), group)
+    name, status = await run_until_one_ends([*map(logs.logged, factory())] if logs else factory(), group, forks=forks)
     if logs and status > 0:  # one that was killed has not said why
         report(f"{logs.path(name)} ends with: {logs.last_line(name)}")
     return name, status

@@ -19,6 +19,7 @@ import tomlkit
 
 from edgora.adapters.child_group import ChildGroup, default_group
 from edgora.allocator.own_policies import JOBS_VARIABLE
+from edgora.deploy.launch.fork_server import ForkedProcess, ForkServer
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.scenario.preference import is_founded_with_votes
 from edgora.deploy.setup.faucets import FAUCET_KEY
@@ -35,6 +36,7 @@ from edgora.wire.ledger.members import Member
 __all__ = [
     "Child",
     "LaunchConfig",
+    "Process",
     "allocator_children",
     "keep_running",
     "lie_file",
@@ -47,6 +49,7 @@ __all__ = [
 ]
 
 T = TypeVar("T")
+Process = asyncio.subprocess.Process | ForkedProcess
 
 _STOP_GRACE_S = 35.0
 """The time from SIGTERM to SIGKILL. It covers the 30 s that an allocator's job gets to write its checkpoint."""
@@ -245,27 +248,36 @@ def allocator_children(
 
 
 async def start_children(
-    children: Sequence[Child], group: ChildGroup | None = None, errors: int | None = None
-) -> list[asyncio.subprocess.Process]:
+    children: Sequence[Child],
+    group: ChildGroup | None = None,
+    errors: int | None = None,
+    forks: ForkServer | None = None,
+) -> list[Process]:
     """Start the children in order. If one cannot be started, stop those that already run.
 
     They run in `group`, by default the group that ends with this process. `errors` is their `stderr`, as for
-    `subprocess.Popen`.
+    `subprocess.Popen`. `forks` starts those whose module it has loaded, as long as it lives.
     """
     options = (group or default_group()).popen_options
-    running: list[asyncio.subprocess.Process] = []
+    running: list[Process] = []
     try:
         for child in children:
-            with child.log.open("ab") if child.log else contextlib.nullcontext(errors) as stderr:
-                process = await asyncio.create_subprocess_exec(
-                    sys.executable,
-                    "-m",
-                    child.module,
-                    *child.arguments,
-                    env={**os.environ, **child.environment},
-                    stderr=stderr,
-                    **{**options, "pass_fds": (*options.get("pass_fds", ()), *child.descriptors)},
-                )
+            environment = {**os.environ, **child.environment}
+            process: Process | None = None
+            with child.log.open("ab") if child.log else contextlib.nullcontext() as log:
+                stderr = log.fileno() if log else errors
+                if forks is not None and forks.module == child.module:
+                    process = await forks.start(child.arguments, environment, stderr)
+                if process is None:
+                    process = await asyncio.create_subprocess_exec(
+                        sys.executable,
+                        "-m",
+                        child.module,
+                        *child.arguments,
+                        env=environment,
+                        stderr=stderr,
+                        **{**options, "pass_fds": (*options.get("pass_fds", ()), *child.descriptors)},
+                    )
             running.append(process)
     except BaseException:
         await stop_children(running)
@@ -273,7 +285,7 @@ async def start_children(
     return running
 
 
-async def stop_children(running: Sequence[asyncio.subprocess.Process], within_s: float = _STOP_GRACE_S) -> None:
+async def stop_children(running: Sequence[Process], within_s: float = _STOP_GRACE_S) -> None:
     """Send SIGTERM to all processes, and SIGKILL to those that outlast `within_s`. Wait until all have exited."""
     for process in running:
         if process.returncode is None:
@@ -285,18 +297,23 @@ async def stop_children(running: Sequence[asyncio.subprocess.Process], within_s:
             async with asyncio.timeout_at(deadline):
                 await process.wait()
         except TimeoutError:
-            process.kill()
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
             await process.wait()
 
 
 async def run_until_one_ends(
-    children: Sequence[Child], group: ChildGroup | None = None, *, in_order: bool = False
+    children: Sequence[Child],
+    group: ChildGroup | None = None,
+    *,
+    in_order: bool = False,
+    forks: ForkServer | None = None,
 ) -> tuple[str, int]:
     """Run the children until one exits, and return its name and status. The rest are stopped, also on cancellation.
 
     With `in_order`, those with `stops_first` are stopped before the others.
     """
-    running = await start_children(children, group)
+    running = await start_children(children, group, forks=forks)
     try:
         exits = {asyncio.ensure_future(process.wait()): child for process, child in zip(running, children, strict=True)}
         done, _ = await asyncio.wait(exits, return_when=asyncio.FIRST_COMPLETED)

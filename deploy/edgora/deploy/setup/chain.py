@@ -275,7 +275,11 @@ async def open_chain(kind: str, setup: Setup, port: int = 0) -> RunningChain:
         elif not url:
             arguments = anvil_arguments(setup.genesis)
             anvil = await asyncio.to_thread(
-                start_anvil, port=port or None, arguments=arguments, block_time_s=2, has_door=True
+                start_anvil,
+                port=port or None,
+                arguments=arguments,
+                block_time_s=block_time_s(setup.genesis),
+                has_door=True,
             )
             cleanup.callback(anvil.stop)
             url = anvil.url

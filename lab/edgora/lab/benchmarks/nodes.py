@@ -3,7 +3,7 @@
 import asyncio
 import tempfile
 import time
-from asyncio.subprocess import PIPE, Process
+from asyncio.subprocess import PIPE
 from collections import defaultdict
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, nullcontext, suppress
@@ -17,11 +17,13 @@ import psutil
 from rich.console import Console
 
 from edgora.adapters.background import BackgroundTasks
+from edgora.adapters.child_group import default_group
 from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.adapters.net.loopback import free_port
+from edgora.deploy.launch.fork_server import ForkServer, start_fork_server
 from edgora.deploy.launch.link_relays import LinkRelays
 from edgora.deploy.launch.processes import Services, ensure_local_setup, start_services
-from edgora.deploy.launch.supervise import keep_running, start_children, stop_children
+from edgora.deploy.launch.supervise import Process, keep_running, start_children, stop_children
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.run_folder import Setup
 from edgora.lab.demo import wait_live
@@ -44,7 +46,14 @@ class NodeProcesses:
     """
 
     def __init__(
-        self, setup: Setup, folder: Path, services: Services, settings: Mapping[str, str], *, logs: bool = False
+        self,
+        setup: Setup,
+        folder: Path,
+        services: Services,
+        settings: Mapping[str, str],
+        *,
+        logs: bool = False,
+        forks: ForkServer | None = None,
     ) -> None:
         """With `logs`, each process's stderr goes to a file in `folder` instead of this process's stderr."""
         self.genesis = setup.genesis
@@ -61,6 +70,7 @@ class NodeProcesses:
         self._running: dict[str, Process] = {}
         """The running processes by name, such as "node0.api"."""
         self._logs = logs
+        self._forks = forks
         self._log_writers = BackgroundTasks()
         self._http = async_http_client(timeout=5)
 
@@ -72,7 +82,9 @@ class NodeProcesses:
             for child in self._services.child_factories[part]()
         ]
         errors = PIPE if self._logs else None
-        for child, process in zip(children, await start_children(children, errors=errors), strict=True):
+        for child, process in zip(
+            children, await start_children(children, errors=errors, forks=self._forks), strict=True
+        ):
             self._running[child.name] = process
             if process.stderr is not None:
                 self._log_writers.start(_append_to_log(process.stderr, self._folder / f"{child.name}.log"))
@@ -205,6 +217,7 @@ async def node_processes(
     with directory as name, ExitStack() as stack:
         logs = folder is not None
         folder = Path(name)
+        forks = start_fork_server(default_group(), stack)
         free_ports = msgspec.structs.replace(scenario.ports, api=0)  # 0 asks for free ports
         setup = ensure_local_setup(msgspec.structs.replace(scenario, ports=free_ports), folder)
         start = asyncio.to_thread(
@@ -221,7 +234,9 @@ async def node_processes(
             services = await asyncio.shield(starting)
         finally:  # a thread cannot be cancelled, and what it starts has to be on the stack before that closes
             await asyncio.wait([starting])
-        nodes = NodeProcesses(setup, folder, services, {"EDGORA_LOG_LEVEL": "WARNING", **(settings or {})}, logs=logs)
+        nodes = NodeProcesses(
+            setup, folder, services, {"EDGORA_LOG_LEVEL": "WARNING", **(settings or {})}, logs=logs, forks=forks
+        )
         chain = services.backing.get("the chain")
         restarts = BackgroundTasks()
         if chain is not None:  # it ends from time to time, to forget old blocks
