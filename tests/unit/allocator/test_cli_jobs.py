@@ -21,7 +21,7 @@ from edgora.cli import app
 pytestmark = pytest.mark.slow
 
 PAGE = (Path(__file__).parents[3] / "docs" / "papers.md").read_text().partition("## Long runs as jobs")[2]
-[BLOCK] = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
+[BLOCK] = re.findall(r"```sh\n(.*?)```", PAGE.partition("\n## ")[0], re.DOTALL)
 COMMANDS = [shlex.split(line, comments=True)[1:] for line in BLOCK.splitlines()]
 SHOWN = "0123456789abcdef"
 """The id that the page shows."""
