@@ -5,7 +5,7 @@ import itertools
 import re
 import secrets
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Any
 
 import httpx2
@@ -66,11 +66,12 @@ class TestTrial:
     def test_three_commands_give_a_result_and_helm_sees_a_task_paid(self, space: Namespace) -> None:
         port = free_port()
         first = commands("trial=true").replace(":8070", f":{port}").replace(" 8070", f" {port}:8070")
-        assert "[[42]]" in "".join(space.run(first).split())
+        assert "[[42.0]]" in "".join(space.run(first).split())
         assert "Succeeded" in space.run(commands("helm test").replace("8100:", ":"))
 
     def test_it_has_what_compose_has(self, space: Namespace) -> None:
-        assert len(get(space.forward("edgora-board", 8080) + "/board.json")["nodes"]) == 4
+        board = space.forward("edgora-board", 8080)
+        until(lambda: len(get(f"{board}/board.json")["nodes"]) == 4, 1)
         solve = space.forward("edgora-allocators", 8190) + "/problems/mta/solve"
         assert "objective" in httpx2.post(solve, json={"solver": "greedy"}, timeout=300).raise_for_status().text
         call = {"jsonrpc": "2.0", "id": 1, "method": "eth_chainId", "params": []}
@@ -96,10 +97,12 @@ class TestTrial:
 
         space.run(f"{UPGRADE} --set fleet.enabled=false")  # so that all tasks are the map's
         assert sellers() == []
-        sent = itertools.count()
+        sent, results = itertools.count(), []
         with Client([node], Wallet.generate()) as edge, ThreadPoolExecutor(1) as beside:
             scaling = beside.submit(scale)
-            results = list(edge.map(slow_square, itertools.takewhile(lambda _: not scaling.done(), sent)))
+            for result in edge.map(slow_square, itertools.takewhile(lambda _: not scaling.done(), sent)):
+                results.append(result)
+                wait([scaling], 0.05)  # at full speed, the map would leave a small cluster no time to start pods
             scaling.result()
         assert results == [n * n for n in range(next(sent) - 1)]
         assert not any(seller["live"] for seller in sellers())
@@ -172,7 +175,7 @@ class TestConsortium:
             assert httpx2.post(url, json=body, timeout=60).status_code == 401
             answer = httpx2.post(url, json=body, headers=token, timeout=300)
             assert answer.status_code == 200, answer.text
-        assert re.search(r"^\W*42\W*$|\[\[42]]", space.run("helm test edgora --logs"), re.MULTILINE)
+        assert "42.0" in space.run("helm test edgora --logs")
 
     def test_a_changed_secret_counts_after_a_rollout(self, space: Namespace) -> None:
         space.run(f"""
