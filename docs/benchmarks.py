@@ -2,6 +2,7 @@
 
 The page has a comment with a command before each group of tables, and `<!-- end -->` after it. Arguments such as `calls`
 choose among the commands. What they printed stays in run/benchmarks, from which `--again` writes the page without measuring.
+A further run of the same version widens the figures to ranges, so that nobody picks the better run.
 """
 
 import argparse
@@ -15,6 +16,7 @@ from typing import Any
 
 import psutil
 from matplotlib.figure import Figure
+from ranges import widened
 
 from edgora import __version__
 
@@ -56,14 +58,12 @@ def bars(name: str, unit: str, values: dict[str, int]) -> str:
 
 
 def limits(found: Any) -> Iterator[str]:
-    yield table(
-        "at a function's first use | Edgora | 0.4.0 | bound", columns(found["limits"], "what edgora release bound")
-    )
+    yield table("at a function's first use | Edgora", columns(found["limits"], "what edgora"))
 
 
 def crowds(found: Any) -> Iterator[str]:
     rows = found["crowds"]
-    yield table("median of three runs | Edgora | 0.4.0 | Dask | Ray", columns(rows, "what edgora release dask ray"))
+    yield table("median of three runs | Edgora | Dask | Ray", columns(rows, "what edgora dask ray"))
     names = {"lone": "alone", "concurrent": "200 at once", "clients": "from 32 clients"}
     names |= {"waiting channel": "in a channel", "busy channel": "in a busy channel"}
     kinds = "client", "api", "consensus", "sandbox"
@@ -71,12 +71,6 @@ def crowds(found: Any) -> Iterator[str]:
         "processor ms of a call | client | 4 API processes | 4 consensus processes | sandbox workers",
         ([names[row["name"]], *map(row["cpu_ms"].get, kinds)] for row in rows if row["name"] in names),
     )
-
-
-def paired(found: Any) -> Iterator[str]:
-    rows = columns(found["paired"], "what edgora release ratio error")
-    cells = ([*medians, f"{ratio:.2f} ± {error:.2f}"] for *medians, ratio, error in rows)
-    yield table("median of the turns | Edgora | 0.4.0 | mean ratio, with two standard errors", cells)
 
 
 def solvers(found: Any) -> Iterator[str]:
@@ -192,9 +186,7 @@ def gas(found: Any) -> Iterator[str]:
 
 
 def data(found: Any) -> Iterator[str]:
-    yield table(
-        "median | Edgora | 0.4.0 | joblib | must | goal", columns(found["data"], "what edgora release joblib must goal")
-    )
+    yield table("median | Edgora | joblib", columns(found["data"], "what edgora joblib"))
 
 
 def trades(found: Any) -> Iterator[str]:
@@ -205,7 +197,6 @@ TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
     each.__name__: each
     for each in (
         crowds,
-        paired,
         limits,
         solvers,
         calls,
@@ -262,7 +253,10 @@ def main() -> None:
         if old[1] in options.names:
             if not options.again:
                 measure(*old.groups())
-            PAGE.write_text(PAGE.read_text().replace(old[0], section(*old.groups())))
+            new = section(*old.groups())
+            if f"`edgora {old[2]}`, version {__version__}" in old[0]:
+                new = widened(old[0], new)
+            PAGE.write_text(PAGE.read_text().replace(old[0], new))
 
 
 if __name__ == "__main__":
