@@ -64,8 +64,9 @@ RUN pip install --quiet --no-cache-dir -c /lists/constraints.txt -r /lists/build
 WORKDIR /src
 COPY . .
 COPY --from=contracts /src/contracts/edgora/contracts/artifacts contracts/edgora/contracts/artifacts
-RUN pip wheel --quiet --no-cache-dir --no-deps --no-build-isolation --wheel-dir /dist . \
- && install -m 755 deploy/images/healthy.py /dist/healthy
+# Installed and compiled once, for all images.
+RUN pip install --quiet --no-cache-dir --no-deps --no-build-isolation --no-warn-script-location --root /installed . \
+ && install -D -m 755 deploy/images/healthy.py /installed/dist/healthy
 
 # A volume takes owner and mode from the folder it is first mounted over: these are why uid 10001 can write to its own.
 FROM node-packages AS node-base
@@ -76,16 +77,14 @@ COPY --from=runtimes /opt/runtimes /opt/runtimes
 ENV EDGORA_RUNTIMES_DIR=/opt/runtimes
 
 FROM node-base AS node
-COPY --from=wheel /dist /dist
-RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
+COPY --from=wheel /installed /
 USER 10001:10001
 ENTRYPOINT ["edgora"]
 
 FROM base AS fleet
 COPY --from=lists /src/constraints.txt /src/install.sh /src/fleet.txt /lists/
 RUN sh /lists/install.sh fleet
-COPY --from=wheel /dist /dist
-RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
+COPY --from=wheel /installed /
 USER 10001:10001
 ENTRYPOINT ["edgora"]
 
@@ -98,8 +97,7 @@ RUN HOME=/root PIP_NO_CACHE_DIR=1 sh /lists/install_torch.sh python /lists/const
  && HOME=/root python -c "import torch; w = torch.ones(1, requires_grad=True); w.sum().backward(); torch.optim.Adam([w]).step()" \
  && rm -rf /tmp/*
 RUN mkdir -p /jobs && chown edgora:edgora /jobs && chmod 700 /jobs
-COPY --from=wheel /dist /dist
-RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
+COPY --from=wheel /installed /
 USER 10001:10001
 ENTRYPOINT ["edgora"]
 
@@ -110,8 +108,7 @@ RUN HOME=/root sh /lists/install.sh native
 ENV ORT_DISABLE_TELEMETRY=1
 
 FROM native-packages AS native
-COPY --from=wheel /dist /dist
-RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
+COPY --from=wheel /installed /
 USER 10001:10001
 ENTRYPOINT ["edgora"]
 
@@ -124,8 +121,7 @@ RUN HOME=/root EDGORA_RUNTIMES_DIR=/opt/runtimes PYTHONPATH=/src PIP_NO_CACHE_DI
 ENV EDGORA_RUNTIMES_DIR=/opt/runtimes
 
 FROM science-packages AS science
-COPY --from=wheel /dist /dist
-RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
+COPY --from=wheel /installed /
 USER 10002:10001
 ENTRYPOINT ["edgora"]
 
@@ -134,7 +130,6 @@ COPY --from=lists /src/chat.txt /src/install_torch.sh /lists/
 ARG EDGORA_TORCH_INDEX
 RUN HOME=/root PIP_NO_CACHE_DIR=1 sh /lists/install_torch.sh python /lists/constraints.txt \
  && HOME=/root pip install --quiet --no-cache-dir --no-compile --constraint /lists/constraints.txt --requirement /lists/chat.txt
-COPY --from=wheel /dist /dist
-RUN pip install --quiet --no-cache-dir --no-deps /dist/*.whl
+COPY --from=wheel /installed /
 USER 10001:10001
 ENTRYPOINT ["edgora"]

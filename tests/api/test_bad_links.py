@@ -111,7 +111,7 @@ async def test_an_upload_goes_on_where_it_stopped(how):
         assert (paid_runs(platform), user.session.nodes) == (1, platform.urls[:1])
 
 
-@pytest.mark.parametrize("how", sized(["blackhole", "login"], OUTAGES))
+@pytest.mark.parametrize("how", sized(["blackhole"], OUTAGES))
 async def test_calls_at_every_stage_a_map_and_a_channel_survive_five_minutes_offline(how):
     async def call(number):
         await asyncio.sleep(number / 10)

@@ -7,7 +7,7 @@
     own_site   the origin and folder of a developer's own pages, which selling_platform admits.
     page       a fresh page (dark or light as the system says, 1280 x 800). It fails its test on any console error, uncaught
                exception, breach of the Content-Security-Policy or request to another host than the board.
-    shot       `shot("name")` keeps run/browser/name.png
+    shot       `shot("name")` keeps run/browser/name.png, with TEST_SIZE=full
 
 Everything is awaited by an event or by playwright's own waiting; nothing sleeps. Playwright is the blocking one, so
 the tests here are plain functions.
@@ -192,7 +192,8 @@ def shot(page: Page) -> Callable[[str], Path]:
     def keep(name: str) -> Path:
         SHOTS.mkdir(parents=True, exist_ok=True)
         path = SHOTS / f"{name}.png"
-        page.screenshot(path=path)
+        if sized(False, True):  # nobody looks at those of CI
+            page.screenshot(path=path)
         return path
 
     return keep

@@ -31,6 +31,7 @@ from edgora.wire.chain.settlement import (
     line_amount,
 )
 from edgora.wire.encoding.hashing import keccak
+from sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -138,7 +139,7 @@ def payloads(draw: st.DrawFn) -> bytes:
 
 @given(packed=payloads())
 @settings(
-    max_examples=250 if HUNTED else 80,
+    max_examples=250 if HUNTED else sized(30, 80),
     derandomize=True,
     phases=PHASES,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large],

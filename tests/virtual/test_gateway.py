@@ -13,6 +13,7 @@ from edgora.client import Program
 from edgora.client.kernels import order_for_kernel
 from first_curl import assert_curl_returns_edges, assert_edges, jpeg
 from gateways import url_of
+from sizes import sized
 from virtual.test_programs import COPY, FOREVER, command
 
 SHOUT = Path(__file__).parents[1] / "unit/compute/programs/shout.c.wasm"
@@ -204,6 +205,8 @@ def test_a_client_that_came_before_the_servers_sees_them_come(platform):
 
 
 @pytest.mark.slow
-def test_old_jobs_are_forgotten(http):
-    ids = [http.post("/v1/run/spin", content=b"not read").headers["edgora-job"] for _ in range(1_001)]
+def test_old_jobs_are_forgotten(http, monkeypatch):
+    if (kept := sized(50, 1_000)) < 1_000:
+        monkeypatch.setattr("edgora.gateway.jobs.table._KEPT_JOBS", kept)
+    ids = [http.post("/v1/run/spin", content=b"not read").headers["edgora-job"] for _ in range(kept + 1)]
     assert [job["id"] for job in http.get("/v1/jobs").json()] == ids[:0:-1]

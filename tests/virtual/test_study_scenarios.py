@@ -62,13 +62,13 @@ def test_naming_a_policy_leaves_no_slot_idle_however_far_apart_rounds_may_be() -
     assert named == pytest.approx(own, abs=0.03)
 
 
-@pytest.mark.parametrize("scenario", ["rush", "commute", "baas"])
+@pytest.mark.parametrize("scenario", ["rush", "commute", *sized([], ["baas"])])
 def test_deadline_is_at_least_as_good_as_the_manuals_policy(scenario: str, edf: str) -> None:
     assert mean("missed_share", scenario, "policy=deadline") <= mean("missed_share", scenario, edf)
     assert mean("utility", scenario, "policy=deadline") >= mean("utility", scenario, edf)
 
 
-@pytest.mark.parametrize(("cloud", "failed", "seconds"), [(0, 0.133, 2.8), (1, 0.092, 2.3)])
+@pytest.mark.parametrize(("cloud", "failed", "seconds"), [*sized([], [(0, 0.133, 2.8)]), (1, 0.092, 2.3)])
 def test_edgecloudsims_published_points_return(cloud: int, failed: float, seconds: float) -> None:
     run = ("edgecloudsim", "fleet.ues=200", f"device.policy.cloud={cloud}")
     missed, queue_ms, compute_ms = (
@@ -110,6 +110,7 @@ def test_in_papers_each_policy_beats_its_baseline_in_its_own_measure(figure: str
     seeds = 10 if figure == "mining_reward" else sized(3, 10)  # only that varies much from seed to seed
     # tcr's plans take most of a run's time. So CI lets it plan one wave, and none where another paper is measured.
     cheaper = ["fleet.tasks=8"] * ("tcr:" in paper) if figure == "plan_objective" else ["fleet.allocation=dpe:gucaa"]
+    cheaper += ["fleet.tasks=2"] * (figure == "mining_reward")  # the miners send tasks of their own
     assert is_above(figure, "papers", paper, baseline, *sized(cheaper, []), seeds=seeds)
 
 

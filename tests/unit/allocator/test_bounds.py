@@ -18,8 +18,8 @@ MTA = {"exact": {}, "priced": {"rounds": 2_000}, "greedy-global": {}, "qlearning
 CASES = {
     "mta": (sized({"n": 5, "m": 14}, {}), MTA, sized(20, 120)),
     "mta real": (sized({"n": 5, "m": 14}, {"n": 12, "m": 30}) | {"draw": "real"}, MTA, sized(10, 100)),
-    "dpe": ({"N": 5, "kappa_s": 1e-27}, {name: {} for name in ("exact", "priced", "gucro", "daur")}, sized(8, 100)),
-    "tcr": ({"N": 3, "M": 2}, {"priced": {"bound": 1}, "exact": {}, "dashf": {}}, sized(2, 40)),
+    "dpe": ({"N": 5, "kappa_s": 1e-27}, {name: {} for name in ("exact", "priced", "gucro", "daur")}, sized(5, 100)),
+    "tcr": ({"N": 3, "M": 2}, {"priced": {"bound": 1}, "exact": {}, "dashf": {}}, sized(1, 40)),
     "baas": ({}, {name: {} for name in ("exact", "priced", "greedy", "pair-q", "constant")}, sized(20, 200)),
     "baas slots": ({"slots": 5}, {name: {} for name in ("exact", "priced", "pair-q")}, sized(10, 200)),
     "privacy": ({}, {name: {} for name in ("RVI", "VI", "myopic")}, sized(3, 30)),

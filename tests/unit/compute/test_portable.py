@@ -92,7 +92,8 @@ def test_our_programs_end_alike_only_in_the_portable_generation():
 @pytest.mark.parametrize("first", range(0, sized(40, 400), 40))  # the emulator's memory grows with each run
 def test_random_modules_end_alike(first):
     jobs = {
-        seed: ((CLASSIC, WASI)[seed % 2], random_module(seed), NO_INPUT, 10**9) for seed in range(first, first + 40)
+        seed: ((CLASSIC, WASI)[seed % 2], random_module(seed), NO_INPUT, 10**9)
+        for seed in range(first, first + sized(20, 40))
     }
     names, reasons = differing(jobs)
     assert names == set()

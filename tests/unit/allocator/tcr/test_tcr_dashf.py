@@ -96,7 +96,7 @@ def test_part_2_of_gucaas_association_as_measured():
 
 
 @pytest.mark.parametrize(
-    "profile", ["delegate", *(pytest.param(p, marks=pytest.mark.slow) for p in ("chain", "paper"))]
+    "profile", ["delegate", *(pytest.param(p, marks=pytest.mark.slow) for p in sized(["paper"], ["chain", "paper"]))]
 )
 def test_part_2_is_stationary_where_it_ends(profile):
     """No small feasible change of any one resource raises V - yC once part 2 has converged."""

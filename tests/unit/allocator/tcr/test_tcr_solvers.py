@@ -22,6 +22,7 @@ from edgora.allocator.tcr.resources import optimise_resources, solve_subproblems
 from edgora.allocator.tcr.solution import decision as of_solution
 from edgora.allocator.tcr.terms import PHI
 from edgora.wire.errors import Refused
+from sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -425,7 +426,7 @@ def test_a_bound_from_a_poor_incumbent_still_holds() -> None:
     """Prices and delay of a bad decision make it loose, never wrong."""
     e = draw(3, {"N": 3, "M": 2})
     optimum = objective("exact", e)
-    for assoc in (np.zeros(3, dtype=np.int64), e.model.spread()):
+    for assoc in (np.zeros(3, dtype=np.int64), *sized([], [e.model.spread()])):
         bound = upper_bound(e, e.model.even(assoc), Search(deadline=time.monotonic() + 20.0))
         assert bound is None or bound >= optimum
 

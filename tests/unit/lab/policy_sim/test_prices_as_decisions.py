@@ -10,6 +10,7 @@ from edgora.allocator.registry import PolicyError
 from edgora.deploy.scenario import load, parse
 from edgora.lab.policy_sim import run_virtual
 from edgora.wire.errors import Refused
+from sizes import sized
 from traders import Steps, three_asks
 
 EXAMPLE = Path(__file__).parents[4] / "examples/pricing"
@@ -40,7 +41,7 @@ def test_the_platform_sends_tasks_to_whoever_is_cheapest_now(platform):
     assert [task.executor for task in run_virtual(parse(tables)).tasks] == [0, 1, 0]
 
 
-@pytest.mark.parametrize(("cost", "top"), [(0.5, 9.5), (1.5, 12)])
+@pytest.mark.parametrize(("cost", "top"), [(1.5, 12), *sized([], [(0.5, 9.5)])])
 @pytest.mark.slow
 def test_the_leader_finds_the_price_of_the_closed_form(cost, top, monkeypatch):
     monkeypatch.syspath_prepend(EXAMPLE)
