@@ -19,6 +19,7 @@ TORCH   = sh deploy/images/install_torch.sh $(BIN)/python constraints.txt
 PYTEST  = OMP_NUM_THREADS=1 $(BIN)/pytest -q
 # A run that replaces a crashed worker never ends.
 WORKERS = --max-worker-restart 0 --dist loadfile --no-loadscope-reorder --ignore tests/browser -n
+TIERS   = test test-compiled test-slow test-realtime
 # `make test-full` empties this.
 IN_CI   = and not needs
 QUICK   = -m 'not realtime and not slow $(IN_CI)'
@@ -26,7 +27,7 @@ HALF_OF_TESTS = $(addprefix tests/unit/,allocator client market ledger)
 HARDHAT = run/hardhat/node_modules/hardhat/dist/src/cli.js
 
 # The linters see all folders of the package as one.
-HOUSE = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/house_picture.py
+GRAPH = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/package_graph.py
 
 # npm and uv install side by side.
 ifeq ($(MAKECMDGOALS),test)
@@ -55,7 +56,7 @@ ifeq ($(wildcard $(BIN)/uv),)
   endif
 endif
 
-.PHONY: help redis test-oldest test-integration test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-kubernetes test-full realtime-platforms realtime-apart realtime-ray after-platforms left-out check layers house \
+.PHONY: help redis test-oldest test-integration test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-kubernetes test-full realtime-platforms realtime-apart realtime-ray left-out check layers editors package-graph house \
 	compile-units compile-tests compile-runtime test-compiled quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -153,8 +154,8 @@ test-slow: $(VENV)/.tools ## the rest of those two tiers; installs torch, Ray, H
 
 test-realtime: $(VENV)/.tools ## platforms in real time: processes, Chromium, containers. Run nothing beside it
 	@# Three tests at a time keep two cores busy. More would take longer, because platforms that wait still compute.
-	@# The last tests in containers mostly wait, so Ray and the command in AFTER_PLATFORMS run beside them.
-	$(MAKE) -j2 -k -O realtime-platforms realtime-apart realtime-ray after-platforms
+	@# The last tests in containers mostly wait, so Ray runs beside them.
+	$(MAKE) -j2 -k -O realtime-platforms realtime-apart realtime-ray
 
 realtime-platforms:
 	$(PYTEST) $(WORKERS) 2 -m 'realtime and not docker and not ray $(IN_CI)'
@@ -166,9 +167,6 @@ realtime-apart:
 	$(PYTEST) -m 'docker $(IN_CI)' tests/e2e || status=1; \
 	exit $$status
 
-after-platforms:
-	@$(AFTER_PLATFORMS)
-
 realtime-ray:
 	$(PYTEST) -m 'ray $(IN_CI)' $$(grep -rl --include='test_*.py' mark.ray tests)
 
@@ -179,7 +177,7 @@ test-browser: $(VENV)/.references node_modules/.ready ## of those, only the boar
 	$(PYTEST) -m 'browser $(IN_CI)' --timeout 900 tests/browser
 
 test-full: $(VENV)/.tools run/kubernetes/bin/kube-apiserver ## all tiers with what CI leaves out, all seeds, and new examples: hours
-	TEST_SIZE=full PYTEST_ADDOPTS=--hypothesis-profile=random $(MAKE) -j1 -k test test-compiled test-slow test-realtime IN_CI=
+	TEST_SIZE=full PYTEST_ADDOPTS=--hypothesis-profile=random $(MAKE) -j1 -k $(TIERS) IN_CI=
 
 test-kubernetes: $(VENV)/.dev ## docs/clusters.md in new namespaces of kubectl's context CONTEXT; a file in VALUES may name the images
 	@[ -n '$(CONTEXT)' ] || { echo 'name a cluster of `kubectl config get-contexts`: make test-kubernetes CONTEXT=NAME' >&2; exit 1; }
@@ -230,7 +228,7 @@ images: ## the platform's container images; needs a running engine
 	@# One after the other: an engine without BuildKit would make the shared layers twice at a time.
 	for service in genesis allocator fleet science chat-models; do docker compose build $$service || exit 1; done
 
-check: $(VENV)/.dev node_modules/.ready layers ## lint, types, layers, committed artifacts
+check: $(VENV)/.dev node_modules/.ready layers editors ## lint, types, layers, editors' imports, committed artifacts
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
@@ -239,7 +237,7 @@ check: $(VENV)/.dev node_modules/.ready layers ## lint, types, layers, committed
 	node clients/tools/vendor.mjs --check
 	node_modules/.bin/tsc -p clients/tsconfig.json
 	$(BIN)/python -m edgora.allocator.reproduce.page --check
-	$(HOUSE) --check
+	$(GRAPH) --check
 
 layers: $(VENV)/.dev
 	@rm -rf $(VENV)/layers && mkdir -p $(VENV)/layers/edgora
@@ -247,8 +245,14 @@ layers: $(VENV)/.dev
 	  find $(CURDIR)/$$folder/edgora/* -maxdepth 0 ! -name __pycache__ ! -name '*.pyi' -exec ln -s {} $(VENV)/layers/edgora/ \; ; done
 	PYTHONPATH=$(VENV)/layers $(BIN)/lint-imports --no-cache
 
-house: layers ## the picture of docs/contributing.md, drawn from the imports
-	$(HOUSE)
+editors: $(VENV)/.dev
+	$(INSTALL) jedi==0.20.2
+	$(BIN)/python tests/editors.py
+
+house: package-graph
+
+package-graph: layers ## the picture of docs/contributing.md, drawn from the imports
+	$(GRAPH)
 
 artifacts: $(VENV)/.dev node_modules/.ready ## rebuild contract artifacts, kernels and the guest's bytecode
 	$(BIN)/python -m edgora.contracts.build
@@ -278,12 +282,7 @@ quick: $(VENV)/.references node_modules/.ready ## every table and figure of the 
 bench: $(VENV)/.dev node_modules/.ready ## what trust costs: end to end beside the direct call
 	$(BIN)/edgora bench spine
 
-run/release/.ready:
-	mkdir -p $(@D) && git archive adb6d4e1 | tar -xC $(@D)
-	$(MAKE) -C $(@D) .venv/.dev node_modules/.ready
-	@touch $@
-
-benchmarks: $(VENV)/.tools run/release/.ready ## measure all of docs/benchmarks.md and write its tables; needs etcd, and half an hour of an idle machine
+benchmarks: $(VENV)/.tools ## measure all of docs/benchmarks.md and write its tables; needs etcd, and half an hour of an idle machine
 	$(BIN)/python docs/benchmarks.py
 
 mutants: mutants-ledger mutants-market mutants-contracts ## planted bugs: each must be caught

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from sizes import sized
+
 SCENARIO = Path(__file__).parents[2] / "deploy" / "scenarios" / "baas.toml"
 
 
@@ -14,6 +16,7 @@ SCENARIO = Path(__file__).parents[2] / "deploy" / "scenarios" / "baas.toml"
 def test_the_scenario_runs_and_a_round_is_won_by_baas() -> None:
     # On a busy machine, plans take longer than the scenario's rounds wait for them.
     demo = ["demo", "--scenario", str(SCENARIO), "--set", "market.proposal_ms=10000", "--json"]
+    demo += sized(["--set", "fleet.tasks=6"], [])
     done = subprocess.run(
         [sys.executable, "-c", "from edgora.cli import main; main()", *demo], capture_output=True, check=False
     )

@@ -21,7 +21,7 @@ def sources(tmp_path_factory: pytest.TempPathFactory) -> Path:
     allocator.mkdir(parents=True)
     for room in ("contracts", "services", "clients", "deploy", "lab", "cli"):
         for path in (ROOT / room / "edgora").iterdir():
-            if path.name != "__pycache__":
+            if path.name not in {"__pycache__", "__init__.pyi"}:
                 (made / "edgora" / path.name).symlink_to(path)
     for path in (ROOT / "allocator" / "edgora" / "allocator").iterdir():
         if path.name not in PAPERS:

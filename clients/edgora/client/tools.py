@@ -15,8 +15,8 @@ from edgora.client.keys.trust import hex0x, unhex
 from edgora.client.limits import LIMITS, Limits, in_runtime, require_runtime
 from edgora.client.maps.arguments import NamedProof, budget_of
 from edgora.client.maps.kernels import KernelInput, KernelWork, check_file, largest_file
-from edgora.client.maps.memory import is_dropped
 from edgora.client.maps.proof import Header, Part, check_map_proof, is_map_proof, outputs_of
+from edgora.client.maps.resuming import is_dropped
 from edgora.client.models import require_libraries
 from edgora.client.models.cards import CARD, DEFAULTS, purpose_of, read_card
 from edgora.client.models.results import Found, Photo

@@ -1,4 +1,4 @@
-"""The inner parts of release 398c6e2 that are gone. Using one raises an error that names its replacement."""
+"""The inner parts of the first release that are gone. Using one raises an error that names its replacement."""
 
 import sys
 from collections.abc import Iterator

@@ -19,7 +19,7 @@ from edgora.ports.runner import Job
 
 __all__ = ["SharedLoop"]
 
-_LOOK_S = 0.002
+_POLL_INTERVAL_S = 0.002
 _ACTIVITY = re.compile(rb"\n(?:State|voluntary_ctxt_switches):\s+(\w+)")
 
 
@@ -64,9 +64,9 @@ class SharedLoop(IdleTimeLoop):
         if timeout is None or not self.waiters:
             return None
         if self._in_threads and self.time() + timeout > self._reached_by_runs_s():
-            return 10 * _LOOK_S
+            return 10 * _POLL_INTERVAL_S
         if not self._others_sleep():
-            return _LOOK_S
+            return _POLL_INTERVAL_S
         # A thread may have asked for something just before it fell asleep.
         if not self._selector.select(0):  # type: ignore[attr-defined]
             self._now_s += timeout
@@ -81,8 +81,8 @@ class SharedLoop(IdleTimeLoop):
         """One look is not enough: a thread may wake another that has been looked at, and then sleep itself."""
         if sys.platform != "linux":
             before_s = time.process_time()
-            time.sleep(_LOOK_S)
-            return time.process_time() - before_s < _LOOK_S / 10
+            time.sleep(_POLL_INTERVAL_S)
+            return time.process_time() - before_s < _POLL_INTERVAL_S / 10
         for _ in range(2):
             before, self._activity = self._activity, self._look_at_others()
             if any(state != b"S" for state, _ in self._activity):

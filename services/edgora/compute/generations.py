@@ -1,6 +1,6 @@
 """The generations of engines. What a run yields never changes under an id, so each change begins a generation.
 
-1  the engines of all releases up to 8239cc09
+1  the engines of all releases up to 0.2.0
 2  a program that was refused memory ends as MEMORY even if it exits with 0, so that a quorum certifies the refusal.
    The id has a digest of wasmtime's library: two builds of one version may overflow the stack at different depths.
    A Python task that names its imports starts from a snapshot after them.

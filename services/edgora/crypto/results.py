@@ -7,7 +7,7 @@ Auditors, the servers that compute a task again, can therefore compute the corre
 depends on the digest of the output, so no key seals two different outputs. The UE (the user's device that offered the
 task) keeps the secret and can open the result without help.
 
-The key is also wrapped for the UE's RSA key, as in every envelope. The first release (398c6e2) needs that: its clients
+The key is also wrapped for the UE's RSA key, as in every envelope. The first release needs that: its clients
 open results with the RSA key, and its servers seal with a random key.
 
 A large output is sealed as a file under the same key, and its envelope is only a reference to that file (protocol.md 3).
@@ -95,7 +95,7 @@ def seal_log(log: bytes, secret: bytes, owner: SealingPublicKey, context: Contex
 
 
 def open_log(envelope: Envelope, secret: bytes | None, rsa_key: SealingKey, context: Context) -> bytes:
-    """Servers up to release 8e880e7b seal a log with a random key. Raises TooLarge or a SealError."""
+    """Servers up to release 0.3.0 seal a log with a random key. Raises TooLarge or a SealError."""
     if secret is not None:
         with suppress(SealError):
             return open_relayed_log(envelope, secret, context)
@@ -164,7 +164,7 @@ def open_result(
 ) -> bytes:
     """Decrypt a result with the derived key, or else with `rsa_key`. Raises TooLarge or a SealError.
 
-    `secret` is None if the task was submitted by release 398c6e2, which did not keep the secret.
+    `secret` is None if the task was submitted by the first release, which did not keep the secret.
     """
     if secret is not None:
         key_and_iv = _derive_key_iv(secret, offer_id, result_digest)

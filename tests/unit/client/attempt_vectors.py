@@ -9,7 +9,7 @@ from msgspec.structs import asdict
 from edgora.client.maps.schedule import Ending, Schedule
 from edgora.client.maps.sizing import Declared, Place, Unit
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Needs
-from edgora.client.programs.plans import payable_run_ms
+from edgora.client.programs.tops import payable_run_ms
 from edgora.client.tasks.losses import blames_source, is_lost, may_repeat
 from edgora.wire.market.transactions import MarketParams
 from edgora.wire.reasons import SENTENCES

@@ -30,6 +30,8 @@ class Noted(msgspec.Struct, frozen=True):
 class Registers:
     """key=value payloads set a register; "wake T" asks to be woken at T; "+key" counts executions."""
 
+    is_wake_urgent = True
+
     def __init__(self, known: Sequence[bytes]) -> None:
         self.state: dict[bytes, bytes] = {b"known/" + address: b"" for address in known}
         self.blocks: list[tuple[int, int]] = []

@@ -218,7 +218,7 @@ class PairPolicy:
 
 
 def from_first_format(arrays: Arrays, name: str) -> dict[str, NDArray[Any]]:
-    """Convert the network `pair` or `block` as release 398c6e2 saved it.
+    """Convert the network `pair` or `block` as the first release saved it.
 
     There, the last rows of the first matrix are the skip connection.
     """

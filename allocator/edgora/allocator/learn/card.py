@@ -61,7 +61,7 @@ def train_with_card(
 ) -> tuple[Trained, ModelCard | None]:
     """Run `Learning.train` and write the policy's card. The returned card is None if the training is unfinished."""
     trained = learning.train(algo, out, seed, settings, note, stopped)
-    # `trial` describes the evaluation for the card. A `Learning` written for release 398c6e2 lacks it and gets no card.
+    # `trial` describes the evaluation for the card. A `Learning` written for the first release lacks it and gets no card.
     if trained.policy is None or not hasattr(learning, "trial"):
         return trained, None
     policy = Path(trained.policy)

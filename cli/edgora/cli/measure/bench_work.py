@@ -43,7 +43,7 @@ def bench_programs(
     file_rows = [  # what, measured, goal
         ("upload", f"{file.upload_s:.2f} s, {file.bytes / 1e6 / file.upload_s:,.0f} MB/s", ""),
         ("sha256sum", "not installed" if hashed_s is None else f"{hashed_s:.2f} s", ""),
-        ("upload, in times sha256sum", f"{file.upload_s / hashed_s:.1f}" if hashed_s else "", "3"),
+        ("upload, as a multiple of sha256sum's time", f"{file.upload_s / hashed_s:.1f}" if hashed_s else "", "3"),
         *((f"its processor time, {part}", f"{s:.2f} s", "") for part, s in file.upload_cpu_s.items()),
         ("upload and run", f"{file.first_s:.2f} s", ""),
         ("the same run again", f"{file.again_s:.2f} s, {file.again_uploaded:,} bytes sent", "0 bytes"),

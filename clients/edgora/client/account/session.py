@@ -285,7 +285,7 @@ def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Serv
     newest = max((answer for _, answer in replies), key=lambda answer: answer.height)
     if newest.proven:  # a node that left out the terms would have us pay asks that are rounded up
         return [trust.with_terms(server) for server in newest.servers]
-    proofs: list[StateProof] = []  # old nodes (release 398c6e2) prove one value at a time
+    proofs: list[StateProof] = []  # old nodes (the first release) prove one value at a time
     for server in trust.genesis.servers:
         proofs += [(yield from fetch_state_proof(session, server_key(server.id)))]
     return trust.verify_servers(newest.servers, proofs, now_ms)

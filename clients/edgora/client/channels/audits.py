@@ -1,4 +1,4 @@
-"""Has the calls of a pack repeated by other servers, and gets a server fined that has signed other answers."""
+"""Audits of a channel: other servers run a pack's calls again, and a mismatch is disputed."""
 
 import asyncio
 import logging
@@ -28,7 +28,7 @@ __all__ = ["Filed", "audit", "compare", "dispute", "is_overturned", "not_repeata
 _log = logging.getLogger("edgora.channel")
 _TRIES = 3
 _LANE = 2
-_LOOK_S = 4.0
+_POLL_INTERVAL_S = 4.0
 
 
 class Filed(NamedTuple):
@@ -206,7 +206,7 @@ async def is_overturned(packs: Packs, task: bytes) -> bool:
     """Wait until a certified pack stands, or has lost its audit."""
     session, run = packs.client.session, packs.client.run
     while True:
-        await asyncio.sleep(_LOOK_S)
+        await asyncio.sleep(_POLL_INTERVAL_S)
         with suppress(Unavailable):
             state = await run(task_state(session, task))
             if state.state != "DONE":

@@ -148,16 +148,16 @@ def capture(
     """
     apart = [*data, *apart]
     try:
-        made = Capture(earlier, is_item=is_item).whole(value, label, data, apart)
+        made = Capture(earlier, is_item=is_item).dump_all(value, label, data, apart)
         if len(apart) > 1 and (order := made.large_first(len(apart))) != sorted(order):
-            made = Capture(earlier, is_item=is_item).whole(value, label, data, [apart[at] for at in order])
+            made = Capture(earlier, is_item=is_item).dump_all(value, label, data, [apart[at] for at in order])
     except Refused as error:
         refusal = error
     else:
         return made
     named = Mentions() if named is None else named.copy()
     while True:  # the cause may be a method that is never called: send only those that the code names
-        sparing = Capture(earlier, is_item=is_item, spares=(named, refusal)).whole(value, label, data, apart)
+        sparing = Capture(earlier, is_item=is_item, spares=(named, refusal)).dump_all(value, label, data, apart)
         named.add(sparing.mentions)
         if not any(map(named.may_reach, sparing.spared)):
             return sparing
@@ -217,13 +217,13 @@ class Capture(pickle.Pickler):
         sizes = [sum(each) // LARGE_BYTES for each in frames]
         return sorted(range(count), key=lambda at: -sizes[at])
 
-    def whole(
-        self, value: object, label: str, data: tuple[object, ...] = (), apart: Sequence[object] = ()
+    def dump_all(
+        self, value: object, label: str, data: tuple[object, ...] = (), separate_values: Sequence[object] = ()
     ) -> "Capture":
         if not self.streams:  # the function itself, which the guest only calls
             self._value = value
             self.handed.note_variable("", value.func if isinstance(value, functools.partial) else value)
-        for each in apart:
+        for each in separate_values:
             self._dump((each,), f"an argument of {label}" if data else label)
         self._dump_with_variables((value,), label)
         if data:

@@ -25,7 +25,7 @@ from edgora.client.account.session import task as task_state
 from edgora.client.keys.trust import hex0x, newest_epoch
 from edgora.client.maps import spot_checks
 from edgora.client.maps.calls import CallWork
-from edgora.client.maps.memory import ResultFolder, units_field
+from edgora.client.maps.resuming import ResultFolder, units_field
 from edgora.client.maps.schedule import Attempt, Ending, Seen
 from edgora.client.maps.spot_checks import SpotCheck
 from edgora.client.maps.work import Computation, Draft, TaskFailed
@@ -234,7 +234,7 @@ class Attempts:
                 return Ended(attempt, (yield Now()), Ending(failure=error))
             raise
         self.signed[attempt], checks = ticket.task, self.checks.pop(attempt, [])
-        reserve = ticket.offer.max_cost + quote.settling + (spot_checks.reserve_of(checks) if checks else 0)
+        reserve = ticket.offer.max_cost + quote.settling + spot_checks.reserve_of(checks)
         self.report(Accepted(attempt, (yield Now()), reserve, AttemptLimits.of(ticket.offer)))
         yield Tell("task", hex0x(ticket.task))
         ended = yield from self._await(attempt, ticket, quote.settling)
@@ -343,9 +343,7 @@ class Attempts:
             raise
         if (draft.files or self.is_single) and (not avoid or self.source is None):
             self.source = ticket.offer.source
-        committed = 0 if self.budget is None or attempt.allowance is None else self.budget - attempt.allowance
-        most = committed + quote.maximum
-        if checks and (self.max_cost is None or most + spot_checks.reserve_of(checks) <= self.max_cost):
+        if checks and self._may_spend(attempt, quote.maximum + spot_checks.reserve_of(checks)):
             self.checks[attempt] = checks
         elif checks:
             yield from spot_checks.warn(session, "spot checks are left out where max_cost does not cover them")
@@ -364,6 +362,10 @@ class Attempts:
         part = allowance // (2 * max_faulty(len(self.session.known()[0].validators)) + 2)
         is_ample = affordable_fuel(quote, part) >= native_margin(pays_limit=False) * (attempt.least_fuel or 0)
         return part if is_ample and not attempt.span.is_raised else allowance
+
+    def _may_spend(self, attempt: Attempt, wei: int) -> bool:
+        committed = 0 if self.budget is None or attempt.allowance is None else self.budget - attempt.allowance
+        return self.max_cost is None or committed + wei <= self.max_cost
 
     def _fund_ahead(self, attempt: Attempt, wei: int, *, has_files: bool) -> Flow[None]:
         """Ask a faucet for all attempts at once, because each deposit takes seconds to count. Raises DepositShort."""

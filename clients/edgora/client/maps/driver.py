@@ -19,9 +19,9 @@ from edgora.client.deadlines import Deadline
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import hex0x
 from edgora.client.maps.attempts import Accepted, Attempts, Checked, Ended, ShortOfMoney, Withdrawn
-from edgora.client.maps.memory import Interrupted, ResultFolder, interrupted_maps, units_field, with_outgrown
 from edgora.client.maps.progress import Bar, MapProgress
 from edgora.client.maps.proof import ProofWriter
+from edgora.client.maps.resuming import Interrupted, ResultFolder, interrupted_maps, units_field, with_outgrown
 from edgora.client.maps.schedule import Attempt, Schedule
 from edgora.client.maps.sizing import Place, Unit
 from edgora.client.maps.stopping import until_first_wait

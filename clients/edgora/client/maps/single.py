@@ -20,7 +20,7 @@ from edgora.client.amounts import format_money
 from edgora.client.files.transfer import in_thread
 from edgora.client.maps.attempts import Accepted, Attempts, Ended
 from edgora.client.maps.driver import Driver, Emit, MapFlow, Perform, Settings
-from edgora.client.maps.memory import Interrupted, adopt_released_run
+from edgora.client.maps.resuming import Interrupted, adopt_released_run
 from edgora.client.maps.schedule import Schedule
 from edgora.client.maps.sizing import Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form, ProgramWork, only
@@ -58,7 +58,7 @@ class PlannedWork(ProgramWork):
         self._job = program.fingerprint()
         limits = program.run_ms, program.memory_pages, program.output_bytes, program.fuel_limit, program.max_cost
         self.fingerprint = sha256(repr((self._job, limits, program.verify)).encode()).hexdigest()
-        """Release 8239cc09 stored this as `request`."""
+        """Release 0.2.0 stored this as `request`."""
         self.may_repeat = may_repeat(program.patience_ms)  # also by lock: one run has few to wait for
 
     def open(self, session: Session, _first: Any, /) -> Flow[None]:

@@ -8,7 +8,7 @@ from edgora.wire.tasks.runtimes import ONNX, PAGE, RUNTIMES
 __all__ = ["FirstOffer", "first_offer"]
 
 _FUEL_PER_BYTE = 600
-"""A run uses 100 for each byte of ResNet-50, and 400 for DETR. Fuel that is not used is not paid, and a second attempt is."""
+"""An overestimate: unused fuel is free, and retries are not. ResNet-50 uses 100 for each byte, and DETR 400."""
 _LEAST_FUEL = 10**9
 
 

@@ -20,7 +20,7 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.keys.trust import hex0x
 from edgora.client.maps.attempts import Attempts
 from edgora.client.maps.driver import Alone, Driver, Shared
-from edgora.client.maps.memory import interrupted_maps
+from edgora.client.maps.resuming import interrupted_maps
 from edgora.client.maps.schedule import Attempt
 from edgora.client.maps.sizing import PACK_BYTES
 from edgora.client.network.steps import Entropy, Flow, ReadJournal, Tell, WriteJournal

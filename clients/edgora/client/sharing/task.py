@@ -20,7 +20,7 @@ from edgora.client.account.session import CACHE_TTL_MS, Session
 from edgora.client.files import Uploaded
 from edgora.client.maps.attempts import Accepted, Attempts, Ended
 from edgora.client.maps.driver import Driver, MapFlow, Settings
-from edgora.client.maps.memory import Interrupted, recall
+from edgora.client.maps.resuming import Interrupted, recall
 from edgora.client.maps.schedule import Schedule
 from edgora.client.maps.sizing import PACK_BYTES, Declared, Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form

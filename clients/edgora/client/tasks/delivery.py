@@ -318,13 +318,15 @@ def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDel
     request = Http("GET", f"{path}/delivery?attested=true&timeout_ms={long_poll_ms}")
     accept = partial(decode_reply, kind=rest.TaskDelivery)
     try:
-        return (yield from ask_several(session, request, accept, long_poll_ms=long_poll_ms))[0][1]
+        answers = yield from ask_several(session, request, accept, long_poll_ms=long_poll_ms)
     except NoRoute:
         return (yield from _fetch_in_parts(session, path))
+    _node, delivery = answers[0]
+    return delivery
 
 
 def _fetch_in_parts(session: Session, path: str) -> Flow[rest.TaskDelivery]:
-    """Fetch the same data in separate requests, for old nodes (release 398c6e2) without the `/delivery` route."""
+    """Fetch the same data in separate requests, for old nodes (the first release) without the `/delivery` route."""
     state = yield from get(session, path, rest.Task)
     proofs = yield from get(session, f"{path}/proof", rest.TaskProofs)
     result = None

@@ -166,8 +166,7 @@ def _submit(
         _, quote, offer, key, stored, known = prepared
         unsigned = Unsigned(offer, quote.source_url, stored, key.result_salt, result_secret(key), quote.settling)
         funds = yield from ensure_funds(session, order, quote, known or (yield from account(session)), patience_ms)
-    if session.budget is not None:
-        yield from hold_money(session, unsigned.offer)
+    yield from hold_money(session, unsigned.offer)
     retry_until_ms = (yield TimeOnline()) + patience_ms
     if order.lock:  # paid from money locked on the chain for this task, not by a voucher on the deposit
         lock_lag_ms = yield from lock_funds(session, order, unsigned)

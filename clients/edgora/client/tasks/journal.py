@@ -19,7 +19,7 @@ from typing import Any, cast
 from edgora.client.tasks.records import FINAL_STAGES, Entries, Indexed, Key, Record, stage_after
 from edgora.client.tasks.stored import table
 from edgora.client.tasks.stored.database import Database
-from edgora.client.tasks.stored.handover import Handover, orphans
+from edgora.client.tasks.stored.handover import UnsavedResults, orphans
 from edgora.client.tasks.stored.lines import Lines
 from edgora.client.tasks.stored.retention import forget_some
 
@@ -86,9 +86,9 @@ class Journal(MemoryJournal):
     def entries(self) -> Entries:
         return _Stored(self._up_to_date())
 
-    def handover(self) -> Handover:
+    def handover(self) -> UnsavedResults:
         """Return the place where one more client notes which results it has handed to its program."""
-        return Handover(self._database, _unix_ms)
+        return UnsavedResults(self._database, _unix_ms)
 
     def close(self) -> None:
         self._database.close()

@@ -74,7 +74,7 @@ class Record(TypedDict, total=False):
     needs: list[int]
     certified: list[int]
     ended: bool
-    # An attempt of a map (`maps.memory`).
+    # An attempt of a map (`maps.resuming`).
     map: str
     map_key: str
     units: str

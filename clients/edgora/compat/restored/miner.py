@@ -22,7 +22,7 @@ class _MakesPrivacyMiner(_ProtocolType):
 
 
 class Prepared(Miner, Protocol, metaclass=_MakesPrivacyMiner):
-    """The protocol of all miners, as in 600788a8. `Prepared(instance, policy)` makes a miner, as in 398c6e2."""
+    """The protocol of all miners, as in the second release. `Prepared(instance, policy)` makes a miner, as in the first release."""
 
     instance: Any
     policy: Any

@@ -14,7 +14,7 @@ def _ledger_codes() -> object:
 @adds("edgora.wire.hashing:keccak")
 @accepts_former_keywords(input="data")
 def _keccak(data: bytes) -> bytes:
-    """The argument was `data` in 398c6e2, and `input` in 600788a8, as it is in today's compiled function."""
+    """The argument was `data` in the first release, and `input` in the second release, as it is in today's compiled function."""
     from edgora.wire.encoding.hashing import keccak
 
     # Released callers pass any buffer.

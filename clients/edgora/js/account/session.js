@@ -131,7 +131,7 @@ export class Session extends Nodes {
     const { servers, isProven } = answers.map(([, answer]) => answer).reduce(newer);
     // One node that left out the terms would have us pay asks that are rounded up, so they come from all answers.
     if (isProven) return servers.map((/** @type {any} */ server) => this.trust.withTerms(server));
-    const proofs = []; // older nodes (release 398c6e2) prove only one value per request
+    const proofs = []; // older nodes (the first release) prove only one value per request
     for (const { id } of this.trust.genesis.servers) proofs.push(await this.fetchStateProof(serverStateKey(id)));
     return this.trust.verifyServers(servers, proofs, nowMs).map((server) => this.trust.withTerms(server));
   }

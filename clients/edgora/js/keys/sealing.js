@@ -131,7 +131,7 @@ export const saltedDigest = async (salt, code, output) =>
 
 /**
  * Decrypt a sealed result. Its key and iv are derived from the input's key (edgora.crypto.results has the format), so
- * the client needs no key from a server. Servers of release 398c6e2 use a random key instead, and wrap it for us as in
+ * the client needs no key from a server. Servers of the first release use a random key instead, and wrap it for us as in
  * any other envelope.
  * @param {Jwe} jwe
  * @param {Wallet} wallet

@@ -149,7 +149,7 @@ async function pollDelivery(session, task, polls) {
 }
 
 /**
- * Like `pollDelivery`, in separate requests. Nodes of release 398c6e2 have no delivery route and no long polling.
+ * Like `pollDelivery`, in separate requests. Nodes of the first release have no delivery route and no long polling.
  * @param {Session} session
  * @param {string} task
  */

@@ -12,7 +12,7 @@ from edgora.deploy.launch.supervise import Child
 __all__ = ["LogFiles"]
 
 _MOST_BYTES = 15 * 2**20
-_LOOK_S = 10
+_POLL_INTERVAL_S = 10
 _TAIL_BYTES = 2000
 
 
@@ -45,4 +45,4 @@ class LogFiles:
     async def keep_small(self) -> int:
         while True:
             await asyncio.to_thread(self.rotate)
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_INTERVAL_S)

@@ -24,7 +24,7 @@ __all__ = ["ACCOUNTS", "HEAD_START_S", "NEIGHBOUR", "Neighbours"]
 
 ACCOUNTS = 6
 HEAD_START_S = 2.0
-"""They begin so long before the scene's user."""
+"""The seconds by which the attackers start before the scene's user."""
 _PACKS, _PACK_BYTES = 36, 900 * 2**20
 """Eighteen such packs fill all servers."""
 _BID = "0.1"

@@ -70,7 +70,7 @@ _DRAWS = 256
 """The length of a server's audit chain. It is renewed as usual, and the usual length would be most of a node's start."""
 _ENGINE = "echo"
 """The name of every stand-in for the sandbox. Real engines name the host's platform, which would change the genesis document."""
-_LOOK_S = 0.02
+_POLL_INTERVAL_S = 0.02
 
 
 def sandbox_runner(
@@ -352,7 +352,7 @@ class SimulatedPlatform:
         async with asyncio.timeout(seconds):
             while not holds():
                 self.check_nodes()
-                await wait_at_most(_LOOK_S, self.ledger.changed.wait())
+                await wait_at_most(_POLL_INTERVAL_S, self.ledger.changed.wait())
 
     def check_nodes(self) -> None:
         """Raise the error that has stopped a node, if there is one."""

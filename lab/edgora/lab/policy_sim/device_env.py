@@ -25,6 +25,8 @@ __all__ = ["DeviceAgent", "DeviceEnv"]
 
 _SHARES = (1.0, 0.75, 0.5)
 _FEATURES = 10
+_LATENCY, _SERVER_TIME, _BACKLOG = 0, 5, 8
+"""The columns of the features that depend on the server."""
 _MOST = 4.0
 """No feature is larger. Times are in deadlines, and it matters little by how many a task is late."""
 _CONTROLS = ("share", "clock", "power")
@@ -85,9 +87,9 @@ class _Actions:
         rows = np.empty((1 + len(servers.speed[shown]) * len(shares), _FEATURES), np.float32)
         remote = rows[1:].reshape(-1, len(shares), _FEATURES)
         rows[0], remote[:] = of_phone[0], of_phone[1:]
-        remote[..., 0] = (per_ms * task.estimates_ms(shares)).T[shown]
-        remote[..., 5] = ((per_ms * 1000 * shares * task.fuel)[:, None] / servers.speed[shown]).T
-        remote[..., 8] = per_ms * servers.backlog_ms[shown, None]
+        remote[..., _LATENCY] = (per_ms * task.estimates_ms(shares)).T[shown]
+        remote[..., _SERVER_TIME] = ((per_ms * 1000 * shares * task.fuel)[:, None] / servers.speed[shown]).T
+        remote[..., _BACKLOG] = per_ms * servers.backlog_ms[shown, None]
         return rows.clip(0.0, _MOST, out=rows)
 
 

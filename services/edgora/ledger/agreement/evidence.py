@@ -41,7 +41,7 @@ _KEPT_PRIMARY_VOTES = 1_024
 _PRIMARY_VOTE_GAP_MS = 1_000
 """The minimum time between two PRIMARY_VOTEs to one peer.
 
-Nodes of the first release (398c6e2) cannot decode PRIMARY_VOTE. They cut off a peer that sends more than one such
+Nodes of the first release cannot decode PRIMARY_VOTE. They cut off a peer that sends more than one such
 message a second.
 """
 

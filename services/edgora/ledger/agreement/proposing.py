@@ -131,7 +131,7 @@ def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header)
     wake_at = replica.chain.wake_at
     if wake_at is not None and parent.time_ms < wake_at:  # the application needs a block at that time
         wake_ms = wake_at + replica.shift  # from the wall clock to the clock of `replica.now`
-        if getattr(replica.application, "is_wake_urgent", True):  # overload must not make it later still
+        if replica.urgency is None or replica.urgency.is_wake_urgent:  # overload must not make it later still
             earliest_ms = min(earliest_ms, view.proposed_ms + _MAX_GAP_FACTOR * params.block_gap_ms)
         else:  # it waits for a block that is made anyway. A busy ledger is as late
             wake_ms += _harmless_ms(replica, _MAX_GAP_FACTOR)

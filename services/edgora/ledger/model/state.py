@@ -19,7 +19,7 @@ from edgora.ledger.model.pool import Admission, Entry, Pool, Selection
 from edgora.ledger.model.quorum import CertificateCheck, ReceivedVote, VoteBook
 from edgora.wire.encoding.eip712 import Typed
 from edgora.wire.ledger import pbft
-from edgora.wire.ledger.application import Application
+from edgora.wire.ledger.application import Application, TellsUrgency
 from edgora.wire.ledger.blocks import Header, SignedTx
 from edgora.wire.ledger.members import Handover, Member
 
@@ -216,6 +216,7 @@ class ReplicaState:
     def __init__(self, config: LedgerConfig, signer: Signer, application: Application, recover: Recover) -> None:
         self.params = config.params
         self.application = application
+        self.urgency = application if isinstance(application, TellsUrgency) else None
         self.recover = recover
         self.check = CertificateCheck(config.domain, {config.epoch: config.validators}, recover)
         self.executor = Executor(application, config.validators, config.params, config.version)

@@ -81,7 +81,7 @@ class EvidenceDuty:
     def _validator_change_pending(self) -> bool:
         """Whether a change of validators is decided but has not reached the contract yet.
 
-        Slashing waits during that time, because the contract of release 398c6e2 rejects the change if one of the new
+        Slashing waits during that time, because the contract of the first release rejects the change if one of the new
         set has no stake.
         """
         members = self._member.follower.executor.members

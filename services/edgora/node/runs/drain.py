@@ -23,7 +23,7 @@ __all__ = ["FINISH_S", "HAND_OVER_S", "Drain", "Owed"]
 _log = logging.getLogger("edgora.node")
 FINISH_S, HAND_OVER_S = 15.0, 3.0
 """With the time for open requests, they fit into the 30 s after which container engines are told to kill a node."""
-_LOOK_S, _WITHDRAW_S = 0.5, 2.0
+_POLL_INTERVAL_S, _WITHDRAW_S = 0.5, 2.0
 
 
 class Owed(NamedTuple):
@@ -65,7 +65,7 @@ class Drain:
     async def _withdraw(self) -> None:
         while self._may_get_tasks() and await self._ledger_goes_on():
             self._adverts.withdraw()
-            await self._member.wait_for_block(_LOOK_S)
+            await self._member.wait_for_block(_POLL_INTERVAL_S)
 
     def _may_get_tasks(self) -> bool:
         """A round that opened before the withdrawal still counts on this server, and so may an advert on its way."""
@@ -77,7 +77,7 @@ class Drain:
     async def _finish(self) -> None:
         while (any(self._owed()) or self._may_get_tasks()) and await self._ledger_goes_on():
             self._adverts.withdraw()
-            await self._member.wait_for_block(_LOOK_S)
+            await self._member.wait_for_block(_POLL_INTERVAL_S)
 
     async def _ledger_goes_on(self) -> bool:
         try:

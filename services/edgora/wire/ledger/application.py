@@ -4,14 +4,14 @@ An application must be deterministic: the same calls in the same order give the 
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 import msgspec
 
 from edgora.wire.ledger.blocks import BlockContext, OrderedTx
 from edgora.wire.units import Millis
 
-__all__ = ["LEDGER_KEY_PREFIX", "Application", "Applied", "Outcome", "Writes"]
+__all__ = ["LEDGER_KEY_PREFIX", "Application", "Applied", "Outcome", "TellsUrgency", "Writes"]
 
 LEDGER_KEY_PREFIX = b"\x00ledger/"
 """State keys with this prefix belong to the ledger. An application must not write them."""
@@ -51,10 +51,7 @@ class Application(Protocol):
         ...
 
     def wake_at(self) -> Millis | None:
-        """Return the header time at which the next timer is due, or None if no timer is pending.
-
-        If the application has an attribute `is_wake_urgent` that is False, the block may come a little later.
-        """
+        """Return the header time at which the next timer is due, or None if no timer is pending."""
         ...
 
     def snapshot(self) -> Mapping[bytes, bytes]:
@@ -67,4 +64,14 @@ class Application(Protocol):
 
     def precheck(self, tx: OrderedTx) -> Outcome:
         """Return the outcome that the transaction would have now, without changing the state."""
+        ...
+
+
+@runtime_checkable
+class TellsUrgency(Protocol):
+    """An application some of whose timers can wait. All timers of any other are urgent."""
+
+    @property
+    def is_wake_urgent(self) -> bool:
+        """False if the block for the next timer may come a little later."""
         ...

@@ -13,6 +13,7 @@ from edgora.client.maps.sizing import Declared, Measured, Place, Unit
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Needs
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.runtimes import PAGE
+from sizes import sized
 
 SECOND = 1000 * FUEL_PER_MS
 LADDER = Ladder(
@@ -72,7 +73,7 @@ def run_map(items, *, dawdles=False, ladder=LADDER):
 @pytest.mark.parametrize("count", [6, 15, 60, 200])
 @pytest.mark.slow
 def test_new_items_that_differ_a_hundredfold_cost_little_more_than_they_use(kind, count):
-    for seed in range(5):
+    for seed in range(sized(2, 5)):
         chance = random.Random(seed)
         weights = [UNEVEN[kind](chance, place / count) for place in range(count)]
         bills, _ = run_map([round(30 * SECOND * weight / sum(weights)) for weight in weights])

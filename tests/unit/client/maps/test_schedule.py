@@ -11,6 +11,7 @@ import pytest
 from edgora.client.maps.schedule import Attempt, Ending, Recalled, Schedule, Seen
 from edgora.client.maps.sizing import Measured, Place, Unit
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Needs
+from sizes import sized
 
 SPEED = 10**9
 MS = SPEED // 1000
@@ -126,7 +127,7 @@ class World:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", range(sized(30, 60)))
 def test_each_item_comes_once_within_the_budget_whatever_servers_do(seed: int) -> None:
     rng = random.Random(seed)
     usual = rng.choice([1_000, MS, 100 * MS, 2_000 * MS])

@@ -1,4 +1,4 @@
-"""Who measures a client hears of what it has done, failures of deliveries included."""
+"""`on_done` reports what a client has done, also failed deliveries."""
 
 import asyncio
 from types import SimpleNamespace

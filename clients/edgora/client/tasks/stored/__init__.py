@@ -3,5 +3,5 @@
 PATH           the lines of JSON that released clients write; it is only read (`lines`)
 PATH.sqlite    the records (`database`, `table`, `retention`)
 PATH.open/     a file for each client that has got results and is not closed (`handover`)
-PATH.maps/     results that can be taken up (`maps.memory`)
+PATH.maps/     results that can be taken up (`maps.resuming`)
 """

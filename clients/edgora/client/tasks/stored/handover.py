@@ -1,7 +1,7 @@
 """Results that a program has got, but may not have saved: they are safe only once it closes its client.
 
 A client that has handed over a result has a file in `PATH.open`, and a claim on that file's name. Closing removes both, and
-a kill only the claim. So a file without a claim is that of a killed client, and an equal call takes up what it had got.
+a kill only the claim. So a file without a claim is that of a killed client, whose results an identical call reuses.
 """
 
 import os
@@ -18,7 +18,7 @@ from edgora.client.tasks.records import RETENTION_MS
 from edgora.client.tasks.stored import table
 from edgora.client.tasks.stored.database import Database
 
-__all__ = ["RESULTS_KEPT_MS", "Handover", "forget_results", "is_held", "orphans", "results_folder"]
+__all__ = ["RESULTS_KEPT_MS", "UnsavedResults", "forget_results", "is_held", "orphans", "results_folder"]
 
 RESULTS_KEPT_MS = 7 * 86_400_000
 """Results that nobody has taken up for this long are removed."""
@@ -72,14 +72,14 @@ class _Held(NamedTuple):
     since_ms: int
 
 
-class Handover:
-    """What one client has handed over. It also closes when it is dropped, and when Python exits."""
+class UnsavedResults:
+    """The results that one client has given its program. It also closes when it is dropped, and when Python exits."""
 
     def __init__(self, database: Database, clock_ms: Callable[[], int]) -> None:
         self._database, self._journal, self._clock_ms = database, database.journal, clock_ms
         self._held: dict[str, _Held] = {}
         self._name, self._pid = "", 0
-        self._close: weakref.finalize[..., Handover] | None = None
+        self._close: weakref.finalize[..., UnsavedResults] | None = None
 
     def add(self, task: bytes) -> None:
         """Call this before the task's map is noted as closed."""

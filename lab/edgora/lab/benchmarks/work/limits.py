@@ -48,7 +48,7 @@ def bench_limits(release: Path | None) -> list[LimitRow]:
         "map": ("a native map of 30 s whose items differ a hundredfold: billed over used", 1.5),
         "beside map": ("items of another's map that start while a call waits", ours["seats"]),
         "beside flood": ("calls of another's flood that start while a call waits", ours["seats"]),
-        "first calls": ("200 calls at once as a new client's first, in times a lone call", 40),
+        "first calls": ("a new client's first 200 calls at once, as a multiple of one call's time", 40),
     }
     return [LimitRow(what, ours[name], theirs.get(name), bound) for name, (what, bound) in rows.items()]
 

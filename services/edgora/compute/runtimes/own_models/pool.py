@@ -32,7 +32,7 @@ from edgora.wire.market.times import LONG_MS
 
 __all__ = ["Pool", "Worker", "require_native"]
 
-_LOOK_S: Final = 0.02
+_POLL_INTERVAL_S: Final = 0.02
 """How often a waiting thread looks at its clocks and its Stop. An answer wakes it at once."""
 _START_CPU_MS: Final = 600_000
 """For loading and the self-test."""
@@ -82,7 +82,7 @@ class Worker(ChildProcess):
         self._cache_bytes = self._peak_cache_bytes = 0
         with self.attended(psutil.Error):
             self._usage = psutil.Process(self.pid)
-            while not self.channel.has_message(_LOOK_S):
+            while not self.channel.has_message(_POLL_INTERVAL_S):
                 if stop.asked:
                     raise Stopped
                 if time.monotonic() > self.since_s + _START_TIMEOUT_S:
@@ -123,7 +123,7 @@ class Worker(ChildProcess):
             self._limit(psutil.RLIMIT_CPU, (began_ms + cpu_ms) // 1000 + 2)  # ends it even if the node has been killed
             send(self.channel, request, tensors)
             while True:
-                if self.channel.has_message(_LOOK_S):
+                if self.channel.has_message(_POLL_INTERVAL_S):
                     answer, output = receive(self.channel, Answer, request.most_bytes)
                     if on_step is None or answer.end != "step":
                         break
@@ -206,7 +206,7 @@ class Pool:
                     self._start()
                 if self._failure is not None and not self._busy and self._starter is None:
                     raise Unavailable(self._failure.detail)
-                self._changed.wait(_LOOK_S)
+                self._changed.wait(_POLL_INTERVAL_S)
             worker = max(reversed(self._idle), key=lambda idle: user in idle.cache_users)
             self._idle.remove(worker)
             worker.since_s = time.monotonic()

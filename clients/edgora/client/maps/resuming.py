@@ -1,4 +1,4 @@
-"""What a map leaves in the journal and beside it, so that an equal map goes on where it was interrupted.
+"""Resuming a map: what it leaves in the journal and beside it, so that an identical map goes on from there.
 
 The journal entry of an attempt has these fields beside a ticket's:
 
@@ -81,13 +81,15 @@ def interrupted_maps(entries: Entries, key: str, genesis_id: str, running: Claim
     A program that was killed makes its calls again in their order. So the maps that it had ended come first, and then
     the others, oldest first.
     """
-    ended = entries.orphans(key) if isinstance(entries, Indexed) else ()
-    for has_ended, map_ids in (True, ended), (False, open_maps(entries, key)):
-        for map_id in map_ids:
-            own = {} if map_id in running else dict(all_with(entries, "map", map_id))
-            is_closed = any(fields.get("closed") for fields in own.values())  # another process may just have ended it
-            if (has_ended or not is_closed) and any(fields["genesis_id"] == genesis_id for fields in own.values()):
-                yield recall(map_id, own)
+    for map_id in entries.orphans(key) if isinstance(entries, Indexed) else ():
+        own = {} if map_id in running else dict(all_with(entries, "map", map_id))
+        if any(fields["genesis_id"] == genesis_id for fields in own.values()):
+            yield recall(map_id, own)
+    for map_id in open_maps(entries, key):
+        own = {} if map_id in running else dict(all_with(entries, "map", map_id))
+        is_closed = any(fields.get("closed") for fields in own.values())  # another process may just have ended it
+        if not is_closed and any(fields["genesis_id"] == genesis_id for fields in own.values()):
+            yield recall(map_id, own)
 
 
 def recall(map_id: str, own: Mapping[bytes, Record]) -> Interrupted:
@@ -133,7 +135,7 @@ def with_outgrown(earlier: Interrupted) -> Interrupted:
 
 
 def adopt_released_run(session: Session, request: str, key: str, unit: Unit, settling: int) -> Flow[None]:
-    """Give the fields of a map to a run that release 8239cc09 has left unfinished.
+    """Give the fields of a map to a run that release 0.2.0 has left unfinished.
 
     Its attempts have the `request`, and in `spent` the most that those before can have cost. The last is written last,
     so that this begins again if it is interrupted.

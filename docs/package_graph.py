@@ -1,7 +1,7 @@
-"""Draws docs/images/house.svg: the packages ("rooms") of the source tree and the imports between them.
+"""Draws docs/images/packages.svg: the packages of the source tree and the imports between them.
 
-`make house` writes the picture, `make check` compares it. A room stands above every room that it imports. An arrow that
-follows from two others is left out. The run fails if rooms import each other in a circle, or if a folder of Python
+`make package-graph` writes the picture, `make check` compares it. A package stands above every package that it imports. An arrow that
+follows from two others is left out. The run fails if packages import each other in a circle, or if a folder of Python
 source has too many files or too few.
 """
 
@@ -14,7 +14,7 @@ from pathlib import Path
 import grimp
 
 ROOT = Path(__file__).parent.parent
-PICTURE = ROOT / "docs/images/house.svg"
+PICTURE = ROOT / "docs/images/packages.svg"
 FOLDER_COLOURS = {
     "cli": "#e8e0f5",
     "lab": "#e2e2e2",
@@ -32,11 +32,11 @@ ROW_GAP = 44
 BOX_WIDTH, BOX_HEIGHT = 116, 40
 
 Imports = Mapping[str, set[str]]
-"""The rooms that each room imports."""
+"""The packages that each package imports."""
 
 
-def room_of(module: str) -> str | None:
-    """A room is a package below `edgora`; the papers' folders are drawn as one."""
+def package_of(module: str) -> str | None:
+    """Return the package below `edgora`; the papers' folders are drawn as one."""
     parts = module.split(".")[1:]
     if not parts or parts[0] == "compat":  # it knows every package, and none imports it
         return None
@@ -45,60 +45,62 @@ def room_of(module: str) -> str | None:
 
 def read_imports() -> Imports:
     graph = grimp.build_graph("edgora", cache_dir=None)
-    rooms: dict[str, set[str]] = {}
+    packages: dict[str, set[str]] = {}
     for module in graph.modules:
-        room = room_of(module)
-        if room is not None:
-            imported = {room_of(name) for name in graph.find_modules_directly_imported_by(module)}
-            rooms.setdefault(room, set()).update(name for name in imported if name not in {None, room})
-    return rooms
+        package = package_of(module)
+        if package is not None:
+            imported = {package_of(name) for name in graph.find_modules_directly_imported_by(module)}
+            packages.setdefault(package, set()).update(name for name in imported if name not in {None, package})
+    return packages
 
 
-def layers(rooms: Imports) -> list[list[str]]:
-    """Group the rooms into layers, top first. Raises CycleError if rooms import each other."""
+def layers(packages: Imports) -> list[list[str]]:
+    """Group the packages into layers, top first. Raises CycleError if packages import each other."""
     height: dict[str, int] = {}
-    for room in TopologicalSorter(rooms).static_order():
-        height[room] = 1 + max((height[below] for below in rooms[room]), default=-1)
-    return [sorted(r for r in rooms if height[r] == level) for level in range(max(height.values()), -1, -1)]
+    for package in TopologicalSorter(packages).static_order():
+        height[package] = 1 + max((height[below] for below in packages[package]), default=-1)
+    return [sorted(r for r in packages if height[r] == level) for level in range(max(height.values()), -1, -1)]
 
 
-def direct_imports(rooms: Imports) -> list[tuple[str, str]]:
+def direct_imports(packages: Imports) -> list[tuple[str, str]]:
     """Return the imports that no chain of other imports implies (the transitive reduction)."""
 
-    def reachable(room: str) -> set[str]:
-        return rooms[room].union(*(reachable(name) for name in rooms[room]))
+    def reachable(package: str) -> set[str]:
+        return packages[package].union(*(reachable(name) for name in packages[package]))
 
     return [
-        (room, imported)
-        for room in sorted(rooms)
-        for imported in sorted(rooms[room])
-        if not any(imported in reachable(via) for via in rooms[room])
+        (package, imported)
+        for package in sorted(packages)
+        for imported in sorted(packages[package])
+        if not any(imported in reachable(via) for via in packages[package])
     ]
 
 
-def folder_of(room: str) -> str:
-    if room == "papers":
+def folder_of(package: str) -> str:
+    if package == "papers":
         return "allocator"
     return next(
-        f for f in FOLDER_COLOURS if any((ROOT / f / "edgora" / name).exists() for name in (room, f"{room}.py"))
+        f for f in FOLDER_COLOURS if any((ROOT / f / "edgora" / name).exists() for name in (package, f"{package}.py"))
     )
 
 
-def draw(rooms: Imports) -> str:
-    rows = layers(rooms)
-    arrows = direct_imports(rooms)
+def draw(packages: Imports) -> str:
+    rows = layers(packages)
+    arrows = direct_imports(packages)
     positions: dict[str, tuple[float, int]] = {}
     for level, row in enumerate(rows):
-        # Sort the row by the mean x of each room's importers, so that few arrows cross.
-        importer_xs = {room: [positions[source][0] for source, target in arrows if target == room] for room in row}
-        row.sort(key=lambda room: (sum(importer_xs[room]) / max(1, len(importer_xs[room])), room))
-        shift = 0 if len(row) > 1 else (level % 3 - 1) * WIDTH / 8  # stagger rows of a single room
-        for column, room in enumerate(row):
-            positions[room] = (column + 0.5) * WIDTH / len(row) + shift, 30 + level * (BOX_HEIGHT + ROW_GAP)
+        # Sort the row by the mean x of each package's importers, so that few arrows cross.
+        importer_xs = {
+            package: [positions[source][0] for source, target in arrows if target == package] for package in row
+        }
+        row.sort(key=lambda package: (sum(importer_xs[package]) / max(1, len(importer_xs[package])), package))
+        shift = 0 if len(row) > 1 else (level % 3 - 1) * WIDTH / 8  # stagger rows of a single package
+        for column, package in enumerate(row):
+            positions[package] = (column + 0.5) * WIDTH / len(row) + shift, 30 + level * (BOX_HEIGHT + ROW_GAP)
     height = 60 + len(rows) * (BOX_HEIGHT + ROW_GAP)
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="14">',
-        "<title>Rooms of the source tree; arrows point to what a room imports</title>",
+        "<title>Packages of the source tree; arrows point to what a package imports</title>",
         (
             '<defs><marker id="tip" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="7" markerHeight="7" orient="auto">'
             '<path d="M0 0 8 4 0 8z" fill="#777"/></marker></defs>'
@@ -113,11 +115,11 @@ def draw(rooms: Imports) -> str:
             f'<path d="M{x1:.0f} {y1} C{x1:.0f} {y1 + bend:.0f} {x2:.0f} {y2 - bend:.0f} {x2:.0f} {y2}" '
             'fill="none" stroke="#999" marker-end="url(#tip)"/>'
         )
-    for room, (x, y) in sorted(positions.items()):
-        colour = FOLDER_COLOURS[folder_of(room)]
+    for package, (x, y) in sorted(positions.items()):
+        colour = FOLDER_COLOURS[folder_of(package)]
         parts.append(
             f'<rect x="{x - BOX_WIDTH / 2:.0f}" y="{y}" width="{BOX_WIDTH}" height="{BOX_HEIGHT}" rx="6" fill="{colour}" stroke="#666"/>'
-            f'<text x="{x:.0f}" y="{y + 25}" text-anchor="middle">{escape(room)}</text>'
+            f'<text x="{x:.0f}" y="{y + 25}" text-anchor="middle">{escape(package)}</text>'
         )
     for column, (folder, colour) in enumerate(FOLDER_COLOURS.items()):
         x = 20 + column * 135
@@ -129,7 +131,7 @@ def draw(rooms: Imports) -> str:
 
 
 def misfits() -> list[str]:
-    """Name the packages that should be split into rooms, or be given up."""
+    """Name the packages that should be split, or be given up."""
     complaints = []
     for init in sorted(ROOT.glob("*/edgora/*/**/__init__.py")):
         entries = [path for path in init.parent.glob("[!.]*") if path.name != "__pycache__"]
@@ -149,12 +151,12 @@ def main(arguments: list[str]) -> int:
     try:
         svg = draw(read_imports())
     except CycleError as error:
-        print(f"rooms import each other in a circle: {' -> '.join(error.args[1])}", file=sys.stderr)
+        print(f"packages import each other in a circle: {' -> '.join(error.args[1])}", file=sys.stderr)
         return 1
     if "--check" not in arguments:
         PICTURE.write_text(svg, encoding="utf-8")
     elif not PICTURE.exists() or PICTURE.read_text(encoding="utf-8") != svg:
-        print(f"{PICTURE.relative_to(ROOT)} is not what the imports say: run make house", file=sys.stderr)
+        print(f"{PICTURE.relative_to(ROOT)} is not what the imports say: run make package-graph", file=sys.stderr)
         return 1
     return 0
 
