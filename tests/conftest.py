@@ -3,12 +3,14 @@
 `--hypothesis-profile=random` looks at more, which nobody has seen; `make test-full` does.
 """
 
+import atexit
 import gc
 import itertools
 import logging
 import os
 import sys
 import tempfile
+import warnings
 from collections.abc import Iterator
 from functools import cache, wraps
 from pathlib import Path
@@ -35,6 +37,9 @@ settings.register_profile("same", settings.get_profile("random"), derandomize=Tr
 settings.load_profile("same")
 
 gc.disable()
+
+# A library that is built with SWIG warns of this as Python exits, when pytest's own filters are gone.
+atexit.register(warnings.filterwarnings, "ignore", "builtin type swigvarlink")
 
 
 @pytest.fixture(autouse=True)

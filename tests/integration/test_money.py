@@ -113,10 +113,10 @@ def test_a_deposit_that_the_chain_lost_stops_nobody_else(platform: Embedded, key
     async def lose_it() -> None:
         if await chain.is_ganache():
             await chain.rpc("evm_revert", snapshot)
-            while (await chain.latest()).number <= made["block"]:  # the platform's anvil goes on by itself
-                await chain.rpc("evm_mine")
         else:
             await chain.rpc("anvil_rollback", (await chain.latest()).number - made["block"] + 1)
+        while (await chain.latest()).number <= made["block"]:  # a local chain makes no empty blocks
+            await chain.rpc("evm_mine")
 
     platform.run(lose_it())
     with platform.client(keys) as ue:

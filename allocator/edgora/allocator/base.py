@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any, Generic, Self, TypeVar
 
 import msgspec
+import numpy as np
 
 from edgora.allocator import claims
 from edgora.allocator.claims import Score
@@ -99,7 +100,12 @@ class BaseProblem(ABC, Generic[SettingsT, InstanceT, PlanT]):
         return tuple(sorted(self.solver_classes))
 
     def draw(self, seed: int, settings: Settings) -> InstanceT:
-        return self.generate(seed, read_settings(settings, self.settings_type, f"{self.name} settings"))
+        instance = self.generate(seed, read_settings(settings, self.settings_type, f"{self.name} settings"))
+        try:  # so that `solve` can read what `draw` writes
+            return msgspec.convert(msgspec.to_builtins(instance, enc_hook=_plain), self.instance_type, str_keys=True)
+        except (msgspec.ValidationError, TypeError) as error:
+            fix = f"return a {self.instance_type.__name__} whose fields are numbers, texts and lists"
+            raise PolicyError(f"{self.name}'s generate() gave no instance: {error}", fix=fix) from None
 
     def load_instance(self, data: bytes) -> InstanceT:
         return read_instance(data, self.instance_type, f"{self.name} instance")
@@ -187,9 +193,10 @@ class BaseProblem(ABC, Generic[SettingsT, InstanceT, PlanT]):
     def _audit(self, instance: InstanceT, plan: PlanT) -> tuple[float | None, dict[str, list[float]], list[str]]:
         """Return the objective, the slack, and a sentence for each broken limit. If there is one, the objective is None."""
         try:
-            slack = {name: [float(x) for x in values] for name, values in self.slack(instance, plan).items()}
+            told = self.slack(instance, plan)
         except (ValueError, LookupError) as error:
             raise Refused(f"the plan does not fit this instance: {error}", field="plan") from error
+        slack = self._read_slack(told)
         broken = [
             f"{name} is broken: entry {index} is beyond its limit by {-x:.6g}"
             for name, values in slack.items()
@@ -198,9 +205,21 @@ class BaseProblem(ABC, Generic[SettingsT, InstanceT, PlanT]):
         ]
         if broken:
             return None, slack, broken
-        if not math.isfinite(objective := float(self.objective(instance, plan))):
+        value = np.asarray(self.objective(instance, plan))
+        if value.ndim or value.dtype.kind not in "iuf":
+            raise PolicyError(f"{self.name}'s objective() returned {value.tolist()!r:.60}", fix="return one number")
+        if not math.isfinite(objective := float(value)):
             raise Refused(f"the plan's objective is {objective}, and must be finite", field="objective")
         return objective, slack, []
+
+    def _read_slack(self, told: object) -> dict[str, list[float]]:
+        """Truth values are refused, because False would count as 0, which meets its limit."""
+        if isinstance(told, Mapping):
+            slack = {name: from_numpy(np.asarray(values, object).ravel().tolist()) for name, values in told.items()}
+            if all(type(x) in {int, float} for values in slack.values() for x in values):
+                return {name: list(map(float, values)) for name, values in slack.items()}
+        fix = 'return each limit minus its use, as in {"room": [2, -1]}'
+        raise PolicyError(f"{self.name}'s slack() returned {told!r:.60}", fix=fix)
 
 
 def _plain(value: Any) -> Any:

@@ -201,6 +201,8 @@ def load_part(name: str, kind: Part, field: str = "problem") -> Any:
     path = getattr(paper(name, field), kind)
     if not path:
         raise Refused(f"{name} has no {kind}: use {' or '.join(names_offering(kind)) or 'another paper'}", field=field)
+    if not isinstance(path, str):
+        raise UnusablePaper(f"{name}'s {kind} is an object", field=field, fix='name it by its path, "module:object"')
     part = _import(name, path, field)
     if isinstance(part, type) and hasattr(part, "lacks_for"):
         raise UnusablePaper(f"{path} is a class", field=field, fix=f"name an object of it as the paper's {kind}")

@@ -1,7 +1,7 @@
 // The UE's client: it seals inputs, signs and pays for tasks, and verifies and decrypts results. README.md describes
 // the interface.
 //
-// Start reading at tasks/flow.js. The rooms follow the Python client's (../client), and each imports only those to its
+// Start reading at tasks/flow.js. The folders follow the Python client's (../client), and each imports only those to its
 // right: the entry points, client and ticket → models → programs → kernels, tasks → files → account → network → keys → wire. A new operation is a
 // function that takes the session, plus a method in client.js and its declaration in types/index.d.ts. The modules
 // import only each other and vendor/; node.js alone may import from Node.js.

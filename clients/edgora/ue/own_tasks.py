@@ -7,6 +7,7 @@ which the server's is compared.
 import importlib.util
 import os
 import shlex
+import struct
 import sys
 from collections.abc import Callable
 from dataclasses import replace
@@ -66,6 +67,8 @@ def _load(path: Path, _changed_ns: tuple[int, ...]) -> Callable[[int], _Task]:
     wasm = _read_module(_module_in(path) if is_folder else path)
     if is_folder and (path / f"{path.name}.json").exists():
         return partial(_kernel_task, _read_kernel(path, wasm), wasm)
+    if not is_folder and path.stem == path.parent.name and path.with_suffix(".json").exists():
+        raise Refused("this is a kernel's module", fix=f"name its folder, {path.parent}")
     inspect(wasm, WASI)
     if (path / "__init__.py").exists():
         raise Refused("only a kernel's __init__.py is used", fix=f"add the manifest {path.name}.json, or remove it")
@@ -115,6 +118,12 @@ def _kernel_task(folder: KernelFolder, wasm: bytes, seed: int) -> _Task:
     args, data = folder.demo_input(folder.manifest, seed)
     order = order_within_bounds(Kernel(folder.manifest, wasm), TaskInput(args, data).pack())
     expected = _trial(order, "check the module, and the bounds in its manifest").output
+    try:
+        folder.to_file(expected)
+    except struct.error:
+        raise Refused(
+            f"its output of {len(expected)} bytes does not fit its manifest", fix='correct "fields"'
+        ) from None
     if folder.check is not None and not folder.check(folder.manifest.unpack(args), data, expected):
         raise Refused(f"its check() rejects the module's output for seed {seed}", fix="correct one of the two")
     return order, lambda output: output == expected

@@ -1,6 +1,6 @@
 """The process that forks the API processes of a local platform: `python -m edgora.node.forks edgora.node.app SOCKET`.
 
-Imports are most of what such a process costs to start, and this one pays for them once. It reads no key or setting.
+Imports are most of what such a process costs to start, and this one pays for them once. It reads no key, and no setting of ours.
 `deploy.launch.fork_server` is the other end of the socket.
 
 A request is one byte with two descriptors: a connection, and the new process's standard error. On that connection come
@@ -34,8 +34,9 @@ def _fork_on_request(requests: socket.socket) -> list[str]:
     def reap(*_: object) -> None:
         with suppress(ChildProcessError):
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-                with connections.pop(ended[0]) as connection:
+                if connection := connections.pop(ended[0], None):
                     tell(connection, os.waitstatus_to_exitcode(ended[1]))
+                    connection.close()
 
     signal.signal(signal.SIGCHLD, reap)
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # the whole group may get it, and the statuses are still wanted

@@ -1,10 +1,12 @@
 """Papers are known by their entry points: a user's beside ours, a broken one beside those that work."""
 
+import runpy
 import subprocess
 import sys
 import textwrap
 from pathlib import Path
 
+import numpy as np
 import pytest
 
 from edgora.allocator import papers, registry
@@ -169,3 +171,25 @@ def test_a_problem_without_the_base_class_works_as_far_as_it_goes(install, caplo
     members = {name for name in (*dir(registry.Problem), *registry.Problem.__annotations__) if name[0] != "_"}
     assert set(refused.value.detail.partition(" lacks ")[2].split(", ")) == members - {"draw"}
     assert caplog.text.count(refused.value.detail) == 1
+
+
+@pytest.mark.parametrize(
+    ("method", "answer"),
+    [
+        *(("slack", answer) for answer in ({"room": [False]}, {"room": [1, np.False_]}, {"room": "3"}, [1], None)),
+        *(("objective", answer) for answer in (None, [1, 2], True)),
+        ("generate", None),
+    ],
+)
+def test_a_papers_wrong_answer_is_refused_with_its_method(method, answer) -> None:
+    problem = runpy.run_path(str(Path(__file__).parents[3] / "examples/paper/regret_paper/problem.py"))["PROBLEM"]
+
+    def solve():
+        instance = problem.draw(0, {})
+        return problem.solution(instance, "trivial", 0, problem.nothing(instance), 0.0, 0.0)
+
+    problem.slack = lambda *_: {"one": 2, "array": np.ones(2), "list": [np.float64(1), np.int64(0)]}
+    assert solve().objective == 0
+    setattr(problem, method, lambda *_: answer)
+    with pytest.raises(EdgoraError, match=rf"regret's {method}\(\)"):
+        solve()

@@ -19,7 +19,7 @@ from edgora.city.tracks.tables import read_table
 from edgora.wire.errors import Refused
 from edgora.wire.text import decode_text, three_digits
 
-__all__ = ["MAX_BYTES", "PlaceTable", "Tracks", "project", "read_place_table", "read_places", "read_tracks"]
+__all__ = ["MAX_BYTES", "PlaceTable", "Tracks", "project", "read_place_table", "read_tracks"]
 
 MAX_BYTES = 128 * 2**20
 """The largest file or folder, after decompression: some three million positions."""
@@ -116,11 +116,6 @@ def read_tracks(
         gaps_s = np.diff(np.sort([track[0, 0] for track in tracks]))
     period_s = float(np.median(gaps_s[gaps_s > 0])) if gaps_s.any() else math.inf
     return Tracks(tracks, unit == DEGREES and origin is None, summary, found.lists_all_present, period_s)
-
-
-def read_places(path: Path, columns: Columns, unit: str | None) -> tuple[Floats, bool]:
-    """Return a table's distinct places, east and north (k,2), and whether they are degrees or metres. Raises Refused."""
-    return read_place_table(path, columns, unit)[:2]
 
 
 def read_place_table(path: Path, columns: Columns, unit: str | None) -> PlaceTable:

@@ -15,6 +15,8 @@ from edgora.adapters.child_group import ChildGroup
 __all__ = ["ForkServer", "ForkedProcess", "start_fork_server"]
 
 _STDERR = 2
+_STUCK_S = 60
+"""How long a cancelled start waits for the server, which may still be importing."""
 
 
 class ForkedProcess:
@@ -77,6 +79,8 @@ class ForkServer:
         try:
             return await asyncio.shield(starting)
         except asyncio.CancelledError:  # a request cannot be taken back
+            if not (await asyncio.wait([starting], timeout=_STUCK_S))[0]:
+                self._process.kill()
             if process := await starting:
                 with suppress(ProcessLookupError):
                     process.kill()

@@ -266,7 +266,7 @@ async def start_children(
             process: Process | None = None
             with child.log.open("ab") if child.log else contextlib.nullcontext() as log:
                 stderr = log.fileno() if log else errors
-                if forks is not None and forks.module == child.module:
+                if forks is not None and forks.module == child.module and not child.descriptors:
                     process = await forks.start(child.arguments, environment, stderr)
                 if process is None:
                     process = await asyncio.create_subprocess_exec(
