@@ -38,8 +38,12 @@ settings.load_profile("same")
 
 gc.disable()
 
-# A library that is built with SWIG warns of this as Python exits, when pytest's own filters are gone.
-atexit.register(warnings.filterwarnings, "ignore", "builtin type swigvarlink")
+
+@atexit.register
+def _ignore_swigs_last_warning() -> None:
+    """It comes so late that Python applies the filters that the warning before it has met, which would be pytest's."""
+    warnings.filterwarnings("ignore", "builtin type swigvarlink")
+    warnings.warn("builtin type swigvarlink", stacklevel=1)
 
 
 @pytest.fixture(autouse=True)

@@ -12,6 +12,7 @@ from typer.testing import CliRunner
 
 from edgora.cli import app
 from edgora.client import Client
+from edgora.client.tasks.losses import confirm_loss
 from edgora.wire.errors import Refused, Unavailable
 from embedded import spin
 from virtual import Virtual
@@ -122,3 +123,15 @@ def test_a_later_process_starts_without_it(platform: Virtual, tmp_path: Path, mo
         assert edge.quote(spin()).source != 0
     done = CliRunner().invoke(app, ["tasks", "show", f"0x{task.hex()}"])
     assert done.exit_code == 0, done.output
+
+
+@pytest.mark.parametrize("forwarded", [1, 2])
+def test_two_forwarded_validators_confirm_what_has_no_proof(platform: Virtual, forwarded: int, request) -> None:
+    hosts, wallet = platform.simulated.network.hosts, platform.funded()
+    request.addfinalizer(partial(hosts.update, dict(hosts)))
+    tunnels = {f"tunnel{entry[0]}.test": entry for entry in hosts.values() if entry[0] < forwarded}
+    hosts.clear()
+    hosts.update(tunnels)
+    with platform.client(wallet, nodes=[f"http://{name}" for name in tunnels]) as edge:
+        edge.quote(spin())
+        assert edge._run(confirm_loss(edge.session, bytes(32), or_unknown=True)) == (forwarded == 2)

@@ -210,7 +210,12 @@ async def is_overturned(packs: Packs, task: bytes) -> bool:
         with suppress(Unavailable):
             state = await run(task_state(session, task))
             if state.state != "DONE":
-                return has_ended_empty(state) and bool(await run(confirm_loss(session, task)))
+                is_confirmed = has_ended_empty(state) and bool(await run(confirm_loss(session, task)))
+                if has_ended_empty(state) and not is_confirmed:
+                    _log.warning(
+                        "a node says that task %s has lost its audit, but too few validators confirm it", hex0x(task)
+                    )
+                return is_confirmed
         session.prefer_next()
 
 

@@ -1,7 +1,7 @@
 """Finds the servers that a client reaches only at a URL that its user gave, as through `ssh -L` or a forwarded port.
 
-A node's word on which server it is decides only where requests go. Keys come from the ledger, so a node that lies
-gets inputs that it cannot open.
+Keys come from the ledger, so only the server that a node claims to be can open an input. But whoever answers at the
+given URL chooses that server, so the user has to trust it as much as a source.
 """
 
 from collections.abc import Mapping, Sequence
@@ -28,7 +28,13 @@ def learn_tunnels(nodes: Nodes, infos: Sequence[tuple[str, rest.Info]], publishe
     for url, info in infos:
         own_url = published.get(info.server)
         is_given_too = own_url in nodes.nodes and own_url not in nodes.enlisted
-        if own_url is None or is_given_too or url in nodes.enlisted or url in nodes.members or info.server in tunnels:
+        if (
+            own_url is None
+            or is_given_too
+            or url in nodes.enlisted
+            or url in published.values()
+            or info.server in tunnels
+        ):
             continue
         if nodes.only_given_nodes or not (yield from _answers_at(nodes, own_url, info)):
             tunnels[info.server] = url

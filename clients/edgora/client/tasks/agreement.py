@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import compress
 
-from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, published_url
+from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, published_url, server_url
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import ask_several, decode_reply, weak_quorum_size
 from edgora.client.network.steps import Flow, Http, Pause, Together
@@ -34,15 +34,17 @@ def validators_agree(
         return holds(state)
 
     trust, _ = session.known()
-    signers, agreeing = set(map(hex0x, trust.validators)), set[str]()
+    signers, agreeing, published = set(map(hex0x, trust.validators)), set[str](), set[str]()
     for pause_ms in _PAUSES_MS:
         yield Pause(pause_ms)
         with suppress(EdgoraError):
             listed = (yield from get_listing(session, CACHE_TTL_MS)).servers
-            urls = [url for s in listed if s.signer in signers and (url := published_url(session, s))]
+            published.update(filter(None, (published_url(session, server) for server in listed)))
+            urls = [url for s in listed if s.signer in signers and (url := server_url(session, s))]
             if not (urls := [url for url in urls if url not in agreeing]):
                 break
             agreeing.update(compress(urls, (yield Together([agrees(url) for url in urls]))))
-        if len(agreeing) >= weak_quorum_size(session):
+        given = agreeing - published  # such a tunnel may lead to a validator that has also answered at its own URL
+        if max(len(given), len(agreeing - given)) >= weak_quorum_size(session):
             return True
     return False

@@ -159,8 +159,8 @@ def _check_sales(url: str, status: rest.Status) -> Finding:
         return Finding(name, "bad", trouble, remedy or None)
     if status.alarm is not None or status.waiting == "NO_QUORUM":  # its advert outlives that by minutes
         return Finding(name, "bad", f"no task reaches it: {status.sentence}", "`edgora status` shows each validator")
-    if status.selling and status.standing_trouble:
-        trouble, _, remedy = status.standing_trouble.partition("; ")
+    if status.selling and (hindrance := status.reach_trouble or status.standing_trouble):
+        trouble, _, remedy = hindrance.partition("; ")
         return Finding(name, "warn", trouble, remedy)
     is_earlier_release = status.selling is None  # such a node has only the line of its duty
     if status.selling or (is_earlier_release and says.startswith("live until")):
