@@ -274,3 +274,7 @@ def test_bad_values_are_refused_by_name(values: dict[str, Any], says: str) -> No
 def test_the_chart_is_of_this_release() -> None:
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
     assert chart["version"] == chart["appVersion"] == edgora.__version__
+
+
+def test_allocators_without_a_token_admit_no_stranger(parts) -> None:
+    assert all(rule["from"] for rule in parts["NetworkPolicy", "edgora-allocators"]["spec"]["ingress"])

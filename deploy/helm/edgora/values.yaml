@@ -124,7 +124,7 @@ networkPolicies: true # who may reach what; a cluster without a network plugin t
 monitoring: # PodMonitors and a PrometheusRule, for the Prometheus Operator. The rules expect one consortium in a Prometheus
   enabled: false
   labels: {} # by which your Prometheus selects them
-  namespace: monitoring # Prometheus's, which a trial's network policies then admit
+  namespace: monitoring # Prometheus's, which the network policies of a trial, and of allocators without a token, admit
 
 grafana:
   dashboard: true # a ConfigMap with the label that Grafana's sidecar looks for

@@ -85,7 +85,14 @@ spec:
   ingress: # metrics, and plans for fleets
     - ports:
         - { port: 8190, endPort: {{ add 8189 (int .Values.genesis.members) }} }
+      {{- if or .Values.trial .Values.allocators.tokenSecret }}
       {{- include "edgora.callers" $ | nindent 6 }}
+      {{- else }}
+      from: # without a token, whoever reaches the pod can have a plan computed
+        - podSelector: {}
+        - namespaceSelector:
+            matchLabels: { kubernetes.io/metadata.name: {{ (.Values.monitoring).namespace | default "monitoring" | quote }} }
+      {{- end }}
   egress:
     {{- if include "edgora.hasAllocatorRest" $ }}
     - ports: # for live decisions
