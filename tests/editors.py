@@ -26,6 +26,7 @@ def imports() -> dict[str, Path | None]:
             for node in ast.walk(ast.parse(source)):
                 if isinstance(node, ast.ImportFrom) and node.module == "edgora":
                     lines |= {f"from edgora import {n.name}": lines.get(f"import edgora.{n.name}") for n in node.names}
+    del lines["from edgora import Ordre"]  # a test misspells it
     return lines | {"from edgora import Client": ROOT / "clients/edgora/client/sync.py"}
 
 

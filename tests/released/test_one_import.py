@@ -15,7 +15,9 @@ from released.signatures import ROOT
 
 def test_a_name_is_what_type_checkers_are_told():
     tree = ast.parse(Path(edgora.__file__).read_text())
-    [typed] = [node.body for node in tree.body if isinstance(node, ast.If)]
+    [typed] = [
+        node.body for node in tree.body if isinstance(node, ast.If) and "TYPE_CHECKING" in ast.unparse(node.test)
+    ]
     told = {
         name.name: getattr(importlib.import_module(line.module), name.name) for line in typed for name in line.names
     }

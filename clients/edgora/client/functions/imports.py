@@ -310,7 +310,7 @@ def origin_of(module: str) -> Literal["standard", "installed", "own", "missing"]
     if top == "__main__":
         return "own"
     if top == "edgora":  # the demo and the benchmarks have functions to call, like any user
-        return "own" if module.startswith("edgora.deploy.") else "installed"
+        return "own" if module.startswith("edgora.lab.") else "installed"
     spec = spec_of(top)
     if spec is None:
         return "standard" if top in sys.stdlib_module_names else "own" if module in sys.modules else "missing"
