@@ -7,6 +7,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import httpx2
@@ -105,7 +106,8 @@ def test_an_experiment_compares_its_solvers(edgora):
 def test_its_demo_settles_tasks_and_compares_it_with_its_baseline(edgora):
     small = ("fleet.ues=2", "city.seconds=2", "workloads.0.arrivals.size=3", "workloads.0.fuel=100000")
     settings = (*PATIENT, *small, "workloads.0.deadline_ms=600000")
-    run = edgora("demo", "--repeats", "1", *(f"--set={setting}" for setting in settings))
+    with ThreadPoolExecutor(1) as apart:  # this thread has Playwright's event loop
+        run = apart.submit(edgora, "demo", "--repeats", "1", *(f"--set={setting}" for setting in settings)).result()
     assert (run["report"]["settled"], set(run["report"]["policies"])) == (3, {"regret:regret"})
     rows = run["comparisons"][0]["rows"]
     assert [row["algorithm"] for row in rows] == ["regret:regret", "regret:regret", "regret:first-fit", "exact"]
