@@ -135,7 +135,7 @@ test-oldest: | $(BIN)/uv ## the demo, with the oldest versions of the libraries 
 
 test-python: $(VENV)/.dev ## of those and the slow ones, what depends on the version of Python: functions, signatures and host calls
 	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions tests/unit/compute/wasi_runtime/test_files.py \
-	  --ignore tests/unit/client/functions/test_science.py -k 'not estimator and not any_table and not any_array'
+	  --ignore tests/unit/client/functions/test_science.py -k 'not estimator and not any_table and not any_array' $(TESTS)
 
 $(VENV)/.generator: $(VENV)/.dev
 	@# Apart, because it needs an older typer and httpx than we use. tests/openapi_checks.py runs it.
@@ -185,7 +185,7 @@ test-kubernetes: $(VENV)/.dev ## docs/clusters.md in new namespaces of kubectl's
 
 left-out: $(VENV)/.dev node_modules/.ready ## the tests that CI leaves out, and what each needs
 	@$(PYTEST) -qq --collect-only -m needs $$(grep -rl --include='test_*.py' mark.needs tests) | grep ' needs '
-	@echo 'These try fewer seeds or cases than `make test-full` does:' $$(grep -rlw --include='test_*.py' sized tests)
+	@echo 'These try fewer seeds or cases than `make test-full` does:' $$(grep -rl --include='test_*.py' '^from sizes import' tests)
 
 $(VENV)/.vision: $(VENV)/.lab
 	if [ $$(uname) = Linux ]; then native=,native; fi; $(INSTALL) -e ".[models$$native]"

@@ -17,7 +17,7 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput
 from edgora.wire.tasks.packs import PackedRun, PackInput, PackOutput, is_pack
-from sizes import sized
+from sizes import sampled, sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio]
 OUTAGES = ("silence", "blackhole", "reset", "login")
@@ -99,7 +99,7 @@ async def test_what_moves_is_not_repeated_when_the_link_has_become_slow(bits_s):
         assert set(sources(platform)) == {0}
 
 
-@pytest.mark.parametrize("how", OUTAGES)
+@pytest.mark.parametrize("how", sampled(OUTAGES))
 async def test_an_upload_goes_on_where_it_stopped(how):
     told = []
     async with phone(link := usual_link(), nodes=1, on_progress=told.append) as (platform, user):

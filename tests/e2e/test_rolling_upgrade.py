@@ -25,7 +25,7 @@ from edgora.deploy.launch.supervise import LaunchConfig
 from edgora.kernels.images import photo
 from edgora.wire.versions import NEWEST_VERSION
 from embedded import Embedded, binary
-from sizes import sized
+from sizes import sampled, sized
 from waiting import until_served
 
 pytestmark = [
@@ -51,7 +51,7 @@ SCENARIO = {
 
 @pytest.fixture(scope="module")
 def earlier(tmp_path_factory: pytest.TempPathFactory) -> Mapping[str, Installation]:
-    return {release: install(release, tmp_path_factory.mktemp(release)) for release in RELEASES}
+    return {release: install(release, tmp_path_factory.mktemp(release)) for release in (*RELEASES[:4], *ON_THE_WAY)}
 
 
 def install(release: str, folder: Path) -> Installation:
@@ -117,7 +117,7 @@ def todays_platform() -> Iterator[Embedded]:
         yield platform
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", sampled(RELEASES, 5))
 def test_a_released_client_is_served_by_a_consortium_founded_today(
     earlier: Mapping[str, Installation], todays_platform: Embedded, release: str, tmp_path: Path
 ) -> None:

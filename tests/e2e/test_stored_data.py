@@ -31,8 +31,10 @@ pytestmark = [
 
 LIGHT = "--no-allocators"
 """Allocators store nothing."""
-UPGRADED = [stored for stored in sized([SECOND, THIRD, SIXTH], STORED) if stored.version < NEWEST_VERSION]
+UPGRADED = [stored for stored in sized([SECOND, SIXTH], STORED) if stored.version < NEWEST_VERSION]
 """The others only go on. test_rolling_upgrade.py takes the first release's rules to the newest."""
+STARTED = sized([SECOND, THIRD, FIFTH, SIXTH], STORED)
+"""released/test_stored_ledgers.py replays the ledgers of all."""
 
 
 def get(url: str, path: str) -> dict[str, Any]:
@@ -55,7 +57,7 @@ def edgora(*arguments: str, status: int = 0) -> dict[str, Any]:
     return found
 
 
-@pytest.mark.parametrize("stored", STORED, ids=lambda stored: stored.release)
+@pytest.mark.parametrize("stored", STARTED, ids=lambda stored: stored.release)
 def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path: Path) -> None:
     folder = stored.unpack(tmp_path)
     scenario = json.loads((folder / "scenario.json").read_bytes())

@@ -14,6 +14,7 @@ from edgora.deploy.scenario import load
 from edgora.lab.demo.one_paper import PaperRun
 from edgora.lab.policy_sim import run_virtual
 from integration.test_manual import FIGURE, assert_shown
+from sizes import sampled
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -98,10 +99,12 @@ def test_privacy_is_decided_by_the_deep_q_network(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("algorithm", "settings"),
-    [
-        ("tcr.dashf.Dashf.solve", ["fleet.allocation=tcr:dashf"]),
-        ("privacy.mining.PrivacyMiner.should_offload", ["fleet.mining.policy=DRLO"]),
-    ],
+    sampled(
+        [
+            ("tcr.dashf.Dashf.solve", ["fleet.allocation=tcr:dashf"]),
+            ("privacy.mining.PrivacyMiner.should_offload", ["fleet.mining.policy=DRLO"]),
+        ]
+    ),
 )
 def test_an_algorithm_that_raises_fails_the_demo(monkeypatch: pytest.MonkeyPatch, algorithm, settings) -> None:
     def fail(*_: object, **__: object) -> None:

@@ -33,6 +33,7 @@ def test_the_mutant_is_killed(name):
     (edit, module, test), tests = MUTANTS[name], Path(__file__).parents[1]
     (path,) = tests.rglob(module)
     words = ["-qx", "--tb=line", "-p", "no:cacheprovider", f"{path}::{test}"]
+    words += ["-p", "no:edgora"]  # our plug-in's finder would load the module without its bug
     script = f"import pytest; from planted import Edit, plant; plant([{edit!r}]); pytest.main({words!r})"
     ended = subprocess.run([sys.executable, "-c", script], cwd=tests, capture_output=True, text=True, check=False)
     assert "1 failed" in ended.stdout, ended.stdout + ended.stderr

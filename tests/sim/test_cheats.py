@@ -21,7 +21,7 @@ from edgora.lab.cheats.trial import trials_of
 from edgora.wire.versions import NEWEST_VERSION
 from planted import check_places, hunt_all
 from sim.cheat_mutants import MUTANTS, broken_by
-from sizes import sized
+from sizes import sampled, sized
 
 pytestmark = pytest.mark.slow
 FORMER_HOLES = "honest/audit:made-up", "validator/run:made-up,audit-input:rubbish-result-key"
@@ -33,17 +33,17 @@ def case_of(text: str):
 
 
 def telling_part(plan: Plan) -> Plan:
-    """The cases that show a planted regression or a former hole, or else the scene's last one."""
+    """The cases that show a planted regression or a former hole, and one of verified work."""
     telling = set(map(parse_case, (*(mutant.case for mutant in MUTANTS.values()), *FORMER_HOLES)))
     kept = [case for case in plan.cases if (plan.scene, case) in telling]
-    return plan._replace(cases=kept or plan.cases[-1:])
+    return plan._replace(cases=plan.cases[-1:] if plan.scene == "validator-verified" else kept)
 
 
 @pytest.mark.timeout(1500)
 def test_the_quick_search_finds_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     whole = quick_plans(0, NEWEST_VERSION)
     assert sum(len(plan.cases) for plan in whole) > 30
-    plans = sized(list(map(telling_part, whole)), whole)
+    plans = sized([plan for plan in map(telling_part, whole) if plan.cases], whole)
     monkeypatch.setattr("edgora.lab.cheats.search.quick_plans", lambda *_: plans)
     done = CliRunner().invoke(app, ["sim", "--cheats", "--jobs", "1", "--json"])
     told = json.loads(done.stdout)
@@ -63,7 +63,7 @@ def test_every_regression_can_still_be_planted() -> None:
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("case", ["executor:stopped,ledger:still", "call:wrong,draw:late"])
+@pytest.mark.parametrize("case", sampled(["executor:stopped,ledger:still", "call:wrong,draw:late"]))
 def test_draws_are_arranged_though_the_witness_changes_or_is_late(case: str) -> None:
     report, outcomes = replay("honest-channel", case_of(case), 0, NEWEST_VERSION)
     assert not report.findings
@@ -126,13 +126,15 @@ def test_native_code_gets_nobody_fined_and_a_verified_result_is_right() -> None:
         "native-honest-verified": ("function:random", "function:two-faced", "audit:made-up", "hold:never"),
         "native-stranger-executes-verified": ("executor:rebooted,seal:wrong",),
     }
-    assert not search([Plan(scene, list(map(case_of, texts))) for scene, texts in cases.items()]).findings
+    assert not search(
+        [Plan(scene, list(map(case_of, sized(texts[:1], texts)))) for scene, texts in cases.items()]
+    ).findings
 
 
 @pytest.mark.timeout(300)
 def test_a_channel_that_a_contradiction_ends_still_gets_its_server_fined() -> None:
     cases = "program:slow,signed:otherwise", "executor:stopped,signed:otherwise", "calls:forged,delivery:never"
-    assert not search([Plan("validator-channel", list(map(case_of, cases)))]).findings
+    assert not search([Plan("validator-channel", list(map(case_of, sized(cases[:1], cases))))]).findings
 
 
 @pytest.mark.timeout(300)

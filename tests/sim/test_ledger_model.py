@@ -6,7 +6,7 @@ To work on the model, use seeds below 100 and 5, 8 or 19 validators, so that it 
 import pytest
 
 from sim.ledger_loads import draw_case, run_core, run_model
-from sizes import sized
+from sizes import sampled, sized
 
 pytestmark = pytest.mark.slow
 KNOWN_MISSES = {(7, "busy", 101), (31, "busy", 101)}
@@ -15,7 +15,7 @@ KNOWN_MISSES = {(7, "busy", 101), (31, "busy", 101)}
 
 @pytest.mark.parametrize("seed", sized([100], range(100, 110)))
 @pytest.mark.parametrize("load", ["idle", "busy", "saturated"])
-@pytest.mark.parametrize("validators", [4, 7, 16, 31])
+@pytest.mark.parametrize("validators", sampled([4, 7, 16, 31]))
 def test_latency_throughput_and_bytes_are_within_a_fifth_of_the_cores(
     validators: int, load: str, seed: int, request: pytest.FixtureRequest
 ) -> None:

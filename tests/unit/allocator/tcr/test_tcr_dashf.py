@@ -13,7 +13,7 @@ from edgora.allocator.tcr.association import Association, Coefficients, PairReso
 from edgora.allocator.tcr.instance import draw, make_instance
 from edgora.allocator.tcr.powers import Powers
 from edgora.wire.errors import Refused
-from sizes import sized
+from sizes import sampled, sized
 
 pytestmark = pytest.mark.slow
 
@@ -53,7 +53,7 @@ def test_an_outer_value_can_fall_and_the_best_round_is_kept():
     assert found.objective == pytest.approx(max(values), rel=1e-9)
 
 
-@pytest.mark.parametrize("profile", ["delegate", "chain", "paper"])
+@pytest.mark.parametrize("profile", sampled(["delegate", "chain", "paper"]))
 def test_nothing_falls_within_a_part_2(profile):
     """Surrogate and V - yC rise solve by solve, and V - yC is never below the surrogate."""
     rounds = solve("tcr", "dashf", instance(8, 2, 3, profile=profile)).info["rounds"]

@@ -13,7 +13,7 @@ from edgora.client.maps.sizing import Declared, Measured, Place, Unit
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Needs
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.runtimes import PAGE
-from sizes import sized
+from sizes import sampled, sized
 
 SECOND = 1000 * FUEL_PER_MS
 LADDER = Ladder(
@@ -70,7 +70,7 @@ def run_map(items, *, dawdles=False, ladder=LADDER):
 
 
 @pytest.mark.parametrize("kind", UNEVEN)
-@pytest.mark.parametrize("count", [6, 15, 60, 200])
+@pytest.mark.parametrize("count", sampled([6, 15, 60, 200]))
 @pytest.mark.slow
 def test_new_items_that_differ_a_hundredfold_cost_little_more_than_they_use(kind, count):
     for seed in range(sized(2, 5)):

@@ -39,7 +39,7 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.generation import BEGIN_FUEL, FunctionCall, LongChatCall, LongMessage
 from edgora.wire.tasks.module import module_digest
-from sizes import sized
+from sizes import sampled, sized
 from spoken import SMALL_MODELS, WEATHER
 
 pytestmark = [pytest.mark.slow, pytest.mark.linux("seccomp"), pytest.mark.timeout(900)]
@@ -128,7 +128,9 @@ def test_any_text_has_the_tokens_of_the_models_own_tokenizer(server):
     compare()
 
 
-@pytest.mark.parametrize(("temperature", "top_p", "seed"), [(0, 1, 0), (0.3, 1, 1), (1.5, 1, 2**31 - 1), (1, 0.6, 3)])
+@pytest.mark.parametrize(
+    ("temperature", "top_p", "seed"), sampled([(0, 1, 0), (0.3, 1, 1), (1.5, 1, 2**31 - 1), (1, 0.6, 3)])
+)
 def test_a_seed_gives_the_answer_of_the_library_alone(server, variant, temperature, top_p, seed):
     messages = turns("Write a long story about a dragon.")
     call = call_of(messages, 20, temperature, top_p, seed)

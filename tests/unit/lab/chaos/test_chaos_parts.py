@@ -19,12 +19,13 @@ from edgora.wire.encoding.hashing import EMPTY_ROOT
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import Block, Header
 from edgora.wire.market.events import TaskOpened, TaskRefunded, TaskSettled
+from sizes import sampled
 
 GENESIS = bytes(32)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", sampled(range(20), 4))
 def test_the_printed_schedule_repeats_a_run(tmp_path: Path, seed: int) -> None:
     drawn = with_explicit_faults(
         load(None, [*CHAOS_SETTINGS, f"seed={seed}", "consortium.nodes=5", "chaos.seconds=600"])

@@ -12,6 +12,7 @@ from edgora.node.limits import load_shedding
 from edgora.node.limits.load_shedding import LoadShedder
 from edgora.wire.errors import TooMany
 from edgora.wire.market.events import TaskAssigned, TaskOpened
+from sizes import sampled
 
 
 class Clock:
@@ -107,7 +108,7 @@ def test_who_comes_too_early_is_told_when_there_will_be_room(clock: Clock) -> No
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("times", [1.3, 3, 10])
+@pytest.mark.parametrize("times", sampled([1.3, 3, 10]))
 def test_under_too_many_tasks_servers_are_never_idle_and_the_queue_stays_short(clock: Clock, times: float) -> None:
     """Servers take seven tasks in each tenth of a second, the oldest first. More than that want to come."""
     nodes, rng = [LoadShedder(clock, index) for index in range(4)], random.Random(f"load:{times}")
