@@ -1,7 +1,7 @@
 """The process that forks the API processes of a local platform: `python -m edgora.node.forks edgora.node.app SOCKET`.
 
-Imports are most of what such a process costs to start, and this one pays for them once. It reads no key, and no setting of ours.
-`deploy.launch.fork_server` is the other end of the socket.
+Imports and schemas are most of what such a process costs to start, and this one pays for them once.
+It reads no key, and no setting of ours. `deploy.launch.fork_server` is the other end of the socket.
 
 A request is one byte with two descriptors: a connection, and the new process's standard error. On that connection come
 a line of JSON with arguments and environment, and go back two lines: the process id, and later the exit status.
@@ -68,6 +68,7 @@ def main(module: str, descriptor: str) -> int:
     run = importlib.import_module(module).main
     for name in _IMPORTED_AT_START:
         importlib.import_module(name)
+    importlib.import_module("edgora.node.api.app").prepare_schemas()
     gc.freeze()  # or each process would copy the pages that its collector touches
     return int(run(_fork_on_request(socket.socket(fileno=int(descriptor)))))
 
