@@ -10,21 +10,21 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-import psutil
 import pytest
 
 LOOK_S = 4.0
 _WATCH = pytest.StashKey[tuple[threading.Thread, threading.Event]]()
 
 
-def waits_ns() -> dict[str, int]:
-    """How long each thread of this process and of its descendants has been ready to run without running."""
+def waits_ns(process: str = "self") -> dict[str, int]:
+    """How long each thread of a process and of its descendants has been ready to run without running."""
     found = {}
-    this = psutil.Process()
-    for process in (this, *this.children(recursive=True)):
-        with suppress(OSError):  # it has ended meanwhile
-            for thread in Path(f"/proc/{process.pid}/task").iterdir():
+    with suppress(OSError):  # it has ended meanwhile
+        for thread in Path(f"/proc/{process}/task").iterdir():
+            with suppress(OSError):
                 found[thread.name] = int((thread / "schedstat").read_text().split()[1])
+                for child in (thread / "children").read_text().split():
+                    found |= waits_ns(child)
     return found
 
 

@@ -12,10 +12,16 @@ import httpx2
 T = TypeVar("T")
 
 
+def _longer(pause_s: float) -> float:
+    """In a long wait, asking often would take the processor from what is awaited."""
+    return pause_s * 1.05 if pause_s < 0.5 else pause_s
+
+
 def until(find: Callable[[], T], pause_s: float = 0.1) -> T:
     """Return the first true value of `find`."""
     while not (found := find()):
         time.sleep(pause_s)
+        pause_s = _longer(pause_s)
     return found
 
 
@@ -28,6 +34,7 @@ async def eventually(find: Callable[[], T | Awaitable[T]], pause_s: float = 0.2)
         if found:
             return found
         await asyncio.sleep(pause_s)
+        pause_s = _longer(pause_s)
 
 
 async def until_served(url: str, holds: Callable[[Any], object] = bool) -> Any:

@@ -25,11 +25,15 @@ def test_every_row_is_measured_with_the_processor_time_of_the_nodes():
 
 @pytest.mark.slow
 @pytest.mark.timeout(INSTALL_S)
-def test_two_platforms_take_turns():
+def test_a_platform_takes_turns_with_another_release(tmp_path):
+    other = tmp_path / "python"  # it would run the same script as ours, which answers each load with a figure
+    other.write_text('#!/bin/sh\nwhile read -r load; do [ "$load" = lone ] && echo 50 || echo 7; done\n')
+    other.chmod(0o755)
     words = Path(sys.executable).with_name("edgora"), "bench", "calls", "--part", "paired", "--quick", "--json"
     with python_offered():
-        done = subprocess.run([*words, "--release", sys.executable], capture_output=True, text=True, check=False)
+        done = subprocess.run([*words, "--release", other], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     rows = json.loads(done.stdout)["paired"]
     assert [row["what"] for row in rows] == ["a lone call, ms", "tasks a second from 2 clients"]
-    assert all(row[key] > 0 for row in rows for key in ("edgora", "release", "ratio", "error"))
+    assert [row["release"] for row in rows] == [50, 7]
+    assert all(row[key] > 0 for row in rows for key in ("edgora", "ratio", "error"))

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+import pytest_asyncio
 
 from e2e.test_trust_live import platform, stakes
 from edgora import Client, Refused, Untrusted
@@ -16,9 +17,9 @@ from embedded import binary
 from integration.test_js_programs import COPY
 from integration.test_js_tasks import ROOT, install_package, node
 from python_runtime import INSTALL_S, python_offered
-from waiting import until_served
+from waiting import eventually, until_served
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S), pytest.mark.asyncio]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S), pytest.mark.asyncio(loop_scope="module")]
 PUZZLE = "hashpuzzle"
 
 
@@ -41,7 +42,7 @@ def doubt(urls, lie):
     with Client(urls) as edge, edge.channel(PUZZLE) as near:
         near({})
         lie.unlink()
-        with pytest.raises(Untrusted, match=r"server 3 .* it is fined"):
+        with pytest.raises(Untrusted, match=r"server 2 .* it is fined"):
             near.audit()
         near.close(is_interrupted=True)
 
@@ -63,33 +64,47 @@ def go_on_through_a_kill(urls, kill):
             near({})
 
 
-async def test_the_manual_runs_a_liar_is_fined_and_a_channel_survives_the_kill_of_its_server(tmp_path):
+@pytest.fixture(scope="module")
+def run(tmp_path_factory):
+    return tmp_path_factory.mktemp("channels")
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def nodes(run):
     with python_offered():
-        async with platform(tmp_path, "market.batch_ms=1000") as (nodes, _):
-            urls, before, loop = list(nodes.urls.values()), await stakes(nodes), asyncio.get_running_loop()
-            await asyncio.to_thread(run_manual, urls, tmp_path)
-
-            await asyncio.to_thread(doubt, urls[::-1], lie_file(tmp_path / "node3"))
-
-            def kill(server):
-                asyncio.run_coroutine_threadsafe(nodes.kill(server), loop).result()
-
-            await asyncio.to_thread(go_on_through_a_kill, urls, kill)
-            after = await stakes(nodes)
-            assert (after[:3], after[3] < before[3]) == (before[:3], True)
+        async with platform(run, "market.batch_ms=1000") as (running, _):
+            yield running
 
 
-async def test_javascript_has_channels(tmp_path):
+async def test_javascript_has_channels(nodes, run, tmp_path):
     (tmp_path / "project").mkdir()
     folder = install_package(tmp_path / "project")
     (folder / "copy.wasm").write_bytes(binary(COPY))
     (folder / "channels.test.mjs").write_text((ROOT / "tests/integration/js/channels.test.mjs").read_text())
-    async with platform(tmp_path, "market.batch_ms=1000") as (nodes, _):
-        pids = " ".join(str(process.pid) for process in nodes.halves(1).values())
-        given = {
-            "NODES": " ".join(nodes.urls.values()),
-            "LIE_OF_3": str(lie_file(tmp_path / "node3")),
-            "PIDS_OF_1": pids,
-        }
-        await asyncio.to_thread(node, "--experimental-websocket", "channels.test.mjs", folder=folder, **given)
-        await until_served(f"{nodes.urls[0]}/v1/servers/3", lambda server: server["reputation"]["disputed"] == 1)
+    before = await stakes(nodes)
+    pids = " ".join(str(process.pid) for process in nodes.halves(1).values())
+    given = {"NODES": " ".join(nodes.urls.values()), "LIE_OF_3": str(lie_file(run / "node3")), "PIDS_OF_1": pids}
+    await asyncio.to_thread(node, "--experimental-websocket", "channels.test.mjs", folder=folder, **given)
+    await until_served(f"{nodes.urls[0]}/v1/servers/3", lambda server: server["reputation"]["disputed"] == 1)
+    await nodes.kill(1)
+    await nodes.restart(1)
+
+    async def has_paid_its_fine():
+        return (await stakes(nodes))[3] < before[3]
+
+    await eventually(has_paid_its_fine)
+
+
+async def test_the_manual_runs_a_liar_is_fined_and_a_channel_survives_the_kill_of_its_server(nodes, run, tmp_path):
+    urls, before, loop = list(nodes.urls.values()), await stakes(nodes), asyncio.get_running_loop()
+    await asyncio.to_thread(run_manual, urls, tmp_path)
+
+    await asyncio.to_thread(doubt, [*urls[2:], *urls[:2]], lie_file(run / "node2"))
+
+    def kill(server):
+        asyncio.run_coroutine_threadsafe(nodes.kill(server), loop).result()
+
+    await asyncio.to_thread(go_on_through_a_kill, urls, kill)
+    after = await stakes(nodes)
+    assert after.pop(2) < before.pop(2)
+    assert after == before

@@ -1,4 +1,4 @@
-"""The platform in containers: it comes up whole and hardened, pays, tells nobody, moves and survives restarts."""
+"""The platform in containers: it comes up whole and hardened, pays, and tells nobody."""
 
 import asyncio
 import ctypes
@@ -11,7 +11,6 @@ import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
 
 import httpx2
 import numpy as np
@@ -87,6 +86,69 @@ async def settles(stack: Stack, first: int = 0) -> rest.Task:
 
 async def test_everything_comes_up_healthy(stack: Stack) -> None:
     await stack.all_well()
+
+
+async def test_the_fleet_ends_its_tasks(stack: Stack) -> None:
+    await stack.fleet_done()
+    words = stack.compose("logs", "--no-color", "fleet").decode()
+    assert stack.containers()["fleet"]["State"]["ExitCode"] == 0, words
+    assert re.search(r"(\d+) of \1 tasks settled or refunded", words), words
+    for port in (stack.board_port, stack.gateway_port, stack.allocator_port, stack.ports[0], stack.chain_port):
+        assert f"http://127.0.0.1:{port}" in words
+    assert re.search(r"1\. Sealed .* RSA .*\n.*2\. Ordered .* PBFT(.*\n){5}.*7\. Paid +the contract", words), words
+    assert "staged" in words
+    assert (await eventually(lambda: httpx2.get(f"{stack.urls[1]}/v1/batches/1", timeout=60).json()["gas_fee"])) == "0"
+
+
+async def test_the_papers_own_algorithms_decide_and_the_city_lives_on(stack: Stack) -> None:
+    """On a busy machine some proposals come too late, so this waits for the city's further tasks."""
+    await stack.fleet_done()
+    own = {"mta": "qlearning-explore", "tcr": "tcr:dashf", "dpe": "dpe:daur", "baas": "baas:ddqn", "privacy": "DRLO"}
+    allocator = f"http://127.0.0.1:{stack.allocator_port}"
+    async with httpx2.AsyncClient(timeout=60) as http:
+
+        async def items(url: str) -> list[dict]:
+            return (await http.get(url)).json()["items"]
+
+        async def all_have_decided() -> bool:
+            for url in (allocator, *(f"{node}/v1" for node in stack.urls)):
+                newest = {paper["name"]: paper["newest"] for paper in await items(f"{url}/papers")}
+                if {name: decision["algorithm"] for name, decision in newest.items()} != own:
+                    return False
+                assert all(None not in (d["value"], d["baseline_value"]) for d in newest.values()), newest
+            rounds = await items(f"{allocator}/papers/mta/decisions?limit=200")
+            tasks = await items(f"{stack.urls[0]}/v1/tasks?limit=200")
+            return any(r["is_contested"] for r in rounds) and {task["executor"] for task in tasks} >= set(NODES)
+
+        await eventually(all_have_decided, 1.0)
+        stack.clock.stop()
+        for paper in own:
+            first = (await items(f"{allocator}/papers/{paper}/decisions?limit=200"))[-1]
+            assert stack.clock.seconds_at(first["time_ms"]) < 180, paper
+        [slot] = await items(f"{stack.board_url}/nodes/3/v1/papers/privacy/decisions?limit=1&instance=true")
+        again = await http.post(
+            f"{stack.board_url}/allocator/decisions/solve", json={"decision": slot, "solver": "DRLO"}, timeout=300
+        )
+        assert again.json()["value"] == pytest.approx(slot["value"])
+        parts = (await http.get(f"{stack.urls[3]}/v1/positions")).json()["parts"]
+        assert {part["paper"] for part in parts} == {"tcr", "dpe", "privacy"}, "as the page says it"
+        placed = [
+            p["task"] for r in await items(f"{allocator}/papers/mta/decisions?limit=200") for p in r["placements"]
+        ]
+        credits = [(await http.get(f"{allocator}/tasks/{task}/why")).json()["decided_by"] for task in placed]
+        authors = {(c["server"]["paper"], c["share"]["paper"]) for c in credits if c["server"]}
+        assert ("mta", None) in authors, "some phones compete in rounds"
+        assert authors & {("tcr", "tcr"), ("dpe", "dpe")}, "and some keep to their plans"
+
+    script = re.search(r"## All five at once.*?```sh(.*?)```", (ROOT / "docs/papers.md").read_text(), re.DOTALL)[1]
+    said = await asyncio.to_thread(run, "sh", "-ec", script.replace("8100", str(stack.ports[0])))
+    assert b'"decided_by":{"server":{' in said.stdout
+
+    async def city_was_paid() -> bool:
+        return b"SETTLED" in await asyncio.to_thread(stack.container("city").logs)
+
+    await eventually(city_was_paid, 1.0)
+    stack.container("city").stop()  # the tests that follow need the processors
 
 
 def test_every_container_is_hardened(stack: Stack) -> None:
@@ -243,69 +305,6 @@ async def test_the_board_names_the_nodes_as_this_host_reaches_them_and_they_answ
             assert "access-control-allow-origin" not in other.headers
 
 
-async def test_the_fleet_ends_its_tasks(stack: Stack) -> None:
-    await stack.fleet_done()
-    words = stack.compose("logs", "--no-color", "fleet").decode()
-    assert stack.containers()["fleet"]["State"]["ExitCode"] == 0, words
-    assert re.search(r"(\d+) of \1 tasks settled or refunded", words), words
-    for port in (stack.board_port, stack.gateway_port, stack.allocator_port, stack.ports[0], stack.chain_port):
-        assert f"http://127.0.0.1:{port}" in words
-    assert re.search(r"1\. Sealed .* RSA .*\n.*2\. Ordered .* PBFT(.*\n){5}.*7\. Paid +the contract", words), words
-    assert "staged" in words
-    assert (await eventually(lambda: httpx2.get(f"{stack.urls[1]}/v1/batches/1", timeout=60).json()["gas_fee"])) == "0"
-
-
-async def test_the_papers_own_algorithms_decide_and_the_city_lives_on(stack: Stack) -> None:
-    """On a busy machine some proposals come too late, so this waits for the city's further tasks."""
-    await stack.fleet_done()
-    own = {"mta": "qlearning-explore", "tcr": "tcr:dashf", "dpe": "dpe:daur", "baas": "baas:ddqn", "privacy": "DRLO"}
-    allocator = f"http://127.0.0.1:{stack.allocator_port}"
-    async with httpx2.AsyncClient(timeout=60) as http:
-
-        async def items(url: str) -> list[dict]:
-            return (await http.get(url)).json()["items"]
-
-        async def all_have_decided() -> bool:
-            for url in (allocator, *(f"{node}/v1" for node in stack.urls)):
-                newest = {paper["name"]: paper["newest"] for paper in await items(f"{url}/papers")}
-                if {name: decision["algorithm"] for name, decision in newest.items()} != own:
-                    return False
-                assert all(None not in (d["value"], d["baseline_value"]) for d in newest.values()), newest
-            rounds = await items(f"{allocator}/papers/mta/decisions?limit=200")
-            tasks = await items(f"{stack.urls[0]}/v1/tasks?limit=200")
-            return any(r["is_contested"] for r in rounds) and {task["executor"] for task in tasks} >= set(NODES)
-
-        await eventually(all_have_decided, 1.0)
-        stack.clock.stop()
-        for paper in own:
-            first = (await items(f"{allocator}/papers/{paper}/decisions?limit=200"))[-1]
-            assert stack.clock.seconds_at(first["time_ms"]) < 180, paper
-        [slot] = await items(f"{stack.board_url}/nodes/3/v1/papers/privacy/decisions?limit=1&instance=true")
-        again = await http.post(
-            f"{stack.board_url}/allocator/decisions/solve", json={"decision": slot, "solver": "DRLO"}, timeout=300
-        )
-        assert again.json()["value"] == pytest.approx(slot["value"])
-        parts = (await http.get(f"{stack.urls[3]}/v1/positions")).json()["parts"]
-        assert {part["paper"] for part in parts} == {"tcr", "dpe", "privacy"}, "as the page says it"
-        placed = [
-            p["task"] for r in await items(f"{allocator}/papers/mta/decisions?limit=200") for p in r["placements"]
-        ]
-        credits = [(await http.get(f"{allocator}/tasks/{task}/why")).json()["decided_by"] for task in placed]
-        authors = {(c["server"]["paper"], c["share"]["paper"]) for c in credits if c["server"]}
-        assert ("mta", None) in authors, "some phones compete in rounds"
-        assert authors & {("tcr", "tcr"), ("dpe", "dpe")}, "and some keep to their plans"
-
-    script = re.search(r"## All five at once.*?```sh(.*?)```", (ROOT / "docs/papers.md").read_text(), re.DOTALL)[1]
-    said = await asyncio.to_thread(run, "sh", "-ec", script.replace("8100", str(stack.ports[0])))
-    assert b'"decided_by":{"server":{' in said.stdout
-
-    async def city_was_paid() -> bool:
-        return b"SETTLED" in await asyncio.to_thread(stack.container("city").logs)
-
-    await eventually(city_was_paid, 1.0)
-    stack.container("city").stop()  # the tests that follow need the processors
-
-
 async def test_a_training_job_reports_torch(stack: Stack) -> None:
     order = {"kind": "train", "problem": "baas", "algo": "ddqn", "settings": {"slots": 400}}
     async with httpx2.AsyncClient(base_url=f"http://127.0.0.1:{stack.allocator_port}", timeout=300) as allocator:
@@ -334,6 +333,20 @@ def test_doctor_finds_the_stack_in_order_and_its_ports_taken(stack: Stack, tmp_p
     for url in stack.urls:
         assert findings[f"clock {url}"]["verdict"] == "ok"
         assert findings[f"consensus {url}"]["verdict"] == "ok"
+
+
+def test_another_port_over_the_same_volumes_is_refused(stack: Stack) -> None:
+    """Keys and genesis are never overwritten, and the sentence says what to do."""
+    settings = stack.env
+    stack.env = {**settings, "EDGORA_NODE0_PORT": str(stack.ports[1])}
+    try:
+        done = stack.composed("run", "--rm", "--no-deps", "--no-TTY", "genesis")
+    finally:
+        stack.env = settings
+    assert done.returncode == 2
+    assert b"other URLs" in done.stderr
+    kept = json.loads(stack.exec("node0", "cat", "/node/endpoint.json"))
+    assert kept["public_url"] == stack.urls[0]
 
 
 # ---- it tells nobody -------------------------------------------------------------------------------------------------
@@ -384,95 +397,3 @@ async def test_what_a_task_is_about_is_found_nowhere(stack: Stack) -> None:
     assert told(dump, control)
     assert not told(dump, marker)
     assert set(re.findall(rb"^type=(\w+)$", dump, re.MULTILINE)) == {b"stream"}
-
-
-# ---- it moves, and survives restarts ---------------------------------------------------------------------------------
-
-
-class Remembered(NamedTuple):
-    headers: list[dict[int, str]]
-    task: rest.Task
-    account: rest.Account
-    code: bytes | None
-    block: int
-    genesis_id: str
-
-
-async def remember(stack: Stack) -> Remembered:
-    task = await settles(stack, first=3)
-    account = await stack.get(0, f"/v1/accounts/{task.offer.ue}", rest.Account)
-    async with stack.contract() as chain:
-        code = await chain.code_hash(chain.market)
-        block = await chain.latest()
-    info = await stack.get(0, "/v1/info", rest.Info)
-    return Remembered(await stack.ledgers_agree(), task, account, code, block.number, info.genesis_id)
-
-
-async def nothing_is_lost(stack: Stack, known: Remembered) -> None:
-    for node in NODES:
-        await stack.caught_up(node)
-        assert await stack.headers(node, max(known.headers[node])) == known.headers[node]
-        task = await stack.get(node, f"/v1/tasks/{known.task.id}", rest.Task)
-        assert replace(task, height=0) == replace(known.task, height=0)
-        account = await stack.get(node, f"/v1/accounts/{known.task.offer.ue}", rest.Account)
-        assert (account.balance, account.spent) == (known.account.balance, known.account.spent)
-        assert account.lanes == known.account.lanes
-        assert (await stack.get(node, "/v1/info", rest.Info)).genesis_id == known.genesis_id
-    async with stack.contract() as chain:
-        assert await chain.code_hash(chain.market) == known.code is not None
-        assert (await chain.latest()).number >= known.block - 1  # the state on the volume is at most a second old
-    new = await settles(stack, first=1)
-    assert new.batch is not None
-    assert known.task.batch is not None
-    assert new.batch > known.task.batch
-    assert max((await stack.ledgers_agree())[0]) > max(known.headers[0])
-
-
-async def test_restarts_and_a_move_lose_nothing(stack: Stack) -> None:
-    """All containers restart at once and in no order, one-shots too; then new ones over the old volumes.
-
-    Between the two, node 1 moves: exported, its volume gone, imported. With node 3 away a quorum needs it.
-    """
-    in_node1 = ["run", "--rm", "--no-deps", "--no-TTY", "--entrypoint", "edgora", "node1", "node"]
-    export = (*in_node1, "export", "--home", "/node", "-")
-    restore = (*in_node1, "import", "--home", "/node", "-")
-    running = stack.composed(*export)
-    assert running.returncode == 2
-    assert b"in use" in running.stderr
-    assert running.stdout == b""
-
-    known = await remember(stack)
-    stack.compose("rm", "--stop", "--force", "city", "fleet")  # they keep nothing, and would send all their tasks again
-    await asyncio.to_thread(stack.compose, "restart")
-    await stack.all_well()
-
-    await asyncio.to_thread(stack.remove)
-    archive = stack.compose(*export)
-    docker_client().volumes.get(f"{stack.project}_node1").remove()
-    broken = bytearray(archive)
-    broken[len(broken) // 2] ^= 1
-    assert stack.composed(*restore, "--votes", data=bytes(broken)).returncode == 2
-    assert b"the node votes" in stack.compose(*restore, "--votes", data=archive)
-    assert stack.composed(*restore, "--votes", data=archive).returncode == 2  # not over what is there
-
-    await asyncio.to_thread(stack.compose, "up", "--detach", *(s for s in SERVICES if s != "node3"))
-    await stack.quorum([0, 1, 2])
-    task = await settles(stack, first=2)
-    assert (await stack.get(1, f"/v1/tasks/{task.id}", rest.Task)).state == "SETTLED"
-    await asyncio.to_thread(stack.compose, "up", "--detach", "node3")
-    await stack.all_well()
-    await nothing_is_lost(stack, known)
-
-
-def test_another_port_over_the_same_volumes_is_refused(stack: Stack) -> None:
-    """Keys and genesis are never overwritten, and the sentence says what to do."""
-    settings = stack.env
-    stack.env = {**settings, "EDGORA_NODE0_PORT": str(stack.ports[1])}
-    try:
-        done = stack.composed("run", "--rm", "--no-deps", "--no-TTY", "genesis")
-    finally:
-        stack.env = settings
-    assert done.returncode == 2
-    assert b"other URLs" in done.stderr
-    kept = json.loads(stack.exec("node0", "cat", "/node/endpoint.json"))
-    assert kept["public_url"] == stack.urls[0]

@@ -97,9 +97,8 @@ async def test_tasks_are_measured_from_the_picture_to_the_result(bench: Callable
 
 
 async def edgora(*arguments: object) -> None:
-    process = await asyncio.create_subprocess_exec(*EDGORA, *map(str, arguments), stdout=asyncio.subprocess.PIPE)
-    said, _ = await process.communicate()
-    assert process.returncode == 0, said.decode()
+    done = await asyncio.to_thread(CliRunner().invoke, app, list(map(str, arguments)))
+    assert done.exit_code == 0, done.output
 
 
 async def test_a_lost_server_is_replaced(nodes: NodeProcesses, run: Path, tmp_path: Path) -> None:

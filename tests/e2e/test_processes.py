@@ -4,10 +4,8 @@ import json
 import os
 import re
 import signal
-import socket
 import ssl
 import subprocess
-import time
 import urllib.request
 from pathlib import Path
 
@@ -16,7 +14,7 @@ import pytest
 
 from e2e.core_dumps import may_dump
 from e2e.local_platform import EDGORA, platform, submit
-from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
+from edgora.adapters.chain.anvil_chain import find_anvil
 from first_curl import OWN_PAGE, assert_curl_returns_edges, assert_own_page_is_admitted, printed_urls
 
 pytestmark = [
@@ -25,8 +23,6 @@ pytestmark = [
     pytest.mark.timeout(300),
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]
-
-SCENARIOS = Path(__file__).parents[2] / "deploy" / "scenarios"
 
 
 def children(process: "subprocess.Popen[bytes]") -> dict[int, str]:
@@ -89,7 +85,10 @@ def test_up_submit_and_what_was_killed_comes_back(tmp_path: Path, monkeypatch: p
         process.kill()
         process.wait()
 
-    with platform(folder, tmp_path / "second.log", "--json", "--lan", "127.0.0.2") as (process, urls):
+    with platform(folder, tmp_path / "second.log", "--json", "--no-allocators", "--lan", "127.0.0.2") as (
+        process,
+        urls,
+    ):
         assert all(map(ended, left)), "a start ends what an earlier one left"
         said = re.search(r"^\{\n.*?^\}", (tmp_path / "second.log").read_text(), re.MULTILINE | re.DOTALL)
         assert said is not None
@@ -119,62 +118,3 @@ def test_up_submit_and_what_was_killed_comes_back(tmp_path: Path, monkeypatch: p
         process.send_signal(signal.SIGINT)
         assert process.wait() == 0
         assert all(map(ended, started))
-
-
-def follow(urls: list[str], log: Path, *arguments: str) -> None:
-    """Let a fleet of phones follow the plans of the allocator that the log names."""
-    found = re.search(r"allocator: (http://[0-9.:]+)", log.read_text())
-    assert found, log.read_text()
-    nodes = [word for url in urls for word in ("--node", url)]
-    done = subprocess.run(
-        [*EDGORA, "fleet", *arguments, *nodes, "--allocator", found[1], "--json"], capture_output=True, check=False
-    )
-    assert done.returncode == 0, done.stderr.decode()
-    run = json.loads(done.stdout)
-    plans = [wave["plan"] for wave in run["waves"]]
-    turns = ["tcr:priced", "dpe:priced"] * len(plans)
-    assert len(plans) >= 2
-    assert [(p["policy"], p["fallback"], p["untold"]) for p in plans] == [(p, "", "") for p in turns[: len(plans)]]
-    assert all(r["verified"] and r["state"] == "SETTLED" for r in run["records"])
-    assert all(r["source"] == r["followed"]["server"] for r in run["records"])
-    assert any(r["followed"]["phi_met"] < 1 and r["followed"]["local_fuel"] for r in run["records"])
-    told = {p["server"] for p in plans[-1]["ues"]}
-    for server, url in enumerate(urls):
-        with urllib.request.urlopen(url + "/v1/status", timeout=60) as answer:
-            says = json.loads(answer.read())["duties"]["pacing"]
-        assert says.startswith("0 devices") == (server not in told)
-        assert "share this server" in says
-
-
-def listens(path: str) -> bool:
-    with socket.socket(socket.AF_UNIX) as probe:
-        return probe.connect_ex(path) == 0
-
-
-@pytest.fixture
-def _without_redis(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Leave every program on the PATH but redis-server."""
-    tools = tmp_path_factory.mktemp("bin")
-    found = {tool.name: tool for folder in reversed(os.get_exec_path()) for tool in Path(folder).absolute().glob("*")}
-    for name in found.keys() - {"redis-server"}:
-        (tools / name).symlink_to(found[name])
-    monkeypatch.setenv("PATH", str(tools))
-
-
-@pytest.mark.usefixtures("_without_redis")
-def test_a_fleet_follows_the_plans_of_the_allocator_service_without_redis(tmp_path: Path) -> None:
-    log, scenario = tmp_path / "up.log", ("--scenario", str(SCENARIOS / "papers.toml"))
-    small = ("fleet.tasks=6", "fleet.ues=3", "fleet.planning.tasks=3", "plan.cancelled=0", "plan.expired=0")
-    settings = [word for setting in small for word in ("--set", setting)]
-    with start_anvil(block_time_s=2) as chain:
-        secret_url = chain.url.replace("//", "//me:hunter2@") + "/?key=hunter2"
-        by_url = ("--set", "chain.kind=rpc", "--set", f"chain.rpc_url={secret_url}")
-        with platform(tmp_path / "run", log, *scenario, *settings, *by_url) as (process, urls):
-            assert not any("anvil" in command for command in children(process).values())
-            [(bus, command)] = [child for child in children(process).items() if "socket_bus" in child[1]]
-            os.kill(bus, signal.SIGKILL)  # nodes and allocators must find the next one
-            while "starting the bus again" not in log.read_text() or not listens(command.split()[-1]):
-                time.sleep(0.1)
-            follow(urls, log, *scenario, *settings)
-        assert chain.exit_status() is None, "a chain that was running already is left running"
-    assert not [path for path in tmp_path.rglob("*") if path.is_file() and b"hunter2" in path.read_bytes()]

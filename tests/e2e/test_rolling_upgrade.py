@@ -6,20 +6,20 @@ The earlier releases are made from the repository's history, with the libraries 
 import asyncio
 import json
 import os
-import subprocess
 import sys
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
 from e2e.bytecode import lend_bytecode
-from e2e.local_platform import EDGORA
 from e2e.node_by_node import NODES, THIS, Installation, Load, founded
 from e2e.stack import ROOT, run
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.adapters.net.loopback import free_port
+from edgora.cli import app
 from edgora.client import Program
 from edgora.deploy.launch.supervise import LaunchConfig
 from edgora.kernels.images import photo
@@ -36,8 +36,10 @@ pytestmark = [
 
 RELEASES = ("398c6e2", "600788a8", "8239cc09", "8e880e7b", "adb6d4e1", "74022987")
 FIRST, SECOND = RELEASES[:2]
-ON_THE_WAY = sized(RELEASES[-1:], RELEASES[4:])
-"""The nodes begin with the first four releases, and one of them passes through these."""
+AT_FIRST = sized({0: RELEASES[-1], 1: FIRST}, {number: RELEASES[(number + 1) % 4] for number in NODES})
+"""The release with which a node begins. The others begin with this one."""
+ON_THE_WAY = sized((), RELEASES[4:])
+"""Node 1 passes through these."""
 SCENARIO = {
     "market.batch_ms": 3_000,
     "market.margin_ms": 20_000,
@@ -51,7 +53,9 @@ SCENARIO = {
 
 @pytest.fixture(scope="module")
 def earlier(tmp_path_factory: pytest.TempPathFactory) -> Mapping[str, Installation]:
-    return {release: install(release, tmp_path_factory.mktemp(release)) for release in (*RELEASES[:4], *ON_THE_WAY)}
+    return {
+        release: install(release, tmp_path_factory.mktemp(release)) for release in (*AT_FIRST.values(), *ON_THE_WAY)
+    }
 
 
 def install(release: str, folder: Path) -> Installation:
@@ -72,21 +76,22 @@ def install(release: str, folder: Path) -> Installation:
 
 async def approve(plan: LaunchConfig) -> tuple[int, str]:
     """`edgora consortium upgrade` for a node: its status, and what it says."""
-    command = [*EDGORA, "consortium", "upgrade", "--home", str(plan.home), "--json"]
-    process = await asyncio.create_subprocess_exec(*command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    said, _ = await process.communicate()
-    return process.returncode or 0, said.decode()
+    done = await asyncio.to_thread(
+        CliRunner().invoke, app, ["consortium", "upgrade", "--home", str(plan.home), "--json"]
+    )
+    return done.exit_code, done.output
 
 
 async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
     earlier: Mapping[str, Installation], tmp_path: Path
 ) -> None:
     async with founded(earlier[FIRST], tmp_path / "run", SCENARIO) as consortium:
-        await consortium.start({number: earlier[RELEASES[(number + 1) % 4]] for number in NODES})
+        await consortium.start({number: earlier[AT_FIRST[number]] if number in AT_FIRST else THIS for number in NODES})
         load = Load(consortium.nodes)
         await load.goes_on()
         on_the_way = [(1, earlier[release]) for release in ON_THE_WAY]
-        for number, installation in ((0, THIS), *on_the_way, (2, THIS), (3, THIS), (1, THIS)):
+        upgrades = [(number, THIS) for number in (2, 3, 1) if number in AT_FIRST]
+        for number, installation in ((0, THIS), *on_the_way, *upgrades):
             await consortium.stop(number)
             await load.goes_on()
             if (number, installation) == (1, THIS):  # it is ready only once 2 or 3 has found its new link
@@ -94,7 +99,7 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
                 THIS.run("keys", "move", f"--home={plan.home}", f"--url={consortium.urls[1]}", f"--links={link}")
                 consortium.plans = [replace(p, link_bind=link) if p is plan else p for p in consortium.plans]
             await consortium.start({number: installation})
-            await load.goes_on(paid=number == 0)  # when nodes of four releases settle together
+            await load.goes_on(paid=number == 0)  # when nodes of several releases settle together
             if number == 0:
                 status, said = await approve(consortium.plans[number])
                 assert (status, "install this release on every node first" in said) == (2, True), said

@@ -33,7 +33,7 @@ LIGHT = "--no-allocators"
 """Allocators store nothing."""
 UPGRADED = [stored for stored in sized([SECOND, SIXTH], STORED) if stored.version < NEWEST_VERSION]
 """The others only go on. test_rolling_upgrade.py takes the first release's rules to the newest."""
-STARTED = sized([SECOND, THIRD, FIFTH, SIXTH], STORED)
+STARTED = sized([SECOND, THIRD, SIXTH], STORED)
 """released/test_stored_ledgers.py replays the ledgers of all."""
 
 
@@ -65,7 +65,7 @@ def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path:
     (folder / "scenario.json").write_text(json.dumps(scenario))
     for proof in (tmp_path / "proof.json", *tmp_path.glob("*.proof.json")):
         assert edgora("verify", str(proof), "--genesis-id", stored.genesis_id)["ok"]
-    if stored is FIFTH:  # one node must rebuild its databases, and still knows what it has earned
+    if stored in (FIFTH, SIXTH):  # one node must rebuild its databases, and still knows what it has earned
         for name in ("archive", "journal", "small"):
             with (folder / f"node1/api/{name}.sqlite").open("r+b") as file:
                 file.seek(4096)

@@ -9,10 +9,12 @@ from dataclasses import replace
 
 import pytest
 from rich.console import Console
+from typer.testing import CliRunner
 
 from e2e.local_platform import EDGORA
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.cli import app
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
 from edgora.client.tasks.transactions import post_task_action
@@ -87,11 +89,8 @@ async def test_a_node_that_lies_and_stalls_its_auditors_is_fined(tmp_path):
 
 
 async def edgora(*arguments):
-    process = await asyncio.create_subprocess_exec(
-        *EDGORA, *map(str, arguments), "--json", stdout=asyncio.subprocess.PIPE
-    )
-    said, _ = await process.communicate()
-    return json.loads(said)
+    done = await asyncio.to_thread(CliRunner().invoke, app, [*map(str, arguments), "--json"])
+    return json.loads(done.stdout)
 
 
 async def test_a_node_that_is_killed_during_an_audit_and_returns_within_the_grace_is_paid(tmp_path):
