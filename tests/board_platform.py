@@ -14,6 +14,7 @@ from edgora.ue.plan import draw_arrivals
 from edgora.ue.records import FleetRun
 from edgora.wire.tasks.classes import is_class
 from embedded import Embedded
+from sizes import sized
 from waiting import until
 
 SHOTS = Path(__file__).parents[1] / "run" / "browser"
@@ -61,10 +62,10 @@ class BoardPlatform(Embedded):
         assert self.cluster.board_url is not None
         return self.cluster.board_url
 
-    def play(self) -> FleetRun:
+    def play(self, most_tasks: int | None = None) -> FleetRun:
         """The scenario's fleet, until each of its tasks has ended; it stays at `fleet`."""
         scenario = self.cluster.scenario
-        arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)
+        arrivals = draw_arrivals(scenario.fleet, scenario.plan, scenario.seed)[:most_tasks]
         self.fleet = self.run(
             run_fleet(
                 scenario.fleet,
@@ -81,7 +82,7 @@ class BoardPlatform(Embedded):
     def late_tasks(self) -> list[Any]:
         """The newest fleet's tasks that were ordered. It plays again if the page would soon forget them."""
         if self.fleet is None or time.monotonic() - self._played_s > LATELY_S:
-            self.play()
+            self.play(sized(3, None))
         assert self.fleet is not None
         sent = {record.task for record in self.fleet.records}
         return [task for task in self.json("/v1/tasks?limit=200")["items"] if task["id"] in sent]

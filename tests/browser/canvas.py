@@ -6,7 +6,7 @@ from playwright.sync_api import Locator, Page
 
 __all__ = ["calls", "colour", "pixels", "record", "wait_for_series"]
 
-_RECORD = """for (const name of ["clearRect", "fillText", "stroke"]) {
+_RECORD = """if (!window.isRecorded) for (const name of ["clearRect", "fillText", "stroke"]) {
   const original = CanvasRenderingContext2D.prototype[name];
   CanvasRenderingContext2D.prototype[name] = function (...args) {
     if (name === "clearRect") this.canvas.calls = [];
@@ -18,7 +18,8 @@ _RECORD = """for (const name of ["clearRect", "fillText", "stroke"]) {
     });
     return original.apply(this, args);
   };
-}"""
+}
+window.isRecorded = true;"""
 
 _COLOUR = """(name) => {
   const probe = document.body.appendChild(document.createElement("i"));
@@ -43,7 +44,8 @@ _PIXELS = """([figure, colours]) => {
 
 
 def record(page: Page) -> None:
-    """Have canvases remember what is drawn on them. Call it before the page loads."""
+    """Have canvases remember what is drawn on them. Call it before the plot is drawn."""
+    page.evaluate(_RECORD)
     page.add_init_script(_RECORD)
 
 

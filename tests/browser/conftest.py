@@ -5,8 +5,10 @@
     own_platform   another one, to be disturbed: nodes may be stopped, paused and cut off, if they are healed again.
     selling_platform   one whose servers sell their processors, and have installed three small models that know colours.
     own_site   the origin and folder of a developer's own pages, which selling_platform admits.
-    page       a fresh page (dark or light as the system says, 1280 x 800). It fails its test on any console error, uncaught
-               exception, breach of the Content-Security-Policy or request to another host than the board.
+    page       a page of 1280 x 800. It fails its test on any console error, uncaught exception, breach of the
+               Content-Security-Policy or request to another host than the board. Loading the board costs more than most
+               tests, so an earlier test may have loaded it. It then shows no view.
+    first_visit   makes `page` a new one that no later test gets: for tests that watch it load, add scripts, or store things.
     shot       `shot("name")` keeps run/browser/name.png, with TEST_SIZE=full
 
 Everything is awaited by an event or by playwright's own waiting; nothing sleeps. Playwright is the blocking one, so
@@ -35,6 +37,7 @@ from sizes import sized
 ENDLESS_MS = 120_000
 """Ends a wait that would be endless; nothing is judged by how long it takes."""
 expect.set_options(timeout=ENDLESS_MS)
+_DESKTOP = {"width": 1280, "height": 800}
 _PLATFORMS = ("platform", "own_platform", "selling_platform")
 
 
@@ -42,14 +45,20 @@ def _platform_of(test: pytest.Function | pytest.FixtureRequest) -> str:
     return next((name for name in reversed(_PLATFORMS) if name in test.fixturenames), "platform")
 
 
+def _shares_page(test: pytest.Function) -> bool:
+    """Only on the platform that nobody disturbs: a page remembers nodes that were gone."""
+    is_undisturbed = _platform_of(test) == "platform" and not hasattr(test.module, "platform")
+    return is_undisturbed and "first_visit" not in test.fixturenames
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """An idle platform takes a twelfth of a core. So files that start their own come first, then each shared one's tests."""
 
-    def turn(item: pytest.Item) -> int:
+    def turn(item: pytest.Item) -> tuple[int, bool]:
         if not isinstance(item, pytest.Function) or item.path.parent != Path(__file__).parent:
-            return 0
+            return 0, False
         name = _platform_of(item)
-        return 0 if hasattr(item.module, name) else 1 + _PLATFORMS.index(name)
+        return (0, False) if hasattr(item.module, name) else (1 + _PLATFORMS.index(name), not _shares_page(item))
 
     items.sort(key=turn)
 
@@ -84,7 +93,7 @@ def platform(request: pytest.FixtureRequest) -> BoardPlatform:
 
 @pytest.fixture
 def own_platform(request: pytest.FixtureRequest) -> BoardPlatform:
-    return _shared(request, partial(BoardPlatform, "faults.allowed=true"))
+    return _shared(request, partial(BoardPlatform, "faults.allowed=true", "fleet.tasks=2", "plan.cancelled=0"))
 
 
 @pytest.fixture(scope="session")
@@ -130,11 +139,23 @@ class Watched:
         self.said: list[str] = []
         self._expected: list[re.Pattern[str]] = []
         self._allowed = allowed
-        page.on(
-            "console", lambda m: m.type in {"error", "warning"} and self._note(f"console {m.type}: {m.text} ({_at(m)})")
-        )
-        page.on("pageerror", lambda e: self._note(f"uncaught: {e}"))
-        page.on("request", lambda r: self._request(r.url))
+        self._page = page
+        self._listeners = {
+            "console": lambda m: (
+                m.type in {"error", "warning"} and self._note(f"console {m.type}: {m.text} ({_at(m)})")
+            ),
+            "pageerror": lambda e: self._note(f"uncaught: {e}"),
+            "request": lambda r: self._request(r.url),
+        }
+        for event, listener in self._listeners.items():
+            page.on(event, listener)
+
+    def end(self) -> None:
+        """A page that was provoked is closed, or its last complaint could reach the next test."""
+        for event, listener in self._listeners.items():
+            self._page.remove_listener(event, listener)
+        if self._expected:
+            self._page.close()
 
     def _note(self, words: str) -> None:
         self.said.append(words)
@@ -157,23 +178,46 @@ def _at(message: Any) -> str:
 
 
 @pytest.fixture
-def context(browser: Browser, request: pytest.FixtureRequest) -> Iterator[BrowserContext]:
-    """Without a graphics card an animation keeps a core busy, so in CI only the city's own tests see any."""
-    motion = "no-preference" if sized(request.path.name == "test_board_city.py", True) else "reduce"
-    made = browser.new_context(
-        viewport={"width": 1280, "height": 800}, timezone_id="Europe/Vienna", locale="en-GB", reduced_motion=motion
-    )
-    made.set_default_timeout(ENDLESS_MS)
-    yield made
-    made.close()
+def first_visit() -> None:
+    """`context` looks for this name."""
+
+
+@pytest.fixture(scope="session")
+def _kept() -> list[BrowserContext]:
+    """The context whose page the next test may take over, if there is one."""
+    return []
 
 
 @pytest.fixture
-def page(context: BrowserContext, request: pytest.FixtureRequest) -> Iterator[Page]:
-    """The page; not yet at an address: `page.goto(platform.url + "/#/city")`."""
-    made = context.new_page()
+def context(browser: Browser, request: pytest.FixtureRequest) -> Iterator[BrowserContext]:
+    kept, failures = request.getfixturevalue("_kept"), request.session.testsfailed
+    if kept and not _shares_page(request.node):
+        kept.pop().close()
+    made = kept.pop() if kept else browser.new_context(viewport=_DESKTOP, timezone_id="Europe/Vienna", locale="en-GB")
+    made.set_default_timeout(ENDLESS_MS)
     yield made
-    made.close()
+    if _shares_page(request.node) and made.pages and request.session.testsfailed == failures:
+        _leave_view(made.pages[0])
+        kept.append(made)
+    else:
+        made.close()
+
+
+def _leave_view(page: Page) -> None:
+    page.evaluate("location.hash = '#/none'")
+    expect(page.locator("#view")).to_have_attribute("data-view", "none")
+    page.mouse.move(0, 0)
+    page.unroute_all(behavior="wait")
+    page.set_viewport_size(_DESKTOP)
+
+
+@pytest.fixture
+def page(context: BrowserContext, request: pytest.FixtureRequest) -> Page:
+    """Without a graphics card an animation keeps a core busy, so in CI only the city's own tests see any."""
+    made = context.pages[0] if context.pages else context.new_page()
+    motion = "no-preference" if sized(request.path.name == "test_board_city.py", True) else "reduce"
+    made.emulate_media(color_scheme="light", reduced_motion=motion)
+    return made
 
 
 @pytest.fixture(autouse=True)
@@ -182,18 +226,19 @@ def watched(page: Page, request: pytest.FixtureRequest) -> Iterator[Watched]:
     running: BoardPlatform = request.getfixturevalue(_platform_of(request))
     watching = Watched(page, lambda url: urlsplit(url).netloc == urlsplit(running.url).netloc)
     yield watching
+    watching.end()
     assert watching.complaints == []
 
 
 @pytest.fixture
-def shot(page: Page) -> Callable[[str], Path]:
+def shot(page: Page) -> Callable[..., Path]:
     """Keep a picture of the page as it is now."""
 
-    def keep(name: str) -> Path:
+    def keep(name: str, *, full_page: bool = False) -> Path:
         SHOTS.mkdir(parents=True, exist_ok=True)
         path = SHOTS / f"{name}.png"
         if sized(False, True):  # nobody looks at those of CI
-            page.screenshot(path=path)
+            page.screenshot(path=path, full_page=full_page)
         return path
 
     return keep

@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from first_curl import jpeg
 from gateways import gateway, url_of
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.browser, pytest.mark.usefixtures("first_visit")]
 
 
 def opened(page, url, path):

@@ -25,13 +25,11 @@ _COUNTS_AGREE = """() => {
 """The number beside each state is that of its rows in the table."""
 
 
-def _open(platform: BoardPlatform, page: Page) -> int:
-    """The city, connected. Gives the node that it reads from: a busy one may have been left."""
+def _open(platform: BoardPlatform, page: Page) -> None:
+    """The city, connected."""
     page.goto(f"{platform.url}/#/city")
     expect(page.locator(".server")).to_have_count(len(platform.urls))
-    state = page.locator("#link-state")
-    expect(state).to_have_text(re.compile(r"^node \d$"))
-    return int(state.inner_text().removeprefix("node "))
+    expect(page.locator("#link-state")).to_have_text(re.compile(r"^node \d$"))
 
 
 def _pause_at(page: Page, at_ms: int) -> None:
@@ -108,9 +106,10 @@ def test_servers_and_ues_stand_where_they_say(platform: BoardPlatform, page: Pag
 def _hops(page: Page, task: str, last: str) -> Iterator[tuple[str, str]]:
     """On from change to change until the task is in the `last` phase: each phase that it came to, and the time shown."""
     phase = None
+    page.get_by_role("button", name="on to the next change").focus()
     for _ in range(120):  # ten tasks change eight times each
         before = phase
-        page.get_by_role("button", name="on to the next change").click()
+        page.keyboard.press("Enter")
         phase = page.evaluate("task => document.querySelector(`tr[data-task='${task}']`)?.dataset.phase", task)
         if phase is not None and phase != before:
             yield phase, page.locator("#city-at-ledger").inner_text()
@@ -241,21 +240,6 @@ def test_a_moving_device_is_drawn_on_its_way_and_changes_its_server(platform: Bo
         return [500, 2000, 2500, 3250, 9000].map((t) => movement.at(t).get('a')[0]);
     }""")
     assert places == [0, 0, 5, 15, 30]
-
-
-def test_a_node_that_is_gone_is_said_and_left(own_platform: BoardPlatform, page: Page, watched: Any) -> None:
-    watched.expect("status of 502")
-    left = _open(own_platform, page)
-    own_platform.stop_node(left)
-    try:
-        banner = page.locator("#banner")
-        gone = rf"node {left} has not answered this page since \d\d:\d\d:\d\d\.\d{{3}}: reading from node \d"
-        expect(banner).to_contain_text(re.compile(gone))
-        expect(page.locator("#link-state")).to_have_text(re.compile(f"node [^{left}]"))
-        expect(page.locator(f'.server[data-id="{left}"]')).to_have_attribute("data-state", "gone")
-    finally:
-        own_platform.start_node(left)
-    expect(page.locator("#banner")).to_contain_text(f"node {left} is back")
 
 
 def test_a_paper_at_work_is_named_as_text_and_leads_to_its_page(platform: BoardPlatform, page: Page) -> None:

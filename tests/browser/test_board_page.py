@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterator
+from itertools import cycle, product
 from pathlib import Path
 
 import msgspec
@@ -12,14 +13,17 @@ import markup_policies
 from board_platform import BoardPlatform
 from browser.audit import findings, overflow
 from embedded import spin
+from sizes import sized
 from waiting import until
 
 pytestmark = pytest.mark.browser
 
 ROUTES = (
     *("city", "task", "ledger", "block", "market", "round", "servers", "try"),
-    "tasks account server batches batch tx chain_tx results audits papers paper search",  # small ones share a page
+    *("tasks", "account", "server", "batches", "batch", "tx", "chain_tx", "results", "audits"),
+    *("papers", "paper", "search"),
 )
+THEMES = ("light", "dark")
 
 
 def address(platform: BoardPlatform, route: str) -> str:
@@ -68,6 +72,7 @@ def test_the_policy_holds_in_the_browser(platform: BoardPlatform, page: Page, wa
     watched.expect("404")  # the picture named x
 
 
+@pytest.mark.usefixtures("first_visit")
 def test_it_reads_nothing_but_board_and_nodes(platform: BoardPlatform, page: Page) -> None:
     """`watched` fails on a foreign host; here: what is asked of our own."""
     asked: list[tuple[str, str]] = []
@@ -82,29 +87,25 @@ def test_it_reads_nothing_but_board_and_nodes(platform: BoardPlatform, page: Pag
 # ---- manners ---------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("routes", ROUTES)
-def test_every_view_is_readable_by_everyone(platform: BoardPlatform, page: Page, routes: str) -> None:
-    found = {}
-    for route in routes.split():
-        page.emulate_media(color_scheme="light", reduced_motion="reduce")
-        page.set_viewport_size({"width": 1280, "height": 800})
-        page.goto(address(platform, route))
-        expect(page.locator("#view")).to_have_attribute("data-view", route)
-        filled(page)
-        # A link that lies under the sticky footer until one scrolls is no neighbour of the footer's links.
-        page.locator("footer").evaluate("footer => { footer.style.position = 'static' }")
-        found[route] = findings(page)
-        page.emulate_media(color_scheme="dark")
-        found[route] += findings(page, "color-contrast")
-        page.set_viewport_size({"width": 360, "height": 740})
-        # Tomorrow the page shows each instant with its day, as it does now with those of yesterday.
-        page.evaluate(
-            "document.querySelectorAll('time').forEach(at => /20\\d\\d/.test(at.textContent) || at.prepend('Dec 31, 2026 '))"
-        )
-        found[route] += overflow(page)
-    assert not any(found.values()), found
+@pytest.mark.parametrize(("route", "theme"), sized([*zip(ROUTES, cycle(THEMES))], [*product(ROUTES, THEMES)]))
+def test_every_view_is_readable_by_everyone(platform: BoardPlatform, page: Page, route: str, theme: str) -> None:
+    page.emulate_media(color_scheme=theme, reduced_motion="reduce")
+    page.goto(address(platform, route))
+    expect(page.locator("#view")).to_have_attribute("data-view", route)
+    filled(page)
+    # A link that lies under the sticky footer until one scrolls is no neighbour of the footer's links.
+    page.evaluate("document.querySelector('footer').style.position = 'static'")
+    found = findings(page)
+    page.set_viewport_size({"width": 360, "height": 740})
+    # Tomorrow the page shows each instant with its day, as it does now with those of yesterday.
+    page.evaluate(
+        "document.querySelectorAll('time').forEach(at => /20\\d\\d/.test(at.textContent) || at.prepend('Dec 31, 2026 '))"
+    )
+    assert found + overflow(page) == []
+    page.evaluate("document.querySelector('footer').style.position = ''")
 
 
+@pytest.mark.usefixtures("first_visit")
 def test_the_theme_button_wins_over_the_system_and_is_remembered(platform: BoardPlatform, page: Page) -> None:
     page.emulate_media(color_scheme="light")
     shown(page, address(platform, "servers"))
@@ -121,6 +122,7 @@ def test_the_theme_button_wins_over_the_system_and_is_remembered(platform: Board
     assert len(findings(page, "color-contrast")) == 1, "axe sees a fault where there is one"
 
 
+@pytest.mark.usefixtures("first_visit")
 def test_the_keyboard_reaches_every_view_and_shows_where_it_is(platform: BoardPlatform, page: Page) -> None:
     shown(page, address(platform, "city"))
     where = """() => {
@@ -150,6 +152,7 @@ def test_the_keyboard_reaches_every_view_and_shows_where_it_is(platform: BoardPl
     expect(page.locator("nav a[aria-current=page]")).to_have_text("City")
 
 
+@pytest.mark.usefixtures("first_visit")
 def test_an_address_that_is_none_is_said_and_stays_text(platform: BoardPlatform, page: Page) -> None:
     for tail in ("nowhere", "%3Cimg%20src=x%20onerror=window.ran=1%3E", "toString", "__proto__"):
         page.goto(f"{platform.url}/#/{tail}")
@@ -166,7 +169,7 @@ def own_platform() -> Iterator[BoardPlatform]:
     """Two of the four policies carry markup in their name and in their errors; nodes are stopped here, too."""
     policies = [markup_policies.FAILS, markup_policies.NAME, "greedy-global", "greedy-global"]
     servers = [{"policy": name, "x_m": 100.0 * i, "y_m": 50.0 * i} for i, name in enumerate(policies)]
-    quick = ("fleet.tasks=5", "plan.cancelled=0", "market.audit_bps=0", "name=<b>bold</b>")
+    quick = ("fleet.tasks=2", "fleet.ues=1", "plan.cancelled=0", "market.audit_bps=0", "name=<b>bold</b>")
     with BoardPlatform(f"servers={msgspec.json.encode(servers).decode()}", *quick) as running:
         running.play()
         yield running
@@ -182,7 +185,8 @@ def test_words_of_a_stranger_stay_words(own_platform: BoardPlatform, page: Page)
             told = [r["round"] for r in rounds if markup_policies.FAILING in str(r["skipped"])]
     proposed = [r["round"] for r in rounds if markup_policies.HOSTILE in str(r["proposals"])]
     task = next(r["pairs"][0]["task"] for r in rounds if r["pairs"])
-    for tail in (*(f"round/{n}" for n in (told + proposed)[:6]), "market", f"task/{task}", "city", "papers", "servers"):
+    numbers = sized({told[0], *proposed[:1]}, (told + proposed)[:6])
+    for tail in (*(f"round/{n}" for n in numbers), "market", f"task/{task}", "city", "papers", "servers"):
         shown(page, f"{own_platform.url}/#/{tail}")
         strange = page.evaluate("""() => ({
           ran: window.ran !== undefined, scripts: [...document.scripts].filter((s) => !s.src).length,
@@ -203,8 +207,10 @@ def test_a_node_that_dies_is_left_and_one_that_comes_back_is_told_of(
     dead = int(mark.inner_text().removeprefix("node "))  # a busy node may have been left
     own_platform.stop_node(dead)
     try:
-        expect(mark).not_to_have_text(f"node {dead}")
-        expect(banner).to_contain_text(f"node {dead}")
+        expect(mark).to_have_text(re.compile(f"node [^{dead}]"))
+        gone = rf"node {dead} has not answered this page since \d\d:\d\d:\d\d\.\d{{3}}: reading from node \d"
+        expect(banner).to_contain_text(re.compile(gone))
+        expect(page.locator(f'.server[data-id="{dead}"]')).to_have_attribute("data-state", "gone")
         shot("node-stopped")
         # What happens now reaches the page through another node: a task that was sent after the switch is on it.
         with own_platform.client(nodes=[url for url in own_platform.urls if url != own_platform.urls[dead]]) as ue:
@@ -216,7 +222,7 @@ def test_a_node_that_dies_is_left_and_one_that_comes_back_is_told_of(
         expect(page.locator("main")).to_contain_text(re.compile("paid|settled", re.IGNORECASE))
     finally:
         own_platform.start_node(dead)
-    expect(banner).to_contain_text(re.compile(rf"node {dead}\b.*\b(back|again)\b"))
+    expect(banner).to_contain_text(f"node {dead} is back")
     expect(mark).not_to_have_text("connecting")
 
 
@@ -243,6 +249,7 @@ def test_with_no_node_left_it_says_so_and_comes_back_by_itself(
     )
 
 
+@pytest.mark.usefixtures("first_visit")
 def test_a_page_that_came_before_the_nodes_loads_again_once_they_are_known(platform: BoardPlatform, page: Page) -> None:
     """Its policy named none, so it could read none: in containers the board is up first."""
     asked: list[str] = []

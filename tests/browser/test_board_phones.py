@@ -27,6 +27,7 @@ TURN = """(hidden) => {
 }"""
 
 
+@pytest.mark.usefixtures("first_visit")
 def test_a_phone_computes_through_the_one_origin(
     platform: BoardPlatform, page: Page, browser: Browser, shot: Callable[[str], Path]
 ) -> None:
@@ -38,8 +39,11 @@ def test_a_phone_computes_through_the_one_origin(
     shot("phone-code")
     dialog.get_by_role("button", name="Close").click()
     expect(dialog).to_be_hidden()
+    page.close()  # it would go on asking and drawing
 
-    phone = browser.new_context(ignore_https_errors=True, viewport={"width": 390, "height": 844}, is_mobile=True)
+    phone = browser.new_context(
+        ignore_https_errors=True, viewport={"width": 390, "height": 844}, is_mobile=True, reduced_motion="reduce"
+    )
     with phone:
         opened = phone.new_page()
         asked: set[str] = set()

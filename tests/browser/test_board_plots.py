@@ -15,8 +15,8 @@ NOON_MS = 1_749_981_600_000  # 15 June 2025 in Vienna
 @pytest.fixture(autouse=True)
 def board(platform: BoardPlatform, page: Page) -> None:
     canvas.record(page)
-    page.goto(f"{platform.url}/#/none")
-    expect(page.locator("#view h1")).to_have_text("This view cannot be shown")
+    page.goto(f"{platform.url}/#/plots")
+    expect(page.locator("#view")).to_contain_text("there is no view named plots")
 
 
 def show(page: Page, kind: str, **spec: Any) -> Locator:
@@ -85,6 +85,7 @@ def test_the_cursor_marks_only_values_that_exist(page: Page) -> None:
     expect(rings).to_have_count(1)
 
 
+@pytest.mark.usefixtures("first_visit")
 def test_a_plot_follows_the_theme_and_the_width(page: Page) -> None:
     page.emulate_media(color_scheme="light")
     names = [f"a long name {n}" for n in range(4)]

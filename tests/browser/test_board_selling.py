@@ -33,7 +33,7 @@ def test_servers_show_their_terms(selling_platform: BoardPlatform, page: Page, s
 
 
 def test_a_verified_task_shows_its_progress_its_money_and_its_confirmations(
-    selling_platform: BoardPlatform, page: Page, shot: Callable[[str], Path]
+    selling_platform: BoardPlatform, page: Page, shot: Callable[..., Path]
 ) -> None:
     with selling_platform.client(selling_platform.funded()) as ue:
         with selling_platform.runs_held():
@@ -53,7 +53,7 @@ def test_a_verified_task_shows_its_progress_its_money_and_its_confirmations(
     expect(money.locator(".disagrees")).to_have_count(0)
     expect(page.locator("#signatures tbody tr", has_text="Computed")).to_contain_text(f"server {task['executor']}")
     expect(page.locator("#proof")).to_contain_text("SETTLEMENT")
-    page.screenshot(path=shot("task-verified"), full_page=True)
+    shot("task-verified", full_page=True)
     with page.expect_download() as saved:
         page.get_by_role("button", name="Download the proof").click()
     checks = check_document(read_document(saved.value.path().read_bytes()), selling_platform.genesis.id)

@@ -29,11 +29,12 @@ def paid(platform: BoardPlatform) -> Any:
 
 def _open(platform: BoardPlatform, page: Page, task: str) -> None:
     page.goto(f"{platform.url}/#/task/{task}")
+    expect(page.locator("#task-why")).to_be_attached()
     expect(page.locator("#task-why")).not_to_have_text(re.compile("asking a node", re.IGNORECASE))
 
 
 def test_the_timeline_has_each_stage_at_the_ledgers_time(
-    platform: BoardPlatform, page: Page, paid: Any, shot: Callable[[str], Path]
+    platform: BoardPlatform, page: Page, paid: Any, shot: Callable[..., Path]
 ) -> None:
     _open(platform, page, paid["id"])
     batch = platform.json(f"/v1/batches/{paid['batch']}")
@@ -58,7 +59,7 @@ def test_the_timeline_has_each_stage_at_the_ledgers_time(
     expect(page.locator("[data-stage=frozen] .stage-took")).to_have_text(re.compile(r"^\+\d"))
     expect(page.locator("#task-state")).to_have_text("SETTLED")
     expect(page.locator("#task-why")).to_have_text(f"Paid by batch {paid['batch']}")
-    page.screenshot(path=shot("task"), full_page=True)
+    shot("task", full_page=True)
 
 
 def test_the_page_of_a_paid_task_stands_still(platform: BoardPlatform, page: Page, paid: Any) -> None:
@@ -72,12 +73,12 @@ def test_the_page_of_a_paid_task_stands_still(platform: BoardPlatform, page: Pag
     expect(page.locator("[data-stage=paid]")).to_contain_text("Ethereum transaction")
     page.evaluate("""() => {
         window.changes = [];
-        new MutationObserver((found) => window.changes.push(...found.map(({ target }) => target.outerHTML ?? target.data)))
-            .observe(document.getElementById('view'), { subtree: true, childList: true, characterData: true });
+        window.observer = new MutationObserver((found) => changes.push(...found.map(({ target }) => target.outerHTML ?? target.data)));
+        observer.observe(document.getElementById('view'), { subtree: true, childList: true, characterData: true });
     }""")
     for _ in range(3):  # each node is asked once a second
         page.wait_for_event("request", lambda request: request.url == f"{platform.url}/nodes/0/v1/status")
-    assert page.evaluate("window.changes") == []
+    assert page.evaluate("observer.disconnect(); window.changes") == []
 
 
 def test_money_is_exact(platform: BoardPlatform, page: Page, paid: Any) -> None:
@@ -177,6 +178,7 @@ def test_why_follows_the_state_live(own_platform: BoardPlatform, page: Page) -> 
     assert page.locator("main [aria-live]").count() == 0, "a reader hears of changes, not of each second"
 
 
+@pytest.mark.usefixtures("first_visit")
 def test_what_is_not_known_yet_is_not_denied(platform: BoardPlatform, page: Page, paid: Any) -> None:
     """Of a task that is long certified the page never says that it is not, however late its proofs are read."""
     page.add_init_script("""

@@ -2,8 +2,6 @@
 
 import re
 import shlex
-import subprocess
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -11,10 +9,12 @@ from typing import Any
 import httpx2
 import pytest
 from playwright.sync_api import BrowserContext, Locator, Page, Route, expect
+from typer.testing import CliRunner
 
 from board_platform import BoardPlatform
 from edgora.allocator.fleet.mining import SlotObservation
 from edgora.allocator.privacy.mining import MINERS
+from edgora.cli import app
 from edgora.client import Wallet
 from edgora.client.kernels import to_kernel_input
 from edgora.kernels.bundled import verify_output
@@ -59,7 +59,7 @@ def tasks_like(platform: BoardPlatform, task: Any) -> list[Any]:
     return platform.json(f"/v1/tasks?ue={task['offer']['ue']}")["items"]
 
 
-def test_a_picture_comes_back_computed_proven_and_paid(
+def test_a_picture_comes_back_computed_proven_and_paid_and_the_rest_is_taken_out(
     own_platform: BoardPlatform, page: Page, tmp_path: Path, shot: Callable[[str], Path]
 ) -> None:
     """The page is loaded again while a server computes: nothing is lost, and nothing is sent twice."""
@@ -82,8 +82,15 @@ def test_a_picture_comes_back_computed_proven_and_paid(
     proof.write_bytes(saved(page, card, "Save the proof"))
     output = Raster.from_file(result.read_bytes()).to_octets()
     assert verify_output("sobel", to_kernel_input("sobel", source.read_bytes(), {}), output)
-    command = [Path(sys.executable).parent / "edgora", "verify", proof, "--output", result]
-    assert subprocess.run(command, check=False).returncode == 0
+    verified = CliRunner().invoke(app, ["verify", str(proof), "--output", str(result)])
+    assert verified.exit_code == 0, verified.output
+
+    account = page.locator(".account")
+    account.locator("summary").click()
+    account.get_by_role("button", name=re.compile("^Take .* out$")).click()
+    expect(account).to_contain_text("Your deposit pays no new task. It is free from")
+    account.get_by_role("button", name=re.compile("paid to your address$")).click()
+    expect(account.get_by_role("alert")).to_contain_text("is locked for another")
 
 
 def test_two_pages_share_a_key_and_a_node_may_die(
@@ -107,17 +114,6 @@ def test_two_pages_share_a_key_and_a_node_may_die(
         own_platform.start_node(0)
     tasks = [task_of(own_platform, card) for card in cards]
     assert {task["id"] for task in tasks} == {task["id"] for task in tasks_like(own_platform, tasks[0])}
-
-
-def test_a_visitor_takes_the_deposit_out(own_platform: BoardPlatform, page: Page, tmp_path: Path) -> None:
-    page.goto(f"{own_platform.url}/#/try")
-    expect(send(page, picture(tmp_path))).to_have_attribute("data-state", "settled")
-    account = page.locator(".account")
-    account.locator("summary").click()
-    account.get_by_role("button", name=re.compile("^Take .* out$")).click()
-    expect(account).to_contain_text("Your deposit pays no new task. It is free from")
-    account.get_by_role("button", name=re.compile("paid to your address$")).click()
-    expect(account.get_by_role("alert")).to_contain_text("is locked for another")
 
 
 def test_without_money_a_wallet_makes_the_deposit(own_platform: BoardPlatform, page: Page, tmp_path: Path) -> None:
@@ -201,6 +197,7 @@ def test_a_module_of_ones_own_is_computed(own_platform: BoardPlatform, page: Pag
     assert page.evaluate("window.ran") is None
 
 
+@pytest.mark.usefixtures("first_visit")
 def test_this_device_computes_the_same_and_the_page_says_why_it_should(
     platform: BoardPlatform, page: Page, tmp_path: Path
 ) -> None:
@@ -233,6 +230,7 @@ def test_this_device_computes_the_same_and_the_page_says_why_it_should(
             assert told["stay"] == pytest.approx(miner.payoff(seen, offloaded=False).reward)
 
 
+@pytest.mark.usefixtures("first_visit")
 def test_the_page_is_light(platform: BoardPlatform, page: Page) -> None:
     """All that is loaded until a picture can be sent, as it comes over the network."""
     sizes: list[int] = []
