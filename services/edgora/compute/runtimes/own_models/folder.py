@@ -13,7 +13,6 @@ from typing import Final
 
 import msgspec
 
-from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.wire.errors import NotFound, Refused
 from edgora.wire.market.terms import MAX_RUNTIMES
 from edgora.wire.tasks.classes import ModelClass, Tariff
@@ -98,6 +97,9 @@ class ModelFolder:
 
     def __init__(self, path: Path | None = None, runtimes_dir: Path | None = None) -> None:
         """Without a path it is $EDGORA_OWN_MODELS_DIR, or else in the folder of installed runtimes."""
+        # Workers read only their card. For them, this import would double the time of all imports.
+        from edgora.compute.runtimes.installed.folder import RuntimeFolder
+
         named = path or os.environ.get("EDGORA_OWN_MODELS_DIR")
         self.path = Path(named).absolute() if named else RuntimeFolder(runtimes_dir).path / "own_models"
 
