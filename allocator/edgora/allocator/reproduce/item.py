@@ -268,7 +268,11 @@ def save_figure(out: Path, name: str, figure: Any) -> list[str]:
     """Write the plot as NAME.png and NAME.svg. Return the file names."""
     png, svg = f"{name}.png", f"{name}.svg"
     buffer = io.BytesIO()
-    figure.savefig(buffer, dpi=_DPI, format="png")
+    if layout := figure.get_layout_engine():  # with it, each file would be laid out anew and drawn twice
+        figure.set_dpi(_DPI)
+        layout.execute(figure)
+        figure.set_layout_engine(None)
+    figure.savefig(buffer, dpi=_DPI, format="png", pil_kwargs={"compress_level": 0})
     # With a palette of 256 colours, a plot with overlapping shaded intervals takes a third of the bytes.
     Image.open(buffer).convert("RGB").quantize(256, dither=Image.Dither.NONE).save(out / png, optimize=True)
     figure.savefig(out / svg, metadata={"Date": None})  # no timestamp in the file

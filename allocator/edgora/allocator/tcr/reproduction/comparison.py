@@ -21,6 +21,7 @@ import numpy as np
 
 from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines
 from edgora.allocator.reproduce.verdict import Finding, all_of, assess, exceeds, lead, listed
+from edgora.allocator.tcr.model import DrawSettings
 from edgora.allocator.tcr.reproduction.methods import (
     COLUMNS,
     LABELS,
@@ -272,8 +273,10 @@ def run_sweep(item: str, points: Mapping[float, Settings], setting: Setting, not
         for x, overrides in points.items():
             note(f"tcr.{item}: {profile}, {x:g}")
             by_point[x] = []
+            # Without the defaults, `compare` finds the point that all figures share in its cache.
+            changes = [(key, value) for key, value in overrides if value != getattr(DrawSettings(), key)]
             for seed in seeds(setting):
-                settings = (("N", 20), ("M", 3), ("profile", profile), *overrides)
+                settings = (("N", 20), ("M", 3), ("profile", profile), *changes)
                 runs = compare(seed, settings)
                 if seed == 0 and profile == "delegate" and not setting.quick:
                     runs = {**runs, "priced": run_with_bound(seed, settings)}
