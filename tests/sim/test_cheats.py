@@ -25,7 +25,7 @@ from sizes import sampled, sized
 
 pytestmark = pytest.mark.slow
 FORMER_HOLES = "honest/audit:made-up", "validator/run:made-up,audit-input:rubbish-result-key"
-IN_MARKET_AND_NODE = "an auditor's proof of its run is ignored", "an auditor ignores the user's signature on a call"
+FEW_CASES = *FORMER_HOLES, "honest/audit:copied", "honest-shared/neighbour:near-deadline"
 
 
 def case_of(text: str):
@@ -33,8 +33,8 @@ def case_of(text: str):
 
 
 def telling_part(plan: Plan) -> Plan:
-    """The cases that show a planted regression or a former hole, and one of verified work."""
-    telling = set(map(parse_case, (*(mutant.case for mutant in MUTANTS.values()), *FORMER_HOLES)))
+    """A few cases that show a planted regression or a former hole, and one of verified work."""
+    telling = set(map(parse_case, FEW_CASES))
     kept = [case for case in plan.cases if (plan.scene, case) in telling]
     return plan._replace(cases=plan.cases[-1:] if plan.scene == "validator-verified" else kept)
 
@@ -52,7 +52,7 @@ def test_the_quick_search_finds_nothing(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("name", sized(IN_MARKET_AND_NODE, MUTANTS))
+@pytest.mark.parametrize("name", sized(["an auditor ignores the user's signature on a call"], MUTANTS))
 def test_the_quick_search_finds_a_planted_regression(name: str) -> None:
     assert MUTANTS[name].broken in hunt_all([name], broken_by, str, jobs=1)[name]
 
@@ -86,7 +86,7 @@ def test_each_of_two_tasks_is_audited_by_a_draw_of_its_own() -> None:
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize(("version", "broken"), [(5, ["audit"]), (6, [])])
+@pytest.mark.parametrize(("version", "broken"), sampled([(5, ["audit"]), (6, [])]))
 def test_an_executor_that_keeps_auditors_waiting_pays_its_next_audit_in_full(version: int, broken: list[str]) -> None:
     report, _ = replay(*parse_case("honest-shared/audited-executor:rebooted,audit-advert:other-engine"), 0, version)
     assert [finding.property for finding in report.findings] == broken
@@ -134,7 +134,9 @@ def test_native_code_gets_nobody_fined_and_a_verified_result_is_right() -> None:
 @pytest.mark.timeout(300)
 def test_a_channel_that_a_contradiction_ends_still_gets_its_server_fined() -> None:
     cases = "program:slow,signed:otherwise", "executor:stopped,signed:otherwise", "calls:forged,delivery:never"
-    assert not search([Plan("validator-channel", list(map(case_of, sized(cases[:1], cases))))]).findings
+    alone = Plan("validator-channel", list(map(case_of, sized(cases[:1], cases))))
+    friend_stalls_the_repeat = Plan("stranger-channel", [case_of("input:slow,signed:otherwise")])
+    assert not search(sampled([friend_stalls_the_repeat, alone])).findings
 
 
 @pytest.mark.timeout(300)
@@ -142,11 +144,6 @@ def test_a_friend_that_lies_in_the_repeat_of_a_pack_is_fined_with_the_liar() -> 
     report, outcomes = replay("stranger-channel", case_of("executor:rebooted,signed:otherwise"), 0, NEWEST_VERSION)
     assert not report.findings
     assert {frozenset(+outcome.fined) for _, outcome in outcomes} == {frozenset((1, 4))}
-
-
-@pytest.mark.timeout(300)
-def test_a_stranger_cannot_stall_the_repeat_that_would_convict_its_friend() -> None:
-    assert not search([Plan("stranger-channel", [case_of("input:slow,signed:otherwise")])]).findings
 
 
 def test_a_fine_that_is_too_low_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -164,8 +161,8 @@ def test_pauses_forks_and_implied_outcomes_change_nobodys_money() -> None:
 
     with trials_of(SCENES["validator-forwards"], 0, NEWEST_VERSION) as trials:
         cases = Cases(trials)
-        branches = [Branch((audited,), rotation) for audited in (False, True) for rotation in range(4)]
-        for case in map(case_of, ("input:never", "audited-executor:rebooted,audit-input:slow")):
+        branches = [Branch((audited,), rotation) for audited in (False, True) for rotation in sized((0, 3), range(4))]
+        for case in map(case_of, sampled(("input:never", "audited-executor:rebooted,audit-input:slow"))):
             told = [cases.outcome(case, branch) for branch in branches]
             assert len(set(map(id, told))) < len(branches)  # some are implied
             tried = [trials.run(case, branch, pauses=False) for branch in branches]

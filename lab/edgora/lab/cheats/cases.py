@@ -55,7 +55,7 @@ class Cases:
         while not trials.scene.is_native and len(reach) < _MOST_SALTS and (True, True) not in reach:
             trials.salt = len(reach)
             reached = trials.run((), Branch((True,) * trials.scene.tasks, rotation=0), until_drawn=True).reached
-            reach.append((DRAW.name in reached, HOLD.name in reached))
+            reach.append((DRAW.name in reached, trials.scene.channel or HOLD.name in reached))  # a pack has no holders
         has_verifier = trials.scene.is_native and trials.scene.verify and trials.scene.executor != min(FAULTY)
         while has_verifier and len(reach) < _MOST_SALTS and (True, True) not in reach:  # it follows from the task's id
             trials.salt = len(reach)

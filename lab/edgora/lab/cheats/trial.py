@@ -49,6 +49,8 @@ _DEPOSIT_WEI = 10**18
 _CHANNEL_BUDGET_WEI = 10**13
 _ADVERT_S = 0.5
 """The time for adverts out of turn to reach the ledger."""
+_rehearsed = set[bool]()
+"""The values of `Scene.channel` for which this process has filled its caches."""
 
 
 class Trials:
@@ -262,8 +264,10 @@ def _judge(result: Result) -> Literal["right", "false", "stopped"]:
 
 @contextmanager
 def trials_of(scene: Scene, seed: int, version: int) -> Iterator[Trials]:
-    with _started(scene, seed, version) as spare:
-        spare.rehearse()
+    if scene.channel not in _rehearsed:
+        with _started(scene, seed, version) as spare:
+            spare.rehearse()
+        _rehearsed.add(scene.channel)
     with _started(scene, seed, version) as trials:
         yield trials
 
