@@ -83,7 +83,7 @@ def sources(platform):
     return [event.offer.source for event in platform.events(events.TaskOpened)]
 
 
-@pytest.mark.parametrize("bits_s", [64e3, 2e6])
+@pytest.mark.parametrize("bits_s", sampled([2e6, 64e3]))
 async def test_what_moves_is_not_repeated_when_the_link_has_become_slow(bits_s):
     async with phone(link := DeviceLink(0.15)) as (platform, user):
         link.up_bits_s = link.down_bits_s = bits_s
@@ -136,7 +136,7 @@ async def test_calls_at_every_stage_a_map_and_a_channel_survive_five_minutes_off
         assert (paid_runs(platform), set(sources(platform))) == (26 + 9, {0})
 
 
-@pytest.mark.parametrize("seed", range(sized(3, 60)))
+@pytest.mark.parametrize("seed", range(sized(1, 60)))
 async def test_on_any_link_all_results_are_right_and_paid_once(seed):
     async def outages():
         for _ in range(3):
@@ -219,7 +219,7 @@ async def test_a_server_whose_answer_never_ends_is_left(path):
         assert (await asyncio.wait_for(user.run(program(b"200000")), 15)).stdout == noise(200_000)
 
 
-@pytest.mark.parametrize("how", OUTAGES)
+@pytest.mark.parametrize("how", sampled(OUTAGES))
 async def test_an_open_channel_does_not_keep_a_client_from_closing(how, caplog):
     async with phone(link := usual_link()) as (_, user):
         near, hasty = user.channel(program()), user.limited(timeout=3).channel(program())

@@ -38,6 +38,7 @@ from edgora.wire.market.events import TaskAssigned, TaskEnded, TaskOpened
 from edgora.wire.problems import problem_from_error
 from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput
 from edgora.wire.units import Fuel
+from sizes import sampled
 
 pytestmark = pytest.mark.asyncio
 
@@ -336,7 +337,7 @@ async def test_a_paid_attempt_is_returned_if_a_larger_one_is_refused(platform) -
 @pytest.mark.slow
 @both_ways
 async def test_a_second_attempt_fits_into_any_deadline(platform, way: Way) -> None:
-    for deadline, seconds in ((5, 3), (30, 20), (61, 50), (300, 200), (3_000, 400)):
+    for deadline, seconds in sampled(((5, 3), (30, 20), (61, 50), (300, 200), (3_000, 400))):
         assert (await way(platform.user().limited(deadline=deadline), needing(seconds * SPIN_SPEED))).ok, deadline
 
 
@@ -397,7 +398,7 @@ def as_released(journal: MemoryJournal, program: Program) -> MemoryJournal:
 @pytest.mark.slow
 @pytest.mark.parametrize(("way", "notes", "is_released"), [(by_run, 10, False), (by_run, 10, True), (by_map, 8, False)])
 async def test_work_that_is_killed_after_any_note_pays_each_limit_once(platform, way: Way, notes, is_released) -> None:
-    for count in range(1, notes + 1):
+    for count in sampled(range(1, notes + 1), 3 if is_released else 1):
         before, journal = opened(platform), DyingJournal(count)
         killed = platform.user(journal=journal)
         with pytest.raises(Killed):

@@ -20,7 +20,7 @@ from api.test_environments import science, start  # noqa: F401 - a fixture
 from edgora import Program, Refused
 from edgora.client.files.places import Places
 from science import MARKS
-from sizes import sized
+from sizes import sampled, sized
 from virtual import Virtual
 
 pytestmark = MARKS
@@ -88,13 +88,13 @@ def test_every_way_to_open_a_file_ends_as_at_home_or_is_refused(edge, runtime):
     edge = edge.limited(runtime=runtime)
     assert not compare(edge, steps(WAYS), files="data")
     assert not compare(edge, steps(NEED_NO_CONTENT) + steps(WAYS, ["new"]))
-    for name in WAYS.keys() - NEED_NO_CONTENT:
+    for name in sampled(sorted(WAYS.keys() - NEED_NO_CONTENT), 4):
         assert compare(edge, steps([name], ["log"])), name
 
 
 @in_both
 def test_so_does_any_series_of_them(edge, runtime):
-    for seed in range(sized(6, 300)):
+    for seed in range(sized(2, 300)):
         draw = random.Random(seed)
         steps = [(draw.choice(list(WAYS)), f"data/{draw.choice(['log', 'new'])}") for _ in range(5)]
         assert not compare(edge, steps, files="data", runtime=runtime), seed
@@ -267,8 +267,10 @@ def test_a_second_run_keeps_permissions_and_gets_past_hidden_files(edge, log):
     assert Path("data/.state").read_text() == "other"
 
 
-@in_both
-@pytest.mark.parametrize("named", ["data", "data/log.db"])
+@pytest.mark.parametrize(
+    ("runtime", "named"),
+    [("sandbox", "data"), ("native", "data/log.db"), *sized([], [("sandbox", "data/log.db"), ("native", "data")])],
+)
 def test_a_database_in_wal_mode_travels_both_ways_while_it_is_open(edge, runtime, named):
     def add(text):
         database = logging.root.kept = sqlite3.connect("data/log.db")

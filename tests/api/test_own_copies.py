@@ -65,7 +65,7 @@ def platform():
         yield running
 
 
-@pytest.mark.parametrize("seed", range(sized(4, 8)))
+@pytest.mark.parametrize("seed", range(sized(2, 8)))
 def test_packs_of_every_size(seed):
     function, items, right = drawn(seed)
     captured = Function(function)
@@ -75,7 +75,7 @@ def test_packs_of_every_size(seed):
         assert [outcome.unwrap() for outcome in batch.read(run(batch.program))] == right[-size:]
 
 
-@pytest.mark.parametrize("seed", sized([8, 13], [8, 11, 13, 14]))
+@pytest.mark.parametrize("seed", sized([13], [8, 11, 13, 14]))
 def test_every_way_to_call(platform, seed):
     function, items, right = drawn(seed)
     with platform.client() as edge, edge.executor() as pool:

@@ -26,6 +26,7 @@ from edgora.wire.market.transactions import Admit, OfferFlag, ResultCode
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
 from embedded import spin
+from sizes import sampled
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio]
 SELLER, STDERR = 4, b"a warning"
@@ -223,7 +224,7 @@ async def test_a_forged_log_is_not_believed_and_a_lost_one_is_reported(caplog):
             assert ("stderr of task" in caplog.text) == is_withheld
 
 
-@pytest.mark.parametrize("version", [6, 7])
+@pytest.mark.parametrize("version", sampled([6, 7]))
 async def test_more_hanging_sellers_than_members_fail_no_call_map_or_channel(version):
     async with consortium(sellers=5, version=version) as platform:
         for runner in platform.runners[SELLER:]:

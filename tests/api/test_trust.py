@@ -30,7 +30,7 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import Admit, Dispute, ResultCode
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import TaskInput
-from sizes import sampled
+from sizes import sampled, sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio]
 ORDER = Order(
@@ -115,7 +115,7 @@ def sparing(**arguments):
 
 @pytest.mark.parametrize(
     ("trick", "version"),
-    sampled([*((trick, 3) for trick in (*INPUT_TRICKS, no_module)), (byte_by_byte, 4), (no_module, 4)]),
+    sampled([*((trick, 3) for trick in (*INPUT_TRICKS, no_module)), (byte_by_byte, 4), (no_module, 4)], 3),
 )
 async def test_an_executor_that_keeps_its_auditors_from_running_the_task_is_fined(trick, version):
     platform = sparing(version=version)
@@ -228,7 +228,8 @@ async def test_a_cancel_while_the_finished_result_is_copied_does_not_cut_the_pay
 
 
 @pytest.mark.parametrize(
-    ("away_s", "outcome"), [(86, (None, set())), (GRACE_S, (None, set())), (GRACE_S + 60, ("NO_KEY", {0}))]
+    ("away_s", "outcome"),
+    [*sized([], [(86, (None, set()))]), (GRACE_S, (None, set())), (GRACE_S + 60, ("NO_KEY", {0}))],
 )
 async def test_an_executor_that_is_away_during_an_audit_has_half_an_hour(away_s, outcome):
     async with sparing() as platform:

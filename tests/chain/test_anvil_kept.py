@@ -40,7 +40,7 @@ async def emit_a_log(chain: RpcChain) -> None:
         await asyncio.sleep(0.01)
 
 
-@pytest.mark.parametrize("kills", [1, pytest.param(sized(4, 50), marks=[pytest.mark.slow, pytest.mark.timeout(600)])])
+@pytest.mark.parametrize("kills", [1, pytest.param(sized(2, 50), marks=[pytest.mark.slow, pytest.mark.timeout(600)])])
 async def test_a_chain_that_is_killed_while_it_writes_loses_nothing(tmp_path: Path, kills: int) -> None:
     state = tmp_path / "state.json"
     for life in range(kills + 1):

@@ -257,6 +257,6 @@ async def test_a_deposit_is_made_once_whatever_is_answered_to_its_send_or_for_it
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("name", sized(["wallet deposit", "settling"], list(FLOWS)))
+@pytest.mark.parametrize("name", sized(["settling"], list(FLOWS)))
 async def test_a_flow_pays_once_whatever_befalls_any_of_its_calls(anvil: Direct, name: str) -> None:
     await check(anvil, name, lambda method: [*FAULTS, *GARBLES] if method == SEND else READ_FAULTS)

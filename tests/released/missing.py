@@ -16,6 +16,7 @@ from unittest.mock import MagicMock
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
+from edgora.gc_at_start import collect_seldom
 from released.signatures import difference, stand_in_for_ray
 
 HERE = Path(__file__).parent
@@ -98,4 +99,5 @@ def main(part=""):
 
 
 if __name__ == "__main__":
+    collect_seldom()
     sys.exit(main(*sys.argv[1:]))

@@ -28,6 +28,7 @@ from edgora.wire.ledger.pbft import (
     WalAccepted,
     encode_message,
 )
+from sizes import sampled
 
 LAST = 64
 SIGNED = (Prepare, Commit, ViewChange, CheckpointVote, PrePrepare, NewView)
@@ -124,7 +125,7 @@ def test_p3_a_bit_flipped_in_any_octet_is_refused_or_costs_the_last_record(world
         # Damage is found from what follows, so the next record stands for all later ones.
         (write,) = LogCursor(index).place(last[index : index + 2])
         end = 16 + len(frame(index, record))
-        for offset in range(end):
+        for offset in sampled(range(end), 3):
             data = bytearray(write.data)
             data[offset] ^= 1 << offset % 8
             try:

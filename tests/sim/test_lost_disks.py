@@ -24,7 +24,7 @@ def check(world: World) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", sampled(range(4)))
+@pytest.mark.parametrize("seed", sampled(range(4), 4))
 def test_a_validator_restored_from_its_keys_alone_contradicts_nothing_that_it_signed(seed: int) -> None:
     world = schedule(seed, n=7, upgrade_ms=100)
     host = world.machines[2][0]
@@ -35,7 +35,7 @@ def test_a_validator_restored_from_its_keys_alone_contradicts_nothing_that_it_si
     assert host.status().waiting.code == "lost_log"
 
 
-@pytest.mark.parametrize("seed", sampled(range(4)))
+@pytest.mark.parametrize("seed", sampled(range(4), 4))
 @pytest.mark.slow
 def test_new_validators_vote_also_those_that_start_late_or_are_killed_as_they_start(seed: int) -> None:
     world = schedule(seed, n=4, upgrade_ms=3_000)

@@ -12,9 +12,10 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from edgora.lab.protocol_sim.market.strategies import compare_strategies
+from edgora.lab.protocol_sim.market.strategies import UNSEARCHED, compare_strategies
 from edgora.lab.protocol_sim.market.time_strategies import TIME_STRATEGIES, compare_time_strategies
 from integration.test_manual import assert_shown, blocks
+from sizes import sized
 
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "contributing.md").read_text()
@@ -39,6 +40,8 @@ def test_the_simulations_of_the_page(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         "edgora.lab.protocol_sim.market.strategies.compare_strategies", partial(compare_strategies, tasks=70)
     )
+    with_a_friend = [strategy for strategy in UNSEARCHED if strategy.has_accomplice]
+    monkeypatch.setattr("edgora.lab.protocol_sim.market.strategies.UNSEARCHED", sized(with_a_friend, UNSEARCHED))
     monkeypatch.setattr(
         "edgora.lab.protocol_sim.market.time_strategies.compare_time_strategies",
         partial(compare_time_strategies, tasks=5, strategies=TIME_STRATEGIES[:1]),

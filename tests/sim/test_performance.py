@@ -7,6 +7,7 @@ from edgora.lab.protocol_sim.performance.processors import CpuCosts
 from edgora.lab.protocol_sim.performance.simulator import Measurement, PerformanceSettings, PerformanceSimulation
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.transactions import MarketParams
+from sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -43,7 +44,7 @@ def test_a_seed_says_everything() -> None:
     assert first != watched(seed=4, span_ms=200)
 
 
-@pytest.mark.parametrize("servers", [4, 10])
+@pytest.mark.parametrize("servers", [4, sized(7, 10)])
 def test_a_block_costs_two_messages_for_each_pair_of_servers(servers: int) -> None:
     seen = watched(servers, phones=4)
     assert seen.views == 0

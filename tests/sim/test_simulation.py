@@ -11,7 +11,7 @@ import typer
 from edgora.lab.protocol_sim import campaign
 from edgora.lab.protocol_sim.schedules import BEHAVIOURS, FAULT_KINDS, NEMESES, Schedule, draw_schedule
 from edgora.lab.protocol_sim.world import World
-from sizes import sized
+from sizes import sampled, sized
 
 pytestmark = pytest.mark.slow
 
@@ -69,7 +69,7 @@ def test_p8_an_equivocation_that_replicas_could_prove_and_do_not_is_a_finding(mo
     assert campaign.run_job(campaign.Job("seed", 2_001_512)).rule == "P8"
 
 
-@pytest.mark.parametrize("numbers", [range(6), pytest.param(range(6, sized(12, 100)), marks=pytest.mark.slow)], ids=str)
+@pytest.mark.parametrize("numbers", [range(6), *sized([], [range(6, 100)])], ids=str)
 def test_phase_aware_scenarios_keep_every_property(numbers):
     outcomes = run("scenario", numbers)
     assert sum(outcome.views for outcome in outcomes) > 2 * len(numbers)  # views really change
@@ -77,7 +77,7 @@ def test_phase_aware_scenarios_keep_every_property(numbers):
 
 def test_p12_validators_change_while_everything_goes_wrong():
     """P12."""
-    outcomes = run("members", (12, 306))
+    outcomes = run("members", sampled((12, 306)))
     assert all(outcome.blocks >= 20 for outcome in outcomes)
 
 

@@ -28,7 +28,7 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market import events
 from edgora.wire.market.transactions import Refute, ResultCode, TaskState
 from python_runtime import INSTALL_S, python_offered
-from sizes import sized
+from sizes import sampled, sized
 from virtual import Virtual
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
@@ -309,7 +309,7 @@ def test_a_crowded_server_hands_calls_back_and_is_paid_for_the_answers_before_th
     use()
 
 
-@pytest.mark.parametrize("version", [4, 5])
+@pytest.mark.parametrize("version", sampled([4, 5]))
 def test_an_idle_channel_gives_way_to_a_task_and_goes_on_afterwards(version):
     @on_platform(version=version, adverts=[ADVERT.model_copy(update={"slots": 2})] * 4)
     async def use(platform, edge):

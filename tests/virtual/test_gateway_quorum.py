@@ -4,10 +4,11 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.lab.platform_sim.instant_ledger import FakeConsensus
+from sizes import sampled
 from virtual.test_gateway_jobs import MATMUL, product, tasks
 
 
-@pytest.mark.parametrize("outage_s", [0, 300])
+@pytest.mark.parametrize("outage_s", sampled([0, 300]))
 def test_a_waiting_request_learns_why_and_its_job_goes_on(platform, monkeypatch, outage_s):
     status = FakeConsensus.status
 

@@ -26,7 +26,7 @@ from edgora.wire.market.transactions import OfferFlag
 from embedded import spin
 from onnx_runtime import onnx_offered
 from python_runtime import INSTALL_S, python_offered
-from sizes import sized
+from sizes import sampled, sized
 from virtual import Virtual
 from virtual.test_programs import command, longer_than_a_first_attempt
 
@@ -184,10 +184,10 @@ WAYS = [call, mapped, mapped_with_keywords, run, kernel, model, executor, comman
 
 @pytest.mark.parametrize(
     ("case", "way"),
-    [  # A lost task needs a platform of its own, so the two such cases divide the ways between them.
+    [  # Each way gets all limits. The other cases take turns.
         pytest.param(case, way, id=f"{name}-{way.__name__}")
         for number, (name, case) in enumerate(CASES.items())
-        for way in (sized(WAYS[number % 2 :: 2], WAYS) if case.lost_tasks else WAYS)
+        for way in (WAYS if case.limits is ALL else sized(WAYS[number % 3 :: 3], WAYS))
     ],
 )
 def test_the_same_limits_and_faults_have_the_same_outcome(user: User, monkeypatch, case: Case, way) -> None:
@@ -277,7 +277,7 @@ def long_map(user: User, limits: Limits) -> None:
     assert list(user.edge.limited(**limits).map(lambda end: max(range(end)), [6_000_000])) == [5_999_999]
 
 
-@pytest.mark.parametrize("way", [long_call, long_map, run, command_line, over_http])
+@pytest.mark.parametrize("way", sampled([long_call, long_map, run, command_line, over_http]))
 def test_work_that_needs_a_second_attempt_gets_one_within_its_deadline(user: User, way) -> None:
     (user.home / "say.wasm").write_bytes(longer_than_a_first_attempt(user.edge).module)
     way(user, {"deadline": 30})

@@ -62,7 +62,7 @@ def test_naming_a_policy_leaves_no_slot_idle_however_far_apart_rounds_may_be() -
     assert named == pytest.approx(own, abs=0.03)
 
 
-@pytest.mark.parametrize("scenario", ["rush", "commute", *sized([], ["baas"])])
+@pytest.mark.parametrize("scenario", ["rush", *sized([], ["commute", "baas"])])
 def test_deadline_is_at_least_as_good_as_the_manuals_policy(scenario: str, edf: str) -> None:
     assert mean("missed_share", scenario, "policy=deadline") <= mean("missed_share", scenario, edf)
     assert mean("utility", scenario, "policy=deadline") >= mean("utility", scenario, edf)
@@ -122,13 +122,15 @@ def test_the_papers_learners_decide_rounds_without_training_first(learner: str) 
 
 
 def test_another_process_gets_the_same_bits_with_all_five_papers() -> None:
+    settings = sized(["fleet.tasks=16"], [])  # a wave for each planner
     program = (
         "import sys, msgspec, pathlib; from edgora.deploy import scenario\n"
         "from edgora.lab import policy_sim as virtual\n"
-        "sys.stdout.buffer.write(msgspec.msgpack.encode(virtual.run_virtual(scenario.load(pathlib.Path('papers')))))"
+        f"run = virtual.run_virtual(scenario.load(pathlib.Path('papers'), {settings}))\n"
+        "sys.stdout.buffer.write(msgspec.msgpack.encode(run))"
     )
     theirs = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True).stdout
-    assert theirs == msgspec.msgpack.encode(run_virtual(load(Path("papers"))))
+    assert theirs == msgspec.msgpack.encode(run_virtual(load(Path("papers"), settings)))
 
 
 def test_the_examples_of_the_city_and_of_the_environment_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -137,7 +139,8 @@ def test_the_examples_of_the_city_and_of_the_environment_run(tmp_path: Path, mon
     (tmp_path / "circles.py").write_text(blocks("city.md", "python")[0])
     edgora = Path(sys.executable).with_name("edgora")
     commands = [[edgora, *shlex.split(line)[1:]] for line in blocks("city.md", "sh")[:2]]
-    commands += [[sys.executable, "-c", blocks("policies.md", "python")[-1]]]
+    commands[1] += sized(["--seeds", "1..1", "--set", "city.seconds=5"], [])
+    exec(blocks("policies.md", "python")[-1], {})
     for command in commands:
         done = subprocess.run(command, cwd=tmp_path, check=False, capture_output=True, text=True)
         assert done.returncode == 0, done.stderr

@@ -49,9 +49,10 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 
 def learn(folder: Path, name: str, settings: str, program: str) -> None:
-    """`python ppo.py` with this environment and 2048 steps, the fewest of PPO."""
+    """`python ppo.py` with this environment and one round of PPO."""
     program = replaced(program, 'MTA-v0", n=4, m=12', f'{name}-v0", {settings}')
-    program = replaced(program, "50_000", "2048")
+    steps = sized(128, 2048)
+    program = replaced(program, ").learn(50_000)", f", n_steps={steps}).learn({steps})")
     (folder / "ppo.py").write_text(program)
     exec(compile(program, "ppo.py", "exec"), {"__name__": "__main__"})
 

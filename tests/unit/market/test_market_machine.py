@@ -21,7 +21,7 @@ from edgora.wire.ledger.blocks import BlockContext, Kind
 from edgora.wire.market.events import TaskSettled
 from edgora.wire.market.transactions import Cancel, ChainFact, Deposited, Dispute, OfferFlag, ResultCode, TaskState
 from edgora.wire.versions import NEWEST_VERSION
-from sizes import sized
+from sizes import sampled, sized
 from unit.market.model import Model
 from unit.market.world import TEST_PARAMS, World
 
@@ -78,7 +78,7 @@ def run(seed, blocks, with_model=True):
     return world
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3, 4])
+@pytest.mark.parametrize("seed", sampled([1, 2, 3, 4], 4))
 def test_under_load_with_f_liars_all_invariants_hold_and_the_model_agrees(seed):
     world = run(seed, 180)
     assert any(isinstance(event, TaskSettled) for event in world.events)
@@ -87,7 +87,7 @@ def test_under_load_with_f_liars_all_invariants_hold_and_the_model_agrees(seed):
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(100, sized(101, 112)))
 def test_many_long_loads(seed):
-    run(seed, 800)
+    run(seed, sized(400, 800))
 
 
 def test_every_admitted_task_ends_settled_or_refunded_and_says_why():
@@ -156,7 +156,7 @@ def twin_run(seed, blocks):
         assert state == dict(world.market.snapshot())
 
 
-@pytest.mark.parametrize("seed", [11, 12, 13])
+@pytest.mark.parametrize("seed", sampled([11, 12, 13], 3))
 def test_writes_add_up_to_the_snapshot_and_a_restored_replica_behaves_identically(seed):
     twin_run(seed, 150)
 

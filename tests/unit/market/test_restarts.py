@@ -56,7 +56,7 @@ def test_tasks_that_cannot_wait_for_the_next_round_fare_alike_after_a_restart(ve
 @pytest.mark.slow
 @pytest.mark.parametrize("version", VERSIONS)
 def test_random_tasks_with_near_deadlines_fare_alike_after_a_restart(version):
-    for seed in range(sized(6, 400)):
+    for seed in range(sized(3, 400)):
         rng = random.Random(seed)
         world = Contended(version, round_ms=rng.choice((200, 500)), prefer=rng.choice(("", "", "", "nobody's")))
         world.close_a_round_of_proposals()

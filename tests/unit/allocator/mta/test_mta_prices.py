@@ -14,6 +14,7 @@ from edgora.allocator.mta.prices import compute_prices
 from edgora.allocator.mta.smoothed_dual import dual
 from edgora.allocator.mta.solvers.priced import Priced
 from edgora.allocator.solvers import Search
+from sizes import sampled
 
 
 def linear_bound(table: Table) -> float:
@@ -70,7 +71,7 @@ def test_a_price_bound_sees_room_that_no_tasks_can_fill() -> None:
 @pytest.mark.slow
 def test_a_server_that_few_tasks_suit_is_priced_well_in_a_large_table() -> None:
     """Seeds whose slow servers hardly any of 20,000 tasks meets in time: a sample of the tasks says nothing of them."""
-    for seed in (2, 4):
+    for seed in sampled((2, 4)):
         table = draw(seed, {"n": 200, "m": 20_000}).table
         anytime = Anytime(table, Search(seed), 10)
         anytime.build_first_plan()

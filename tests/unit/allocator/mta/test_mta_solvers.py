@@ -72,7 +72,7 @@ def by_the_printed_constraints(instance: Instance) -> float:
     return -float(found.fun)
 
 
-@pytest.mark.parametrize("seed", [23, *sized((2,), (2, 17, 19, 20))])
+@pytest.mark.parametrize("seed", [23, *sized((), (2, 17, 19, 20))])
 @pytest.mark.slow
 def test_default_instances_are_proven_at_the_printed_models_optimum(seed: int) -> None:
     found = solve("mta", "exact", draw(seed), time_limit_s=250)

@@ -2,6 +2,9 @@
 
 import re
 import sys
+from itertools import cycle
+
+from sizes import sized
 
 _SCRIPTS = """
 # decimal rounding
@@ -470,8 +473,8 @@ SCRIPTS = (
     | (_by_heading(_LAZY_ANNOTATIONS) if sys.version_info >= (3, 14) else {})
     | {
         f"{value} {way}": _with_imports(_CLASSES + text.replace("VALUE", value))
-        for value in _VALUES
-        for way, text in _WAYS.items()
+        for value, turn in zip(_VALUES, cycle(_WAYS.items()))
+        for way, text in sized([turn], _WAYS.items())
     }
 )
 REFUSED = _by_heading(_REFUSED)

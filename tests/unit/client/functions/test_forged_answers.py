@@ -25,7 +25,7 @@ pytestmark = pytest.mark.slow
 def test_no_forged_answer_does_harm():
     assert all(map(check, honest()))
     draw = random.Random(1)
-    accepted = [check(forged(draw.randrange)) for _ in range(sized(2500, 25_000))]
+    accepted = [check(forged(draw.randrange)) for _ in range(sized(800, 25_000))]
     assert len(accepted) / 20 < sum(accepted) < len(accepted) / 2
 
 
@@ -41,10 +41,11 @@ def test_no_builder_does_harm_with_any_hostile_field():
         if type(node := holder[key]) is dict and type(fields := next(iter(node.values()))) is list:
             builders.setdefault(fields[0] if "science" in node else next(iter(node)), node)
     assert len(builders) > 40
-    for node in builders.values():
+    step = sized(4, 1)
+    for number, node in enumerate(builders.values()):
         ((tag, fields),) = node.items()
         for at in range(len(fields)):
-            for field in hostile():
+            for field in hostile()[(number + at) % step :: step]:
                 if check(forgery := {tag: [*fields[:at], field, *fields[at + 1 :]]}):
                     check([forgery] * 8)  # what one may take, many must not take again and again
 
@@ -55,7 +56,7 @@ def test_no_number_of_an_estimator_does_harm():
     for node in copy.deepcopy([each for each in honest() if "n_features_in_" in str(each)]):
         for holder, key in places(node):
             if type(number := holder[key]) is int:
-                for holder[key] in (-1, 0, 10**8):
+                for holder[key] in sized([-1], [-1, 0, 10**8]):
                     accepted.append(check(node))
                 holder[key] = number
     assert 0 < sum(accepted) < len(accepted)

@@ -154,7 +154,7 @@ COMPOSED = [
 
 
 @pytest.mark.parametrize(
-    "estimator", [*list(listed_estimators())[:: sized(4, 1)], *COMPOSED], ids=lambda each: type(each).__name__
+    "estimator", [*list(listed_estimators())[:: sized(12, 1)], *COMPOSED], ids=lambda each: type(each).__name__
 )
 def test_a_fitted_estimator_answers_here_as_it_does_there(call, estimator):
     def answer(fitted):

@@ -251,7 +251,10 @@ def fitted(kind):
     for arguments in ((), (linear_model.LogisticRegression(),), (2,)):
         for data in ((X, Y + 1), (X, np.c_[Y, Y > 0]), (X, Y > 0), (X[:, 0], Y), (Y,), (["a bc", "bc de"],)):
             try:
-                estimator = kind(*arguments).fit(*data)
+                estimator = kind(*arguments)
+                usual = estimator.get_params(deep=False)
+                fewer = {name: 5 for name in ("n_estimators", "max_iter") if usual.get(name)}
+                estimator.set_params(**sized(fewer if kind.__name__ != "TSNE" else {}, {})).fit(*data)
                 getattr(estimator, "transform", len)(data[0])
                 return estimator, data[0]
             except Exception:

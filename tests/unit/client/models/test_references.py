@@ -19,6 +19,7 @@ from edgora.client.models.hub import Repository
 from edgora.client.models.ready import Ready
 from edgora.client.models.results import Outputs
 from edgora.client.models.sources import locate, ready_folder
+from sizes import sampled
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -76,7 +77,9 @@ def test_classify_agrees_with_transformers():
     ready = Ready("classify", "classify", {})
     processor = ConvNextImageProcessorPil.from_pretrained(saved("classify"))
     network = ResNetForImageClassification.from_pretrained(saved("classify"))
-    for photo, seen in ((PHOTOS / "cat.jpg", "cat"), (PHOTOS / "espresso.jpg", "espresso"), (HOPPER, "uniform")):
+    for photo, seen in sampled(
+        ((PHOTOS / "cat.jpg", "cat"), (PHOTOS / "espresso.jpg", "espresso"), (HOPPER, "uniform"))
+    ):
         inputs = processor(Image.open(photo), return_tensors="pt")
         with torch.no_grad():
             logits = network(**inputs).logits

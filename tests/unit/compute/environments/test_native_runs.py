@@ -16,6 +16,7 @@ from edgora import Program
 from edgora.client.programs.environments import Wanted
 from edgora.compute.resident import Resident
 from edgora.compute.runtimes.children import process
+from edgora.compute.runtimes.environments import service
 from edgora.compute.runtimes.wasi.snapshots import Snapshot
 from edgora.compute.stop import Stop
 from edgora.wire.market.transactions import ResultCode
@@ -255,7 +256,16 @@ def test_it_dumps_no_core_even_to_a_program(science):
     assert printed(science, text) == ("1" if resource.getrlimit(resource.RLIMIT_CORE)[1] else "0")
 
 
-def test_a_warm_process_that_hangs_is_replaced(monkeypatch):
+@pytest.fixture
+def few_imports():
+    """A warm process takes seconds to import all its libraries."""
+    warm = service.Warm
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(service, "Warm", lambda packages, _: warm(packages, ("numpy",)))
+        yield
+
+
+def test_a_warm_process_that_hangs_is_replaced(monkeypatch, few_imports):
     monkeypatch.setattr(process, "TIMEOUT_S", 5)
     others = set(psutil.Process().children())
     with science_served() as served:
@@ -270,7 +280,7 @@ def test_a_warm_process_that_hangs_is_replaced(monkeypatch):
         assert printed(served, "print(7)") == "7"
 
 
-def test_it_works_with_a_python_that_was_built_on_an_old_system(monkeypatch):
+def test_it_works_with_a_python_that_was_built_on_an_old_system(monkeypatch, few_imports):
     """conda-forge's lacks these functions."""
     for module, name in (os, "memfd_create"), (os, "pidfd_open"), (signal, "pidfd_send_signal"):
         monkeypatch.delattr(module, name, raising=False)

@@ -10,6 +10,7 @@ from edgora.lab.benchmarks.waiting_tasks import BusyMarket
 from edgora.market.tasks import sweeps
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Cancel, OfferFlag, TaskState
+from sizes import sampled, sized
 from unit.market.cores import M
 from unit.market.tasks.test_packs_in_turns import QUARTER, Crowded, beside_a_restarted_replica
 
@@ -23,7 +24,7 @@ def calls_of(execute):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("waiting", "prefer"), list(product((50, 200), ("", "own"))))
+@pytest.mark.parametrize(("waiting", "prefer"), list(product(sampled((200, 50)), ("", "own"))))
 def test_ten_times_the_waiting_tasks_cost_a_block_at_most_twice_as_much(waiting, prefer):
     short, long = (BusyMarket(count, servers=12, prefer=prefer) for count in (waiting, 10 * waiting))
     assert len(list(long.market.tasks(TaskState.OPEN))) == 10 * waiting
@@ -73,7 +74,7 @@ def test_an_accounts_unwanted_offers_do_not_hide_its_other_tasks(w):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(sized(1, 3)))
 def test_a_replica_that_restarts_or_only_follows_agrees_while_the_queue_grows_and_shrinks(w, seed):
     chance, users, follower, apply = (
         random.Random(seed),

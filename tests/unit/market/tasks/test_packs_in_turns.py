@@ -7,6 +7,7 @@ import pytest
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Cancel, OfferFlag, ResultCode, ResultHash, TaskState, code_name
 from edgora.wire.tasks.runtimes import PAGE
+from sizes import sampled
 from unit.market.cores import Cores, M
 
 PACK = OfferFlag.AUDITABLE | OfferFlag.CHANNEL
@@ -162,7 +163,7 @@ def test_a_pack_that_waits_through_the_upgrade_is_placed_alike_on_all_replicas()
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sampled(range(4)))
 def test_restarts_change_nothing_while_packs_and_tasks_come_and_go(seed):
     draw, w, made = random.Random(seed), Crowded(5 + seed % 2), []
     users = [w.funded_ue() for _ in range(3)]

@@ -30,6 +30,7 @@ from edgora.ports.faults import Lie
 from edgora.wire.errors import Conflict, NoSpace, Refused, Unavailable
 from edgora.wire.tasks.files import CHUNK_BYTES as MIB
 from edgora.wire.tasks.files import Manifest
+from sizes import sized
 
 KEY, ALICE, BOB, TASK = b"k" * 32, b"a" * 20, b"b" * 20, b"t" * 32
 MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
@@ -407,7 +408,9 @@ class SimulatedHolder:
         return b"".join(bytes(len(chunk)) if index in self.wrong else chunk for index, chunk in chunks.items())
 
 
-@pytest.mark.parametrize("seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(3, 20))])
+@pytest.mark.parametrize(
+    "seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(3, sized(6, 20)))]
+)
 async def test_through_any_faults_a_file_is_whole_exactly_if_each_chunk_could_be_had(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
