@@ -131,7 +131,7 @@ ARG EDGORA_TORCH_INDEX
 RUN HOME=/root PIP_NO_CACHE_DIR=1 sh /lists/install_torch.sh python /lists/constraints.txt \
  && HOME=/root pip install --quiet --no-cache-dir --no-compile --constraint /lists/constraints.txt --requirement /lists/chat.txt
 # This compiles the part of torch and transformers that each conversion imports.
-RUN HOME=/root python -m onnxruntime_genai.models.builder --help >/dev/null && rm -rf /tmp/*
+RUN HOME=/root python -c "import onnxruntime_genai.models.builder" && rm -rf /tmp/*
 COPY --from=wheel /installed /
 USER 10001:10001
 ENTRYPOINT ["edgora"]
