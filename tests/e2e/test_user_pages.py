@@ -16,6 +16,7 @@ import httpx2
 import pytest
 
 from e2e.local_platform import platform
+from edgora import Journal
 from edgora.kernels.images import photo
 from integration.test_js_tasks import install_package
 from integration.test_manual import PORT, assert_shown, blocks
@@ -133,3 +134,6 @@ def test_every_block_runs(addresses, tmp_path, page):
             printed, answer = printed + done.stdout, done.stdout
     for expected in PRINTED.get(page, ()):
         assert expected in printed
+    if page == "functions.md":
+        names = [fields["name"] for fields in Journal(tmp_path / "home/ue.journal").tasks().values()]
+        assert names.count("factors") == 1, "importing sympy needs no second attempt"

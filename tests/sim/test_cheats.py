@@ -134,9 +134,7 @@ def test_native_code_gets_nobody_fined_and_a_verified_result_is_right() -> None:
 @pytest.mark.timeout(300)
 def test_a_channel_that_a_contradiction_ends_still_gets_its_server_fined() -> None:
     cases = "program:slow,signed:otherwise", "executor:stopped,signed:otherwise", "calls:forged,delivery:never"
-    alone = Plan("validator-channel", list(map(case_of, sized(cases[:1], cases))))
-    friend_stalls_the_repeat = Plan("stranger-channel", [case_of("input:slow,signed:otherwise")])
-    assert not search(sampled([friend_stalls_the_repeat, alone])).findings
+    assert not search([Plan("validator-channel", list(map(case_of, sized(cases[:1], cases))))]).findings
 
 
 @pytest.mark.timeout(300)
@@ -144,6 +142,11 @@ def test_a_friend_that_lies_in_the_repeat_of_a_pack_is_fined_with_the_liar() -> 
     report, outcomes = replay("stranger-channel", case_of("executor:rebooted,signed:otherwise"), 0, NEWEST_VERSION)
     assert not report.findings
     assert {frozenset(+outcome.fined) for _, outcome in outcomes} == {frozenset((1, 4))}
+
+
+@pytest.mark.timeout(300)
+def test_a_stranger_cannot_stall_the_repeat_that_would_convict_its_friend() -> None:
+    assert not search([Plan("stranger-channel", [case_of("input:slow,signed:otherwise")])]).findings
 
 
 def test_a_fine_that_is_too_low_is_found(monkeypatch: pytest.MonkeyPatch) -> None:

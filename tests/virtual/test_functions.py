@@ -51,14 +51,9 @@ def test_the_manuals_program_shares_the_command_lines_journal_and_pins(platform,
     assert Pins().get(platform.urls[0]) == platform.genesis_id
 
 
-def test_the_manuals_package_is_uploaded_once_and_needs_no_second_attempt(edge, capsys) -> None:
-    pytest.importorskip("sympy", reason="it comes with torch")
-    before = len(edge.journal.tasks())
-    Path("factors.py").write_text(f"from edgora import Client\n{MANUAL[1]}")
-    runpy.run_path("factors.py", run_name="__main__")
-    assert capsys.readouterr().out == "{274177: 1, 67280421310721: 1}\n"
-    assert len(edge.journal.tasks()) == before + 1
-    other = Function(abs, packages=["sympy"]).batch([]).program
+def test_a_package_is_uploaded_once(edge) -> None:
+    assert edge.run(Function(len, packages=["idna"]).batch([]).program).check().uploaded > 0
+    other = Function(abs, packages=["idna"]).batch([]).program
     other.source = ticket_of(*edge.journal.tasks().popitem()).offer.source
     assert edge.run(other).check().uploaded == 0
 
