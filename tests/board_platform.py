@@ -32,7 +32,6 @@ SCENARIO = (
     "market.audit_bps=5000",
     "market.draw_ms=5000",  # a witness may be stopped
     "market.prefer=exact",  # so every round takes proposals
-    "work.pace_ms=500",
 )
 
 

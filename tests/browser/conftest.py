@@ -85,7 +85,7 @@ def _shared(request: pytest.FixtureRequest, make: Callable[[], BoardPlatform]) -
 def platform(request: pytest.FixtureRequest) -> BoardPlatform:
     if sys.platform != "linux":
         pytest.skip("only Linux has 127.0.0.2")
-    running = _shared(request, partial(BoardPlatform, phones="127.0.0.2"))
+    running = _shared(request, partial(BoardPlatform, "work.pace_ms=500", phones="127.0.0.2"))
     if running.fleet is None:
         running.play()
     return running
@@ -193,7 +193,8 @@ def context(browser: Browser, request: pytest.FixtureRequest) -> Iterator[Browse
     kept, failures = request.getfixturevalue("_kept"), request.session.testsfailed
     if kept and not _shares_page(request.node):
         kept.pop().close()
-    made = kept.pop() if kept else browser.new_context(viewport=_DESKTOP, timezone_id="Europe/Vienna", locale="en-GB")
+    settings = {"viewport": _DESKTOP, "timezone_id": "Europe/Vienna", "locale": "en-GB", "reduced_motion": "reduce"}
+    made = kept.pop() if kept else browser.new_context(**settings)
     made.set_default_timeout(ENDLESS_MS)
     yield made
     if _shares_page(request.node) and made.pages and request.session.testsfailed == failures:

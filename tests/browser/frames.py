@@ -64,7 +64,7 @@ def _watched(page: Page, platform: BoardPlatform) -> dict[str, Any]:
 
 def measure() -> dict[str, Any]:
     """The city's frames and the empty page's."""
-    with BoardPlatform(*SETTINGS) as platform, sync_playwright() as play:
+    with BoardPlatform("work.pace_ms=500", *SETTINGS) as platform, sync_playwright() as play:
         browser = chromium.launch(play.chromium)
         page = browser.new_context(viewport={"width": 1280, "height": 800}).new_page()
         page.goto(f"{platform.url}/#/city")

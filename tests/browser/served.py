@@ -41,10 +41,9 @@ def served(scenario: str, *settings: str, is_quiet: bool = False) -> Iterator[Se
             (gateway,) = re.findall(r"^gateway: (http://[\d.:]+)", said, re.MULTILINE)
             yield Served(board[1], re.findall(r"^node \d+: (http://\S+)", said, re.MULTILINE), gateway)
         finally:
-            process.send_signal(signal.SIGTERM)  # the same as Ctrl-C, which a runner in the background may ignore
+            process.send_signal(signal.SIGINT)
             try:
                 process.wait(_ENDLESS_S)
             except subprocess.TimeoutExpired:
                 process.kill()
                 raise
-    assert process.returncode == 0

@@ -169,7 +169,7 @@ def own_platform() -> Iterator[BoardPlatform]:
     """Two of the four policies carry markup in their name and in their errors; nodes are stopped here, too."""
     policies = [markup_policies.FAILS, markup_policies.NAME, "greedy-global", "greedy-global"]
     servers = [{"policy": name, "x_m": 100.0 * i, "y_m": 50.0 * i} for i, name in enumerate(policies)]
-    quick = ("fleet.tasks=2", "fleet.ues=1", "plan.cancelled=0", "market.audit_bps=0", "name=<b>bold</b>")
+    quick = ("fleet.tasks=5", "plan.cancelled=0", "market.audit_bps=0", "name=<b>bold</b>")
     with BoardPlatform(f"servers={msgspec.json.encode(servers).decode()}", *quick) as running:
         running.play()
         yield running
