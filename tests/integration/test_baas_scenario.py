@@ -1,12 +1,12 @@
 """The shipped scenario in which a policy of baas competes for the market's rounds."""
 
 import json
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
+from edgora.cli import app
 from sizes import sized
 
 SCENARIO = Path(__file__).parents[2] / "deploy" / "scenarios" / "baas.toml"
@@ -17,10 +17,8 @@ def test_the_scenario_runs_and_a_round_is_won_by_baas() -> None:
     # On a busy machine, plans take longer than the scenario's rounds wait for them.
     demo = ["demo", "--scenario", str(SCENARIO), "--set", "market.proposal_ms=10000", "--json"]
     demo += sized(["--set", "fleet.tasks=6"], [])
-    done = subprocess.run(
-        [sys.executable, "-c", "from edgora.cli import main; main()", *demo], capture_output=True, check=False
-    )
+    done = CliRunner().invoke(app, demo, catch_exceptions=False)
     report = json.loads(done.stdout)
-    assert (report["problems"], done.returncode) == ([], 0)
+    assert (report["problems"], done.exit_code) == ([], 0)
     assert report["policies"]["baas:pair-q"] >= 1
     assert [line["policy"] for line in report["privacy"]] == ["myopic", "NO", "EO", "myopic"]

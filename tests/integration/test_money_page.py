@@ -9,7 +9,10 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import partial
+from importlib import import_module
 from pathlib import Path
+from unittest import mock
 
 import httpx2
 import pytest
@@ -50,7 +53,10 @@ def folder(platform: Embedded, tmp_path: Path) -> Path:
     write_home(tmp_path / "run/node0", setup.nodes[0], setup.endpoints[0])
     write_home(tmp_path / "home", new, setup.endpoints[0])
     write_genesis(tmp_path / "genesis", setup.scenario, setup.genesis)
-    export_wallet(Wallet(OWNER, sealing_key()), tmp_path / "owner.json", "correct horse")
+    keyfile = import_module("eth_keyfile.keyfile")
+    weak = partial(keyfile.create_keyfile_json, iterations=1_024)  # the page's own export makes a strong one
+    with mock.patch.object(keyfile, "create_keyfile_json", weak):
+        export_wallet(Wallet(OWNER, sealing_key()), tmp_path / "owner.json", "correct horse")
     for address in (new.signing.address, OWNER.address):
         platform.give_ether(address)
     (tmp_path / "password").write_text("correct horse\n")

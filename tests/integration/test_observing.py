@@ -186,33 +186,26 @@ def test_ids_follow_from_the_task_alone(traced: Traced) -> None:
 
 
 @pytest.mark.slow
-def test_an_audit_is_part_of_the_trace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    spans = tmp_path / "spans.jsonl"
-    monkeypatch.setenv("EDGORA_TRACE", "file")
-    monkeypatch.setenv("EDGORA_TRACE_FILE", str(spans))
-    with Embedded("market.audit_bps=10000") as platform, platform.client(platform.funded()) as ue:
-        delivery = ue.compute(spin())
-        ue.finish(delivery.task)
-        told = whole(spans, "0x" + delivery.task.hex())
-    audits = [span for span in told if span["name"] == "audit"]
-    auditors = {span["resource"]["attributes"]["service.instance.id"] for span in audits}
-    assert len(auditors) == len(audits) >= 1
-    assert str(delivery.executor) not in auditors
-    assert all(span["attributes"]["edgora.executor"] == delivery.executor for span in audits)
-
-
-@pytest.mark.slow
-def test_a_fleet_tells_its_part(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_fleet_and_auditors_tell_their_parts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """As `edgora demo` does it: the UEs' clients in one trace each with the platform."""
     spans = tmp_path / "spans.jsonl"
     monkeypatch.setenv("EDGORA_TRACE", "file")
     monkeypatch.setenv("EDGORA_TRACE_FILE", str(spans))
-    with Embedded("fleet.ues=1", "fleet.tasks=2", "market.prefer=exact") as platform:  # rounds await proposals
+    settings = "fleet.ues=1", "fleet.tasks=2", "market.audit_bps=10000"
+    with Embedded(*settings, "market.prefer=exact") as platform:  # rounds await proposals
         cluster, plan = platform.cluster, platform.cluster.scenario
         arrivals = draw_arrivals(plan.fleet, plan.plan, plan.seed)
         run = platform.run(
             run_fleet(plan.fleet, arrivals, plan.seed, cluster.urls, cluster.places, on_done=cluster.on_done)
         )
+        with platform.client(platform.funded()) as ue:
+            delivery = ue.compute(spin())
+            ue.finish(delivery.task)
+        audits = [span for span in whole(spans, "0x" + delivery.task.hex()) if span["name"] == "audit"]
+    auditors = {span["resource"]["attributes"]["service.instance.id"] for span in audits}
+    assert len(auditors) == len(audits) >= 1
+    assert str(delivery.executor) not in auditors
+    assert all(span["attributes"]["edgora.executor"] == delivery.executor for span in audits)
     told = [msgspec.json.decode(line) for line in spans.read_bytes().splitlines()]
     for record in run.records:
         mine = {span["name"]: span["resource"]["attributes"] for span in of_task(told, record.task)}

@@ -14,7 +14,7 @@ from edgora.deploy.scenario import load
 from edgora.lab.demo.one_paper import PaperRun
 from edgora.lab.policy_sim import run_virtual
 from integration.test_manual import FIGURE, assert_shown
-from sizes import sampled
+from sizes import sampled, sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -75,10 +75,11 @@ def test_in_baas_one_double_dqn_places_tasks_and_grants_hash_power(tmp_path: Pat
 
 @pytest.mark.parametrize(("paper", "algorithm"), [("tcr", "dashf"), ("dpe", "daur")])
 def test_tasks_meet_the_server_and_the_speed_of_the_papers_plan(tmp_path: Path, paper: str, algorithm: str) -> None:
-    short = ("fleet.tasks=5", "fleet.rate_per_s=10")
+    tasks = sized(3, 5)
+    short = (f"fleet.tasks={tasks}", "fleet.rate_per_s=10")
     run = demo(paper, tmp_path, *short)
     text = check(run, "fleet.allocation", [f"{paper}:{name}" for name in (algorithm, "gucaa", "priced")], *short)
-    assert f"{paper} {algorithm} chose server, bandwidth and speed for 5 tasks" in text
+    assert f"{paper} {algorithm} chose server, bandwidth and speed for {tasks} tasks" in text
     plans = run["report"]["plans"]
     assert all(plan["at_source"] == plan["tasks"] and plan["speed_met"] == plan["speed"] for plan in plans)
     assert {plan["server"] for plan in plans} != {3}, "the cheapest server would have got them without a plan, too"

@@ -24,6 +24,7 @@ from edgora.ue.records import FleetRun, TaskRecord
 from edgora.ue.workload import draw_task
 from edgora.wire.market.transactions import ResultCode
 from embedded import Embedded, wallet
+from sizes import sampled
 
 SPEED = 20_000_000
 POLICIES = ["associated", *(f"live_policies:{name}" for name in ("NEXT", "SECOND", "THIRD"))]
@@ -144,7 +145,9 @@ def has_room(allocation: dict[str, Any], record: TaskRecord) -> bool:
     return False
 
 
-@pytest.mark.parametrize(("policy", "seed"), [("tcr:gucaa", 3), pytest.param("dpe:gucro", 4, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    ("policy", "seed"), sampled([pytest.param("dpe:gucro", 4, marks=pytest.mark.slow), ("tcr:gucaa", 3)])
+)
 def test_a_plan_is_followed_by_ues_links_servers_and_runners(platform: Embedded, policy: str, seed: int) -> None:
     run = play(platform, policy, seed)
     paces = platform.cluster.paces()

@@ -45,6 +45,7 @@ def edgora(sources: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
 @pytest.mark.slow
 def test_the_platform_allocates_greedily(sources: Path) -> None:
     settings = ["fleet.ues=2", "fleet.tasks=2", "fleet.rate_per_s=10", "plan.cancelled=0", "plan.expired=0"]
+    settings += ["market.batch_ms=300"]
     done = edgora(sources, "demo", "--json", *(part for setting in settings for part in ("--set", setting)))
     assert done.returncode == 0, done.stderr[-3000:]
     report = msgspec.json.decode(done.stdout)
