@@ -101,6 +101,7 @@ def test_two_pages_share_a_key_and_a_node_may_die(
     expect(page.locator(".account")).to_contain_text("play money")  # it has made the key
     other = context.new_page()
     other.goto(f"{own_platform.url}/#/try")
+    expect(other.locator(".account")).to_contain_text("play money")
     with own_platform.runs_held():
         cards = [send(page, picture(tmp_path, "one.png")), send(other, picture(tmp_path, "two.png"))]
         for card in cards:
@@ -114,6 +115,17 @@ def test_two_pages_share_a_key_and_a_node_may_die(
         own_platform.start_node(0)
     tasks = [task_of(own_platform, card) for card in cards]
     assert {task["id"] for task in tasks} == {task["id"] for task in tasks_like(own_platform, tasks[0])}
+
+
+@pytest.mark.usefixtures("first_visit")
+def test_a_client_that_fails_to_load_is_reported(
+    platform: BoardPlatform, page: Page, tmp_path: Path, watched: Any
+) -> None:
+    watched.expect("worker.js|could not be loaded")
+    page.context.route("**/tryit/worker.js", lambda route: route.abort())
+    page.goto(f"{platform.url}/#/try")
+    page.locator("#try-file").set_input_files(picture(tmp_path))
+    expect(page.locator(".try-price")).to_contain_text("load this page again")
 
 
 def test_without_money_a_wallet_makes_the_deposit(own_platform: BoardPlatform, page: Page, tmp_path: Path) -> None:

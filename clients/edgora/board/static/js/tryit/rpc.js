@@ -12,6 +12,12 @@ const serializeError = (error) => ({ detail: error.detail ?? error.message, fix:
 export function connectRpc(port, handlers) {
   const pending = new Map();
   let lastId = 0;
+  let failure = null;
+  port.addEventListener("error", (event) => {
+    if (event instanceof ErrorEvent) return; // the worker has thrown, and runs on. A plain event says that it never started
+    failure = Object.assign(new Error("the client could not be loaded"), { fix: "load this page again" });
+    for (const { reject } of pending.values()) reject(failure);
+  });
   port.addEventListener("message", async ({ data }) => {
     if (data.name) {
       try {
@@ -27,6 +33,7 @@ export function connectRpc(port, handlers) {
     else resolve(data.value);
   });
   return (name, ...args) => new Promise((resolve, reject) => {
+    if (failure) throw failure;
     lastId += 1;
     pending.set(lastId, { resolve, reject });
     port.postMessage({ id: lastId, name, args });
