@@ -35,10 +35,10 @@ class Hosted(hosted.Hosted):
         """Servers take tasks on meanwhile, and no run of a sandbox begins: on these, or else on all."""
         begin = asyncio.Event()
         with contextlib.ExitStack() as undo:
+            undo.callback(self.loop.call_soon_threadsafe, begin.set)
             for runner in [self.runners[number] for number in servers] or self.runners:
                 undo.enter_context(mock.patch.object(runner, "run", partial(_held, runner.run, begin)))
             yield
-        self.loop.call_soon_threadsafe(begin.set)
 
     def lock_opener(self, keys: Wallet) -> Any:
         """The callback of a blocking client that opens locks on the contract."""

@@ -21,6 +21,7 @@ from embedded import spin
 
 SETTINGS = (
     "name=city",
+    "work.pace_ms=500",
     "fleet.ues=7",
     "fleet.tasks=30",
     "fleet.rate_per_s=2",

@@ -96,6 +96,8 @@ def test_every_view_is_readable_by_everyone(platform: BoardPlatform, page: Page,
     # A link that lies under the sticky footer until one scrolls is no neighbour of the footer's links.
     page.evaluate("document.querySelector('footer').style.position = 'static'")
     found = findings(page)
+    page.emulate_media(color_scheme="light" if theme == "dark" else "dark")
+    found += findings(page, "color-contrast")
     page.set_viewport_size({"width": 360, "height": 740})
     # Tomorrow the page shows each instant with its day, as it does now with those of yesterday.
     page.evaluate(

@@ -84,10 +84,12 @@ async def test_javascript_has_channels(nodes, run, tmp_path):
     before = await stakes(nodes)
     pids = " ".join(str(process.pid) for process in nodes.halves(1).values())
     given = {"NODES": " ".join(nodes.urls.values()), "LIE_OF_3": str(lie_file(run / "node3")), "PIDS_OF_1": pids}
-    await asyncio.to_thread(node, "--experimental-websocket", "channels.test.mjs", folder=folder, **given)
+    try:
+        await asyncio.to_thread(node, "--experimental-websocket", "channels.test.mjs", folder=folder, **given)
+    finally:  # the next test kills another node
+        await nodes.kill(1)
+        await nodes.restart(1)
     await until_served(f"{nodes.urls[0]}/v1/servers/3", lambda server: server["reputation"]["disputed"] == 1)
-    await nodes.kill(1)
-    await nodes.restart(1)
 
     async def has_paid_its_fine():
         return (await stakes(nodes))[3] < before[3]

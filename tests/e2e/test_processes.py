@@ -85,10 +85,7 @@ def test_up_submit_and_what_was_killed_comes_back(tmp_path: Path, monkeypatch: p
         process.kill()
         process.wait()
 
-    with platform(folder, tmp_path / "second.log", "--json", "--no-allocators", "--lan", "127.0.0.2") as (
-        process,
-        urls,
-    ):
+    with platform(folder, tmp_path / "second.log", "--json", "--lan", "127.0.0.2") as (process, urls):
         assert all(map(ended, left)), "a start ends what an earlier one left"
         said = re.search(r"^\{\n.*?^\}", (tmp_path / "second.log").read_text(), re.MULTILINE | re.DOTALL)
         assert said is not None

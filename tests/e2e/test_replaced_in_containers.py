@@ -1,6 +1,6 @@
 """A server whose container and volume are gone is replaced by the commands of docs/clusters.md, while tasks run.
 
-The last of the container tests: afterwards server 4 runs where server 2 did.
+Afterwards server 4 runs where server 2 did.
 """
 
 import asyncio

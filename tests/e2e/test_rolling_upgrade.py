@@ -1,4 +1,4 @@
-"""Servers of all earlier releases come to this one, one after the other, and tasks go on (upgrades.md).
+"""Servers of earlier releases come to this one, one after the other, and tasks go on (upgrades.md).
 
 The earlier releases are made from the repository's history, with the libraries that they were released with.
 """

@@ -115,7 +115,8 @@ async def test_sellers_come_and_go_servers_move_and_rest_an_edit_takes_effect_an
 
     edited = re.sub(r"(?m)^policy = .*", 'policy = "example:Soonest"', scenario.read_text(), count=1)
     scenario.write_text(edited.replace("round_ms = 400", "round_ms = 500"))
-    stack.compose("up", "--detach", *PLATFORM)  # without the devices, which would send all their tasks again
+    stack.env |= FEW_TASKS
+    stack.compose("up", "--detach", *sized(PLATFORM, ()))  # the devices would send all their tasks again
     assert re.search(
         r"market.round_ms = 400\s.*docker compose down --volumes", stack.typed("docker compose logs genesis")
     )
@@ -130,6 +131,8 @@ async def test_sellers_come_and_go_servers_move_and_rest_an_edit_takes_effect_an
     stack.compose("restart", *ONE_SHOTS, *sized(("chain", "redis", "node3"), PLATFORM))  # at once, and in no order
     await stack.quorum()
     await nothing_is_lost(stack, known)
+    await eventually(own_policy_has_decided, 2.0)  # so the allocators and the gateway have found their way back
+    await eventually(lambda: not stack.sick().keys() & set(PLATFORM), 2.0)
     assert [stack.container(name).wait()["StatusCode"] for name in ONE_SHOTS] == [0, 0]
 
 

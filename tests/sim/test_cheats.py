@@ -86,7 +86,7 @@ def test_each_of_two_tasks_is_audited_by_a_draw_of_its_own() -> None:
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize(("version", "broken"), sampled([(5, ["audit"]), (6, [])]))
+@pytest.mark.parametrize(("version", "broken"), [(5, ["audit"]), (6, [])])
 def test_an_executor_that_keeps_auditors_waiting_pays_its_next_audit_in_full(version: int, broken: list[str]) -> None:
     report, _ = replay(*parse_case("honest-shared/audited-executor:rebooted,audit-advert:other-engine"), 0, version)
     assert [finding.property for finding in report.findings] == broken

@@ -26,7 +26,7 @@ from edgora.wire.market.transactions import OfferFlag
 from embedded import spin
 from onnx_runtime import onnx_offered
 from python_runtime import INSTALL_S, python_offered
-from sizes import sampled, sized
+from sizes import sized
 from virtual import Virtual
 from virtual.test_programs import command, longer_than_a_first_attempt
 
@@ -277,7 +277,7 @@ def long_map(user: User, limits: Limits) -> None:
     assert list(user.edge.limited(**limits).map(lambda end: max(range(end)), [6_000_000])) == [5_999_999]
 
 
-@pytest.mark.parametrize("way", sampled([long_call, long_map, run, command_line, over_http]))
+@pytest.mark.parametrize("way", [long_call, long_map, run, command_line, over_http])
 def test_work_that_needs_a_second_attempt_gets_one_within_its_deadline(user: User, way) -> None:
     (user.home / "say.wasm").write_bytes(longer_than_a_first_attempt(user.edge).module)
     way(user, {"deadline": 30})

@@ -242,7 +242,7 @@ def server_url(session: Session, server: rest.Server) -> str | None:
 
 
 def published_url(session: Session, server: rest.Server) -> str | None:
-    """Return the URL that the ledger certifies for a server. Only an answer from there counts as that server's word."""
+    """Return the URL that the ledger certifies for a server."""
     if server.keys is None:
         return None
     return (server.keys.network_url if session.inside else server.keys.public_url).rstrip("/")

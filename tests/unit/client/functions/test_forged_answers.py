@@ -56,7 +56,7 @@ def test_no_number_of_an_estimator_does_harm():
     for node in copy.deepcopy([each for each in honest() if "n_features_in_" in str(each)]):
         for holder, key in places(node):
             if type(number := holder[key]) is int:
-                for holder[key] in sized([-1], [-1, 0, 10**8]):
+                for holder[key] in sized([-1, 10**8], [-1, 0, 10**8]):
                     accepted.append(check(node))
                 holder[key] = number
     assert 0 < sum(accepted) < len(accepted)

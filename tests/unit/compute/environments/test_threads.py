@@ -9,7 +9,6 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.inputs import ProgramOutput
 from science import MARKS, bytecode_lent, science_served
-from sizes import sampled
 from unit.compute.environments.test_native_runs import printed, script
 
 pytestmark = MARKS
@@ -22,7 +21,7 @@ def science():
         yield served
 
 
-@pytest.mark.parametrize("verify", sampled([False, True]))
+@pytest.mark.parametrize("verify", [False, True])
 def test_libraries_that_start_threads_work(science, verify):
     text = (
         "import asyncio, io, pandas, pyarrow.csv; from matplotlib import pyplot\n"

@@ -19,7 +19,6 @@ from edgora.compute.sandbox import Sandbox
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramOutput
 from python_runtime import INSTALL_S, python_offered
-from sizes import sampled
 from unit.client.functions.native import Held, content
 
 pytestmark = pytest.mark.timeout(INSTALL_S)
@@ -100,16 +99,14 @@ def test_imports_that_outlast_the_tasks_time_are_paid_and_can_be_audited(call_of
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "effect",
-    sampled(
-        [
-            "os.urandom(8)",
-            "random.random()",
-            "random.Random().random()",
-            "print(1)",
-            "os.mkdir('made')",
-            "os.open(__file__, os.O_RDONLY)",
-        ]
-    ),
+    [
+        "os.urandom(8)",
+        "random.random()",
+        "random.Random().random()",
+        "print(1)",
+        "os.mkdir('made')",
+        "os.open(__file__, os.O_RDONLY)",
+    ],
 )
 def test_imports_that_draw_or_leave_something_are_made_in_each_task(call_of, effect):
     batch, sandbox = call_of(f"LEFT = {effect}\ndef f(): return LEFT")(), Sandbox(generation=NEWEST)

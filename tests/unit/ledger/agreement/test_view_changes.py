@@ -20,7 +20,6 @@ from edgora.wire.ledger.pbft import (
     ViewChange,
     WalNewView,
 )
-from sizes import sampled
 from unit.ledger.harness import KEYS, START, Cluster, Solo, peer_status, persisted, sent
 
 # ---- what a VIEW_CHANGE must be --------------------------------------------------------------------------------------
@@ -504,7 +503,7 @@ def test_a_clock_that_is_set_back_delays_no_timer():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("censored", sampled(["everything", "one client", "one kind"]))
+@pytest.mark.parametrize("censored", ["everything", "one client", "one kind"])
 def test_a_primary_that_censors_loses_its_view_though_it_goes_on_proposing(censored):
     cluster = Cluster(4, timeout_ms=400, block_gap_ms=25)
     victim = cluster.tx(1, b"victim=1", kind=Kind.CANCEL)

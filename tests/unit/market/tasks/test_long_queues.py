@@ -24,7 +24,7 @@ def calls_of(execute):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("waiting", "prefer"), list(product(sampled((200, 50)), ("", "own"))))
+@pytest.mark.parametrize(("waiting", "prefer"), list(product(sampled((50, 200)), ("", "own"))))
 def test_ten_times_the_waiting_tasks_cost_a_block_at_most_twice_as_much(waiting, prefer):
     short, long = (BusyMarket(count, servers=12, prefer=prefer) for count in (waiting, 10 * waiting))
     assert len(list(long.market.tasks(TaskState.OPEN))) == 10 * waiting
