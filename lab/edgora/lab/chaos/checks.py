@@ -32,9 +32,11 @@ __all__ = [
     "find_forks",
     "find_lost_tasks",
     "until_caught_up",
+    "until_tasks_ended",
 ]
 
 _POLL_S = 0.25
+_LEDGER_POLL_S = 2.0
 _PAGE_SIZE = 10_000
 _DEPOSIT_WEI = 10**15
 """What the new user deposits for the final test task."""
@@ -69,6 +71,17 @@ async def until_caught_up(nodes: NodeProcesses, timeout_s: float) -> list[str]:
         behind = [line for node in nodes.urls if (line := _describe_lag(node, statuses.get(node), height))]
         await asyncio.sleep(_POLL_S)
     return behind
+
+
+async def until_tasks_ended(nodes: NodeProcesses, timeout_s: float) -> None:
+    """Wait until every task is settled or refunded, or for `timeout_s`. A result may still be under audit."""
+    deadline = time.monotonic() + timeout_s
+    while time.monotonic() < deadline:
+        with ExitStack() as stack:
+            events = read_events(*(stack.enter_context(nodes.open_store(node)) for node in nodes.urls))
+        if not any(find_lost_tasks((), events)):
+            return
+        await asyncio.sleep(_LEDGER_POLL_S)
 
 
 def _describe_lag(node: int, status: rest.Status | None, height: int) -> str:

@@ -18,7 +18,7 @@ from edgora.deploy.scenario import Chaos, PlannedFault, Scenario
 from edgora.deploy.scenario.effects import unused_keys
 from edgora.lab.benchmarks.machine import Machine
 from edgora.lab.benchmarks.nodes import node_processes
-from edgora.lab.chaos.checks import CheckResult, check_ledgers, check_new_task, until_caught_up
+from edgora.lab.chaos.checks import CheckResult, check_ledgers, check_new_task, until_caught_up, until_tasks_ended
 from edgora.lab.chaos.fault_injection import FaultInjector
 from edgora.lab.chaos.programs import ProgramLoad, ProgramTally, find_plaintext
 from edgora.lab.chaos.schedule import describe_fault, replay_toml, with_explicit_faults
@@ -150,6 +150,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
             newcomer = Wallet.generate()  # sends the final test task; the check of the money must include it
             if not failures:
                 failures = await check_new_task(nodes.urls, newcomer)
+                await until_tasks_ended(nodes, _CATCH_UP_TIMEOUT_S)
             addresses = [*run.addresses, *(f"0x{wallet.address.hex()}" for wallet in (newcomer, *programs.wallets))]
             proof = await check_ledgers(nodes, replace(run, addresses=addresses), programs.tasks)
             failures += find_plaintext([folder / f"node{node}" for node in nodes.urls])
