@@ -1,14 +1,11 @@
 """A consortium for tests: genesis, keys that follow from labels, and signed transactions of the counter application."""
 
-import contextlib
-import itertools
-import os
-import socket
 from pathlib import Path
 
 from edgora.adapters.links.memory_links import MemoryNetwork
 from edgora.adapters.links.tls_links import tls_links
 from edgora.adapters.links.transport import Identity, LinkLimits, Links
+from edgora.adapters.net.loopback import free_port
 from edgora.adapters.system_clock import SystemClock
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
@@ -19,7 +16,6 @@ from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, tx_hash
 from edgora.wire.market.transactions import MarketParams
 from edgora.wire.versions import NEWEST_VERSION
 
-_OFFSET = itertools.count()
 CLIENT = SigningKey.derived("client")
 SMALL_SEGMENTS = 256 * 1024
 
@@ -71,14 +67,8 @@ class Wires:
         self._ports: list[int] = []
 
     async def reserve(self) -> None:
-        """Find free ports for TLS, below the range that outgoing connections are given, so that none is taken away."""
         if self.kind == "tls":
-            candidates = itertools.count(20_000 + next(_OFFSET) * 16 + os.getpid() % 500 * 20)
-            while len(self._ports) < len(self.consortium.link):
-                port = 20_000 + next(candidates) % 12_000
-                with socket.socket() as probe, contextlib.suppress(OSError):
-                    probe.bind(("127.0.0.1", port))
-                    self._ports.append(port)
+            self._ports += [free_port() for _ in self.consortium.link[len(self._ports) :]]
 
     @property
     def endpoints(self) -> list[LinkEndpoint]:

@@ -60,6 +60,7 @@ def test_a_phone_computes_through_the_one_origin(
         assert asked - {"blob://"} == {url}  # the page makes files of its own
 
 
+@pytest.mark.usefixtures("first_visit")
 def test_a_tab_that_nobody_sees_leaves_its_connection_to_others(platform: BoardPlatform, page: Page) -> None:
     """Each scan of the code opens a tab, and browsers open six connections to an origin."""
 

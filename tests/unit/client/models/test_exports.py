@@ -32,14 +32,19 @@ def test_mpnet_agrees_with_sentence_transformers(tmp_path):
     np.testing.assert_allclose(embed(name, TEXTS, truncate=True), theirs.encode(TEXTS), atol=1e-5)
 
 
-def test_vit_agrees_with_transformers():
+def test_vit_agrees_with_transformers(tmp_path):
     from transformers import ViTForImageClassification, ViTImageProcessorPil
 
-    ours = classify(name := "google/vit-base-patch16-224", ESPRESSO)
-    inputs = ViTImageProcessorPil.from_pretrained(downloaded(name))(Image.open(ESPRESSO), return_tensors="pt")
-    theirs = ViTForImageClassification.from_pretrained(downloaded(name))(**inputs).logits.softmax(-1)[0].topk(5)[0]
-    assert next(iter(ours)) == "espresso"
-    np.testing.assert_allclose(list(ours.values()), theirs.tolist(), atol=1e-4)
+    name, layers = "google/vit-base-patch16-224", sized(1, 12)
+    processor = ViTImageProcessorPil.from_pretrained(downloaded(name))
+    network = ViTForImageClassification.from_pretrained(downloaded(name), num_hidden_layers=layers)
+    if layers < 12:
+        for part in processor, network:
+            part.save_pretrained(name := str(tmp_path / "model"))
+    ours = classify(name, ESPRESSO)
+    scores, labels = network(**processor(Image.open(ESPRESSO), return_tensors="pt")).logits.softmax(-1)[0].topk(5)
+    assert next(iter(ours)) in sized(network.config.id2label[int(labels[0])], ["espresso"])
+    np.testing.assert_allclose(list(ours.values()), scores.tolist(), atol=1e-4)
 
 
 def test_timms_resnet_sees_an_espresso(monkeypatch):
