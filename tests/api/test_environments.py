@@ -104,8 +104,9 @@ def test_what_is_missing_or_differs_is_named_before_anything_is_paid(platform, e
 
 
 def test_a_script_pays_its_measured_time_and_starts_at_most_twice(platform, edge, tmp_path):
+    """It computes, because sleep is not billed while the service pauses a task, which takes long on a busy host."""
     (tmp_path / "mean.py").write_text(
-        "import numpy, sys, time\ntime.sleep(float(sys.argv[1]))\nprint(numpy.mean([1, 2]))"
+        "import numpy, sys, time\nwhile time.process_time() < float(sys.argv[1]): pass\nprint(numpy.mean([1, 2]))"
     )
     program = script_program(tmp_path / "mean.py", b"", (), {})
     first = edge.run(program.given(args=[0.1])).check()
@@ -120,7 +121,7 @@ def test_a_script_pays_its_measured_time_and_starts_at_most_twice(platform, edge
     platform.told.clear()
     signed_ms = edge.plan(program.given(args=[0.1])).quote.run_ms
     assert signed_ms == 2_000
-    longer = edge.run(program.given(args=[2.5])).check()
+    longer = edge.run(program.given(args=[3])).check()
     executors = [filed.executor for filed in told(platform, events.ResultFiled)]
     assert (longer.attempts, longer.ticket.offer.run_ms) == (2, 600_000)
     assert executors[0] != executors[1]

@@ -1,5 +1,6 @@
 """A native task does what Python does, keeps to its limits, and fails alone. All that it reaches for is the test's own."""
 
+import itertools
 import os
 import resource
 import signal
@@ -16,7 +17,7 @@ from edgora import Program
 from edgora.client.programs.environments import Wanted
 from edgora.compute.resident import Resident
 from edgora.compute.runtimes.children import process
-from edgora.compute.runtimes.environments import service
+from edgora.compute.runtimes.environments import child, service
 from edgora.compute.runtimes.wasi.snapshots import Snapshot
 from edgora.compute.stop import Stop
 from edgora.wire.market.transactions import ResultCode
@@ -236,10 +237,39 @@ def test_nothing_counts_twice(science, text):
     assert result.code is ResultCode.OK, (result.reason, result.log.stderr)
 
 
-def test_short_naps_count_in_full(science):
+def test_short_naps_count_in_full(science, monkeypatch):
     """They fall between the looks of the service."""
+    unchanged = os.statvfs("/dev/shm")  # other tests' large files would get it paused, which is not billed
+    monkeypatch.setattr(os, "statvfs", lambda _: unchanged)
     slept = [science.run(script(f"for _ in range({naps}): time.sleep(0.001)")).cpu_ms for naps in (0, 1000)]
     assert slept[0] < 800 < slept[1]
+
+
+def test_a_neighbour_that_writes_small_files_does_not_get_it_paused(science, monkeypatch):
+    """Its files are counted at its start and twice a second. A pause takes milliseconds, and it pays for them."""
+    free = itertools.count(2**20, -1)
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((4096, 4096, 2**20, *[next(free)] * 5, 0, 255)))
+    text = (
+        "import signal; pauses = []; signal.signal(signal.SIGCONT, lambda *_: pauses.append(1))\n"
+        "while time.process_time() < 0.7: pass\nprint(len(pauses))"
+    )
+    result = science.run(script(text))
+    resumed = int(ProgramOutput.unpack(result.output).stdout)
+    assert resumed <= 2 + result.cpu_ms // 500, "one signal starts it"
+
+
+@pytest.mark.parametrize(
+    ("text", "code"),
+    [
+        pytest.param(FILL + "time.sleep(0.02)\ntime.sleep(99)", "MEMORY", id="files grow slowly"),
+        pytest.param("time.sleep(0.1)\n" + FILE + HEAP + "time.sleep(99)", "MEMORY", id="the heap grows later"),
+        pytest.param(FILE + "time.sleep(0.1); f.truncate(0)\n" + HEAP + "time.sleep(0.1)", "OK", id="a file has gone"),
+    ],
+)
+def test_files_are_counted_as_soon_as_they_could_exceed_its_memory(science, monkeypatch, text, code):
+    monkeypatch.setattr(child, "_RECOUNT_US", 10**9)
+    result = science.run(script(text), ms=20_000, memory_mib=64)
+    assert result.code.name == code, (result.reason, result.log.stderr)
 
 
 def test_a_task_leaves_disk_space_to_the_others(science, monkeypatch):

@@ -35,7 +35,7 @@ from edgora.compute.runtimes.environments.messages import (
     size_of,
     tail_of,
 )
-from edgora.compute.runtimes.environments.scratch import ENTRY_BYTES, Scratch, ScratchSpace
+from edgora.compute.runtimes.environments.scratch import ENTRY_BYTES, Scratch, ScratchSpace, Turnover
 from edgora.compute.runtimes.environments.sleep import SleepMeter, WatchMeter, processor_ns
 from edgora.compute.runtimes.environments.threads import Gate, states_of, threads_of
 from edgora.compute.runtimes.environments.warm import Warm
@@ -47,7 +47,7 @@ __all__ = ["Child"]
 
 _LOOK_US: Final = 20_000
 _RECOUNT_US: Final = 500_000
-"""Files are counted when their file system has changed, and this often anyway: another task may have freed as much."""
+"""Files are counted when they could exceed a limit, and this often anyway: another task may have freed as much."""
 _LEAST_MEMORY_BYTES: Final = 2**24
 """With less, a child could fail before it is confined, which would not be paid."""
 _BLOCK_BYTES: Final = 512
@@ -66,7 +66,7 @@ class Child:
         self._pid = self._slept_us = self._cpu_us = self._before_us = self._counted_us = self._file_bytes = 0
         self._status: int | None = None
         self._watching = WatchMeter()
-        self._free: object = None
+        self._turnover = Turnover(self._scratch.path)
         self._gate: Gate | None = None
         self._paced = 0, 0
         """Its processor time, with the time until which that lasts on its cores."""
@@ -242,18 +242,22 @@ class Child:
         """The kernel limits the address space and each file. The sum of the heap and all files is limited here."""
         if (size := size_of(self._files.stdout)) > call.output_bytes:
             return End(ResultCode.OUTPUT, wanted_bytes=size)
-        system, all_us = os.statvfs(self._scratch.path), self._before_us + self._used_us()
+        free_bytes, size, all_us = self._turnover.look(), self._held_bytes(), self._before_us + self._used_us()
         is_due = all_us > self._counted_us + _RECOUNT_US
-        if (free := (system.f_bfree, system.f_ffree)) != self._free or is_due:
-            self._free, self._counted_us = free, all_us if is_due else self._counted_us
+        # Counting pauses a running task for milliseconds. A neighbour's small writes must not cause that at each look.
+        room_bytes = min(self._start.memory_bytes - size, free_bytes + self._given_bytes - self._file_bytes)
+        is_running = self._status is None and not is_stopped
+        if is_due or self._turnover.exceeds(room_bytes if is_running else 0):
+            self._turnover.reset()
+            self._counted_us = all_us if is_due else self._counted_us
             with self._sleep.paused():
                 if end := self._stop(call) or self._count(with_copies=is_due):
                     return end
+            size = self._held_bytes()
             if not is_stopped:
                 self._signal(signal.SIGCONT)
-        if self._file_bytes - self._given_bytes > system.f_bavail * system.f_frsize:  # the others need room too
+        if self._file_bytes - self._given_bytes > free_bytes:  # the others need room too
             return End(ResultCode.TRAP, "its files take more than the server has left for those of other tasks")
-        size = self._held_bytes()
         return End(ResultCode.MEMORY, wanted_bytes=size) if size > self._start.memory_bytes else None
 
     def _held_bytes(self) -> int:

@@ -17,7 +17,7 @@ import psutil
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.inputs import TEMP_FOLDER, OutputFile
 
-__all__ = ["ENTRY_BYTES", "Scratch", "ScratchSpace"]
+__all__ = ["ENTRY_BYTES", "Scratch", "ScratchSpace", "Turnover"]
 
 ENTRY_BYTES: Final = 4096
 """What a file or folder counts beside its content."""
@@ -51,6 +51,34 @@ class ScratchSpace:
         with suppress(OSError):  # a task's thread may be removing its own
             _remove(self.path)
         self._lock.close()
+
+
+class Turnover:
+    """The space that all processes have taken or freed in a folder's file system since the last `reset`.
+
+    One task's files have grown by no more, unless another has freed space between the same two looks.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._free_blocks = self._free_entries = 0
+        self._bytes: int | None = None
+
+    def look(self) -> int:
+        """Add what has changed since the last look, and return the bytes that are free. Raises OSError."""
+        system = os.statvfs(self._folder)
+        if self._bytes is not None:
+            self._bytes += abs(system.f_bfree - self._free_blocks) * system.f_frsize
+            self._bytes += abs(system.f_ffree - self._free_entries) * ENTRY_BYTES
+        self._free_blocks, self._free_entries = system.f_bfree, system.f_ffree
+        return system.f_bavail * system.f_frsize
+
+    def exceeds(self, size: int) -> bool:
+        """Before the first `reset`, it exceeds every size."""
+        return self._bytes is None or self._bytes > size
+
+    def reset(self) -> None:
+        self._bytes = 0
 
 
 class Scratch:
