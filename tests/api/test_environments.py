@@ -121,7 +121,7 @@ def test_a_script_pays_its_measured_time_and_starts_at_most_twice(platform, edge
     platform.told.clear()
     signed_ms = edge.plan(program.given(args=[0.1])).quote.run_ms
     assert signed_ms == 2_000
-    longer = edge.run(program.given(args=[3])).check()
+    longer = edge.run(program.given(args=[4])).check()
     executors = [filed.executor for filed in told(platform, events.ResultFiled)]
     assert (longer.attempts, longer.ticket.offer.run_ms) == (2, 600_000)
     assert executors[0] != executors[1]

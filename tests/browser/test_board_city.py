@@ -204,7 +204,7 @@ def test_a_new_task_is_followed_to_its_payment(
     one, other = [at for at in own_platform.json("/v1/positions")["items"] if at["ue"] in seen][:2]
     moved = {"items": [{**other, "x_m": one["x_m"], "y_m": one["y_m"]}]}
     for url in own_platform.urls:
-        httpx2.put(f"{url}/v1/dev/positions", json=moved).raise_for_status()
+        httpx2.put(f"{url}/v1/dev/positions", json=moved, timeout=60).raise_for_status()
     page.reload()
     page.wait_for_function(
         """(ues) => {

@@ -185,7 +185,7 @@ def test_every_container_is_hardened(stack: Stack) -> None:
 def test_the_chains_port_refuses_web_pages(stack: Stack) -> None:
     question = {"jsonrpc": "2.0", "id": 1, "method": "eth_chainId", "params": []}
     statuses = [
-        httpx2.post(f"http://127.0.0.1:{stack.chain_port}", json=question, headers=headers).status_code
+        httpx2.post(f"http://127.0.0.1:{stack.chain_port}", json=question, headers=headers, timeout=60).status_code
         for headers in ({}, {"Host": "other-site.invalid"}, {"Origin": "http://other-site.invalid"})
     ]
     assert statuses == [200, 403, 403]

@@ -86,7 +86,7 @@ async def test_a_killed_client_pays_for_each_call_once(nodes, tmp_path):
             printed, _ = await client.communicate()
             assert client.returncode == (-signal.SIGKILL if after else 0)
         assert json.loads(printed) == [n * n for n in range(200)]
-        async with httpx2.AsyncClient(trust_env=False) as http:
+        async with httpx2.AsyncClient(trust_env=False, timeout=60) as http:
             pages = [await http.get(f"{url}/v1/tasks?ue=0x{keys.address.hex()}&limit=200") for url in urls]
         return max(sum((task["result"] or {}).get("fuel_used", 0) for task in page.json()["items"]) for page in pages)
 

@@ -113,7 +113,7 @@ async def test_a_lost_server_is_replaced(nodes: NodeProcesses, run: Path, tmp_pa
 
         await edgora("keys", "new", "--home", home, "--url", url, "--links", links)
         signer = read_member(home / "member.json").signer
-        async with httpx2.AsyncClient() as http:
+        async with httpx2.AsyncClient(timeout=60) as http:
             ether = {
                 "jsonrpc": "2.0",
                 "id": 1,

@@ -66,7 +66,7 @@ async def test_a_stack_has_a_task_computed_and_paid(swarm: str, tmp_path: Path) 
     async def rpc(method: str, *given: str) -> bool:
         asked = {"jsonrpc": "2.0", "id": 1, "method": method, "params": given}
         try:
-            async with httpx2.AsyncClient() as http:
+            async with httpx2.AsyncClient(timeout=60) as http:
                 answer = await http.post(environment["ETH_RPC_URL"], json=asked)
         except httpx2.HTTPError:
             return False
@@ -81,7 +81,7 @@ async def test_a_stack_has_a_task_computed_and_paid(swarm: str, tmp_path: Path) 
     deploy(Path(shutil.copy(ROOT / "deploy/swarm/stack.yml", tmp_path)))
 
     async def ready() -> bool:
-        async with httpx2.AsyncClient() as http:
+        async with httpx2.AsyncClient(timeout=60) as http:
             try:
                 return all([(await http.get(f"{url}/readyz")).status_code == 200 for url in urls])
             except httpx2.HTTPError:

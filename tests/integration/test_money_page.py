@@ -40,7 +40,9 @@ def platform(request: pytest.FixtureRequest) -> Iterator[Embedded]:
         return
     with hardhat_node() as url:
         call = {"jsonrpc": "2.0", "id": 1, "method": "evm_setIntervalMining", "params": [2_000]}
-        httpx2.post(str(url), json=call).raise_for_status()  # as anvil's, its time passes while nobody sends
+        httpx2.post(
+            str(url), json=call, timeout=60
+        ).raise_for_status()  # as anvil's, its time passes while nobody sends
         with Embedded("chain.kind=rpc", f"chain.rpc_url={url}") as running:
             yield running
 

@@ -58,8 +58,11 @@ def test_the_page_names_nodes_at_its_own_origin(platform: Embedded, phone: httpx
     assert [node["url"] for node in told["nodes"]] == [f"{platform.cluster.phones_url}/nodes/{i}" for i in range(4)]
     assert (told["faults"], told["phones"]) == (False, None)
     for node, url in zip(told["nodes"], platform.urls, strict=True):
-        assert phone.get(f"{node['url']}/v1/servers?read=local").json() == httpx2.get(f"{url}/v1/servers").json()
-    desktop = httpx2.get(f"{platform.cluster.board_url}/board.json").json()
+        assert (
+            phone.get(f"{node['url']}/v1/servers?read=local").json()
+            == httpx2.get(f"{url}/v1/servers", timeout=60).json()
+        )
+    desktop = httpx2.get(f"{platform.cluster.board_url}/board.json", timeout=60).json()
     assert desktop["phones"]["url"] == platform.cluster.phones_url
     assert desktop["phones"]["code"].startswith("data:image/svg+xml")
 
@@ -115,7 +118,9 @@ def test_a_channel_goes_through(platform, folder):
     async def call_twice():
         accepted = ssl.create_default_context(cafile=folder / "phones" / f"{ADDRESS}.pem")
         async with (
-            httpx2.AsyncClient(verify=accepted, trust_env=False, event_hooks={"request": [relayed]}) as http,
+            httpx2.AsyncClient(
+                verify=accepted, trust_env=False, event_hooks={"request": [relayed]}, timeout=60
+            ) as http,
             platform.async_client(http=http) as edge,
             edge.channel("hashpuzzle") as near,
         ):

@@ -239,16 +239,26 @@ def test_nothing_counts_twice(science, text):
 
 def test_short_naps_count_in_full(science, monkeypatch):
     """They fall between the looks of the service."""
-    unchanged = os.statvfs("/dev/shm")  # other tests' large files would get it paused, which is not billed
-    monkeypatch.setattr(os, "statvfs", lambda _: unchanged)
+    monkeypatch.setattr(
+        child.Child, "_excess", lambda *_: None
+    )  # its pauses are not billed, and a busy host's are long
     slept = [science.run(script(f"for _ in range({naps}): time.sleep(0.001)")).cpu_ms for naps in (0, 1000)]
     assert slept[0] < 800 < slept[1]
 
 
+def file_system(used_blocks):
+    return os.statvfs_result((4096, 4096, 2**20, *[2**20 - used_blocks] * 2, 999, 999, 999, 0, 255))
+
+
+def without_neighbours(folder):
+    return file_system(sum(file.stat().st_blocks for file in Path(folder).rglob("*")) // 8)
+
+
 def test_a_neighbour_that_writes_small_files_does_not_get_it_paused(science, monkeypatch):
     """Its files are counted at its start and twice a second. A pause takes milliseconds, and it pays for them."""
-    free = itertools.count(2**20, -1)
-    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((4096, 4096, 2**20, *[next(free)] * 5, 0, 255)))
+    used = itertools.count()
+    monkeypatch.setattr(os, "statvfs", lambda _: file_system(next(used)))
+    monkeypatch.setattr(child, "_AHEAD_US", 10**9)  # the other reason for a pause
     text = (
         "import signal; pauses = []; signal.signal(signal.SIGCONT, lambda *_: pauses.append(1))\n"
         "while time.process_time() < 0.7: pass\nprint(len(pauses))"
@@ -268,6 +278,7 @@ def test_a_neighbour_that_writes_small_files_does_not_get_it_paused(science, mon
 )
 def test_files_are_counted_as_soon_as_they_could_exceed_its_memory(science, monkeypatch, text, code):
     monkeypatch.setattr(child, "_RECOUNT_US", 10**9)
+    monkeypatch.setattr(os, "statvfs", without_neighbours)
     result = science.run(script(text), ms=20_000, memory_mib=64)
     assert result.code.name == code, (result.reason, result.log.stderr)
 

@@ -94,7 +94,8 @@ def test_the_time_of_all_threads_counts(science):
     for cores in (1, 2):
         result = science.run(script(text), cores=cores)
         assert cores * (result.cpu_ms + 1) >= int(ProgramOutput.unpack(result.output).stdout) >= 400
-    assert science.run(script(text), ms=300).code is ResultCode.OUT_OF_FUEL
+    endless = text.replace("time.thread_time() < 0.2", "True")  # so that it cannot end between two looks of the service
+    assert science.run(script(endless), ms=300).code is ResultCode.OUT_OF_FUEL
 
 
 def test_threads_get_no_more_cores_than_were_bought(science):
@@ -136,7 +137,7 @@ def test_a_run_that_more_time_would_not_help_says_where_it_stood(science, wait, 
 def test_a_run_is_found_blocked_however_late_it_last_computed(science):
     text = POOL + (
         "used = lambda: time.process_time() + os.fstat(2).st_atime\n"
-        "while used() < 0.75: sum(range(10**5)); time.sleep(0.002)\n"
+        "while used() < 0.75: sum(range(10**5))\n"
         "queue.Queue().get()"
     )
     assert "blocked" in science.run(script(text), ms=1000).reason

@@ -1,6 +1,7 @@
 """The schedule of `edgora chaos` can be repeated, and its proof finds what is lost."""
 
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from msgspec.structs import replace
@@ -10,7 +11,7 @@ from edgora.adapters.disk.sqlite_store import SqliteStore
 from edgora.adapters.net.loopback import free_port
 from edgora.deploy.reports.ledger_events import TimedEvent
 from edgora.deploy.scenario import Server, load
-from edgora.lab.chaos.checks import find_evidence, find_forks, find_lost_tasks
+from edgora.lab.chaos.checks import find_evidence, find_forks, find_lost_tasks, until_tasks_ended
 from edgora.lab.chaos.run import CHAOS_SETTINGS, run_chaos
 from edgora.lab.chaos.schedule import replay_toml, with_explicit_faults
 from edgora.ports.store import StoredBlock
@@ -120,6 +121,18 @@ def test_nodes_that_disagree_are_found(tmp_path: Path) -> None:
     assert len(list(find_forks(stores))) == 2
     for store in stores.values():
         store.close()
+
+
+async def test_a_task_under_audit_is_awaited_until_it_ends_or_the_time_is_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    task, wei = b"\x11" * 32, bytes(12)
+    opened, settled = TimedEvent(1, TaskOpened(task, None, wei)), TimedEvent(2, TaskSettled(task, 0, wei, wei))
+    ledgers = [[opened], [opened], [opened, settled]]
+    monkeypatch.setattr("edgora.lab.chaos.checks._LEDGER_POLL_S", 0)
+    monkeypatch.setattr("edgora.lab.chaos.checks.read_events", lambda *_: ledgers.pop(0))
+    await until_tasks_ended(mock.MagicMock(), 60)
+    assert not ledgers
+    monkeypatch.setattr("edgora.lab.chaos.checks.read_events", lambda *_: [opened])
+    await until_tasks_ended(mock.MagicMock(), 0.01)
 
 
 def test_lost_tasks_are_found() -> None:
