@@ -191,8 +191,9 @@ def test_a_fleet_and_auditors_tell_their_parts(tmp_path: Path, monkeypatch: pyte
     spans = tmp_path / "spans.jsonl"
     monkeypatch.setenv("EDGORA_TRACE", "file")
     monkeypatch.setenv("EDGORA_TRACE_FILE", str(spans))
-    settings = "fleet.ues=1", "fleet.tasks=2", "market.audit_bps=10000"
-    with Embedded(*settings, "market.prefer=exact") as platform:  # rounds await proposals
+    settings = "fleet.ues=1", "fleet.tasks=2", "fleet.patience_ms=900000", "market.audit_bps=10000"
+    awaited = "policy=exact", "market.proposal_ms=20000", "market.solve_ms=10000"  # its answer closes a round
+    with Embedded(*settings, *awaited) as platform:
         cluster, plan = platform.cluster, platform.cluster.scenario
         arrivals = draw_arrivals(plan.fleet, plan.plan, plan.seed)
         run = platform.run(
@@ -202,13 +203,13 @@ def test_a_fleet_and_auditors_tell_their_parts(tmp_path: Path, monkeypatch: pyte
             delivery = ue.compute(spin())
             ue.finish(delivery.task)
         audits = [span for span in whole(spans, "0x" + delivery.task.hex()) if span["name"] == "audit"]
+        traces = [whole(spans, record.task) for record in run.records]
     auditors = {span["resource"]["attributes"]["service.instance.id"] for span in audits}
     assert len(auditors) == len(audits) >= 1
     assert str(delivery.executor) not in auditors
     assert all(span["attributes"]["edgora.executor"] == delivery.executor for span in audits)
-    told = [msgspec.json.decode(line) for line in spans.read_bytes().splitlines()]
-    for record in run.records:
-        mine = {span["name"]: span["resource"]["attributes"] for span in of_task(told, record.task)}
+    for trace in traces:
+        mine = {span["name"]: span["resource"]["attributes"] for span in trace}
         assert {Stage(name) for name in mine} >= {Stage.SUBMIT, Stage.DELIVER, Stage.STORE, Stage.SOLVE, Stage.TASK}
         assert (mine["client.submit"]["service.name"], mine["client.submit"]["service.instance.id"]) == (
             "client",

@@ -157,7 +157,8 @@ def find_lost_tasks(records: Sequence[TaskRecord], events: Sequence[TimedEvent])
         if task not in opened:
             yield f"task {record.task} was accepted and is not on the ledger"
             continue
-        if record.verified is False and record.state == "SETTLED":
+        # A fault can make a run miss its deadline. It then has no result, and is settled by the rules for late runs.
+        if record.verified is False and record.state == "SETTLED" and record.code != "SLOW":
             yield f"task {record.task} was paid for a wrong result"
         if (record.state == "SETTLED" and task not in settled) or (record.state == "REFUNDED" and task in settled):
             yield f"task {record.task}: its client was told that it is {record.state}, and the ledger says otherwise"

@@ -147,7 +147,9 @@ def test_lost_tasks_are_found() -> None:
         return list(find_lost_tasks([record], [TimedEvent(1, event) for event in events]))
 
     assert losses(done, opened, settled) == losses(unheard) == losses(unheard, opened, refunded) == []
+    assert losses(replace(done, verified=False, code="SLOW"), opened, settled) == [], "it has only missed its deadline"
     for words, found in {
+        "a wrong result": losses(replace(done, verified=False, code="TRAP"), opened, settled),
         "accepted and is not on the ledger": losses(done),
         "neither settled nor refunded": losses(unheard, opened),
         "the ledger says otherwise": losses(done, opened, refunded),
