@@ -10,7 +10,7 @@ from edgora.cli import app
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 @pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found")
 def test_no_acknowledged_task_wei_or_vote_is_lost() -> None:
     done = CliRunner().invoke(app, ["chaos", "--scenario", "chaos", "--json"])

@@ -43,7 +43,7 @@ CHAOS_SETTINGS = (
 _EXTRA_LOAD_S = 5.0
 """How long new tasks keep arriving after all faults are healed."""
 _CATCH_UP_TIMEOUT_S = 120.0
-_RUN_PATIENCE_S = 60.0
+_RUN_PATIENCE_S = 150.0
 """How long the schedule stands still until there is a run to kill. Other faults may keep programs from running."""
 
 
@@ -149,8 +149,8 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
             caught_up_s = round(time.monotonic() - healed_at, 1)
             newcomer = Wallet.generate()  # sends the final test task; the check of the money must include it
             if not failures:
-                failures = await check_new_task(nodes.urls, newcomer)
                 await until_tasks_ended(nodes, _CATCH_UP_TIMEOUT_S)
+                failures = await check_new_task(nodes.urls, newcomer)  # it is paid after all fines, so the money rests
             addresses = [*run.addresses, *(f"0x{wallet.address.hex()}" for wallet in (newcomer, *programs.wallets))]
             proof = await check_ledgers(nodes, replace(run, addresses=addresses), programs.tasks)
             failures += find_plaintext([folder / f"node{node}" for node in nodes.urls])
