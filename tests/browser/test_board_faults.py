@@ -165,7 +165,9 @@ def test_lies_show_in_what_the_others_noticed(own_platform: BoardPlatform, payer
     expect(notes).to_contain_text(f'the plan "false-value" of node {liar} was refused')
     expect(notes).to_contain_text(reasons[0])
 
-    until(lambda: not own_platform.json("/v1/servers/3")["last"])  # an earlier test may have killed it
+    until(
+        lambda: (server := own_platform.json("/v1/servers/3"))["live"] and not server["last"]
+    )  # an earlier test may have killed it
     do(page, 3, "lie", lie="false_result", says="Only another run can tell")
     with own_platform.client(payer) as ue:
         ended = ue.finish(ue.submit(spin(source=0)).task)

@@ -172,6 +172,7 @@ def own_platform() -> Iterator[BoardPlatform]:
     policies = [markup_policies.FAILS, markup_policies.NAME, "greedy-global", "greedy-global"]
     servers = [{"policy": name, "x_m": 100.0 * i, "y_m": 50.0 * i} for i, name in enumerate(policies)]
     quick = ("fleet.tasks=5", "plan.cancelled=0", "market.audit_bps=0", "name=<b>bold</b>")
+    quick += ("market.proposal_ms=1500", "market.solve_ms=1000")
     with BoardPlatform(f"servers={msgspec.json.encode(servers).decode()}", *quick) as running:
         running.play()
         yield running
@@ -179,15 +180,15 @@ def own_platform() -> Iterator[BoardPlatform]:
 
 def test_words_of_a_stranger_stay_words(own_platform: BoardPlatform, page: Page) -> None:
     """A task carries digests and numbers alone; free text comes with proposals, refusals and names. All of it hostile."""
-    told: list[int] = []
+    told, proposed = [], []
     with own_platform.client(own_platform.funded()) as ue:
-        while not told:  # a round may have closed before node 0 could say that its policy failed, or was late
+        while not (told and proposed):  # a round may close before a node has proposed, or said that its policy failed
             ue.compute(spin())
             rounds = own_platform.json("/v1/allocations?limit=200")["items"]
             told = [r["round"] for r in rounds if markup_policies.FAILING in str(r["skipped"])]
-    proposed = [r["round"] for r in rounds if markup_policies.HOSTILE in str(r["proposals"])]
+            proposed = [r["round"] for r in rounds if markup_policies.HOSTILE in str(r["proposals"])]
     task = next(r["pairs"][0]["task"] for r in rounds if r["pairs"])
-    numbers = sized({told[0], *proposed[:1]}, (told + proposed)[:6])
+    numbers = sized({told[0], proposed[0]}, (told + proposed)[:6])
     for tail in (*(f"round/{n}" for n in numbers), "market", f"task/{task}", "city", "papers", "servers"):
         shown(page, f"{own_platform.url}/#/{tail}")
         strange = page.evaluate("""() => ({

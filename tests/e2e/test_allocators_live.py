@@ -25,6 +25,7 @@ from waiting import until
 pytestmark = [pytest.mark.timeout(600), pytest.mark.linux("/proc")]
 
 SMALL = "fleet.tasks=6", "fleet.ues=3", "fleet.planning.tasks=3", "plan.cancelled=0", "plan.expired=0"
+SMALL += ("fleet.planning.budget_s=20",)  # so that no fallback plans on a busy machine
 SCENARIO = (
     "--scenario",
     str(Path(__file__).parents[2] / "deploy/scenarios/papers.toml"),

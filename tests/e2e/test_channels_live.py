@@ -39,7 +39,7 @@ def run_manual(urls, folder):
 
 def doubt(urls, lie):
     lie.write_text("false_result")
-    with Client(urls) as edge, edge.channel(PUZZLE) as near:
+    with Client(urls) as edge, edge.channel(PUZZLE, source=2) as near:
         near({})
         lie.unlink()
         with pytest.raises(Untrusted, match=r"server 2 .* it is fined"):

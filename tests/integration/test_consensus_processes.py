@@ -135,13 +135,15 @@ async def test_four_processes_commit_through_their_sockets_and_survive_kills(pro
     async def answer(server: int, request: bytes) -> bytes:
         return bytes((server,)) + request
 
+    async def ask(request: bytes) -> bytes:
+        async with asyncio.timeout(LIMIT_S):
+            while True:
+                with contextlib.suppress(Unavailable):  # a quorum does not wait for the link between these two
+                    return await (await processes.link(1)).call(2, request, 5_000)
+                await asyncio.sleep(0.01)
+
     (await processes.link(2)).serve(answer)
-    async with asyncio.timeout(LIMIT_S):
-        while True:
-            with contextlib.suppress(Unavailable):
-                assert await (await processes.link(1)).call(2, b"hello", 5_000) == b"\x01hello"
-                break
-            await asyncio.sleep(0.01)
+    assert await ask(b"hello") == b"\x01hello"
     with pytest.raises(Unavailable):
         await (await processes.link(1)).call(3, b"nobody serves there", 5_000)
 
@@ -150,7 +152,7 @@ async def test_four_processes_commit_through_their_sockets_and_survive_kills(pro
     await processes.commit(1, 8)
     await processes.start(2)
     await processes.commit(2, 9)
-    assert await (await processes.link(1)).call(2, b"again", 5_000) == b"\x01again"
+    assert await ask(b"again") == b"\x01again"
 
     # The heights of a link go on over the restart, and all agree on what was committed.
     top = min([(await (await processes.link(i)).status()).executed_height for i in range(4)])

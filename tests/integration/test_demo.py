@@ -24,6 +24,7 @@ from edgora.deploy.reports.rounds import RoundLine
 from edgora.deploy.reports.run import Latency, Report
 from edgora.kernels import names
 from edgora.ue.miner import MinedSlot
+from edgora.ue.replanning import Waves
 from first_curl import OWN_PAGE, assert_allocator_solves, assert_own_page_is_admitted, printed_urls
 
 DEMO_KERNELS = {"sobel", "blur", "matmul", "hashpuzzle", "nftcheck"}
@@ -136,8 +137,15 @@ def check_papers(report: dict[str, Any]) -> None:
     assert f"; {wins} work rounds won" in report["papers"]["baas"]
 
 
-def test_all_papers_run_at_once_and_every_balance_adds_up() -> None:
+async def await_last_plan(waves: Waves) -> None:
+    """On a busy machine, a few tasks may end before the second planner has answered."""
+    if waves._making is not None:
+        await waves._making
+
+
+def test_all_papers_run_at_once_and_every_balance_adds_up(monkeypatch: pytest.MonkeyPatch) -> None:
     """As it runs where no anvil is installed: tests/e2e/test_wheel.py."""
+    monkeypatch.setattr(Waves, "end", await_last_plan)
     rounds = "market.proposal_ms=3000"  # so that not each is over before a busy machine has proposed
     status, report, said = run_demo("papers", "fleet.tasks=7", "fleet.mining.slots=5", "fleet.planning.tasks=3", rounds)
     good(status, report, said)

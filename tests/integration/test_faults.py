@@ -68,12 +68,18 @@ def breakable(platform: Embedded) -> Iterator[Embedded]:
     broken = [node for node, state in shown(platform).items() if state != ("up", None)]
     for node in broken:
         act(platform, node, "heal")
-    newest = max(status(platform, node)["committed_height"] for node in range(4))
-    for node in range(4):
-        until(lambda node=node: status(platform, node)["follower_height"] >= newest)
+    newest = catch_up(platform)
     hashes = {platform.get(f"/v1/blocks/{newest}", node).json()["header"]["hash"] for node in range(4)}
     assert len(hashes) == 1
     until(lambda: all(server["live"] for server in platform.get("/v1/servers").json()["items"] if server["bonded"]))
+
+
+def catch_up(platform: Embedded) -> int:
+    """Wait until every node shows the highest block that one has committed, and return its height."""
+    newest = max(status(platform, node)["committed_height"] for node in range(4))
+    for node in range(4):
+        until(lambda node=node: status(platform, node)["follower_height"] >= newest)
+    return newest
 
 
 def act(platform: Embedded, node: int, what: str, lie: str | None = None) -> dict[str, Any]:
@@ -246,6 +252,7 @@ def test_a_false_result_is_caught_by_audit_and_costs_the_user_nothing(breakable:
         assert (ended.executor, ended.state) == (liar, "REFUNDED")
         assert ended.reason is not None
         assert ended.reason.code == "LOST_DISPUTE"
+        catch_up(breakable)
         account = breakable.get(f"/v1/accounts/0x{keys.address.hex()}").json()
         assert (int(account["balance"]), int(account["reserved"])) == (before, 0)
         act(breakable, liar, "heal")
@@ -253,6 +260,7 @@ def test_a_false_result_is_caught_by_audit_and_costs_the_user_nothing(breakable:
         answer = ue.deliver(again := ue.submit(echo))
         assert answer.output.endswith(b"what the user sent")
         assert ue.finish(again.task).state == "SETTLED"
+    catch_up(breakable)
     fined = breakable.run(breakable.cluster.chain.chain.server(liar))
     placed = breakable.cluster.setup.genesis.min_stake_gwei * 10**9
     assert fined is not None
@@ -312,7 +320,7 @@ def test_an_equivocating_primary_loses_its_turn_and_its_stake_and_forks_nothing(
     after = status(breakable, others[0])
     assert after["view"] > before["view"]
     assert after["primary"] != liar
-    first, last = before["committed_height"], min(status(breakable, node)["committed_height"] for node in range(4))
+    first, last = before["committed_height"], catch_up(breakable)
     path = f"/v1/headers?from={max(first, last - 200)}&to={last}"
     histories = {tuple(h["hash"] for h in breakable.get(path, node).json()["items"]) for node in range(4)}
     assert len(histories) == 1, "one history, whoever tells it"

@@ -86,12 +86,12 @@ def traced(platform: Embedded, spans: Path, home: Path) -> Traced:
 
 
 def whole(spans: Path, task: str) -> list[dict[str, Any]]:
-    """All spans of a task, once its source has told its end."""
+    """All spans of a task, once its source has told its end, and the settler its payment."""
 
     def told() -> list[dict[str, Any]]:
         return of_task([msgspec.json.decode(line) for line in spans.read_bytes().splitlines()], task)
 
-    until(lambda: any(span["name"] == "task" for span in told()))
+    until(lambda: {"task", "chain.settle"} <= {span["name"] for span in told()})
     return told()
 
 

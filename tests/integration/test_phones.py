@@ -13,6 +13,7 @@ import pytest
 
 from edgora.adapters.net.loopback import free_port
 from embedded import Embedded
+from waiting import until
 
 pytestmark = pytest.mark.linux("127.0.0.2")
 
@@ -58,9 +59,11 @@ def test_the_page_names_nodes_at_its_own_origin(platform: Embedded, phone: httpx
     assert [node["url"] for node in told["nodes"]] == [f"{platform.cluster.phones_url}/nodes/{i}" for i in range(4)]
     assert (told["faults"], told["phones"]) == (False, None)
     for node, url in zip(told["nodes"], platform.urls, strict=True):
-        assert (
-            phone.get(f"{node['url']}/v1/servers?read=local").json()
-            == httpx2.get(f"{url}/v1/servers", timeout=60).json()
+        until(  # a block may come between the two answers
+            lambda node=node, url=url: (
+                phone.get(f"{node['url']}/v1/servers?read=local").json()
+                == httpx2.get(f"{url}/v1/servers", timeout=60).json()
+            )
         )
     desktop = httpx2.get(f"{platform.cluster.board_url}/board.json", timeout=60).json()
     assert desktop["phones"]["url"] == platform.cluster.phones_url

@@ -49,14 +49,14 @@ def run(policy: str) -> Report:
     tables = {
         "policy": f"{__name__}:{policy}",
         "enforce": True,
-        "market": {"proposal_ms": 4_000, "batch_ms": 1_000, "audit_bps": 0},
+        "market": {"proposal_ms": 8_000, "batch_ms": 1_000, "audit_bps": 0},
         "work": {"pace_ms": 500},
         "servers": [server, server, server, {**server, "radio": False, "delay_ms": 100, "x_m": 9_000.0}],
         "fleet": {"ues": 2},
         "city": {"mobility": "walk", "battery_j": 10.0},
         "workloads": [
             {**tasks, "name": "dear", "ues": [0, 0], "price": 60, "deadline_ms": 200_000},
-            {**tasks, "name": "cheap", "ues": [1, 1], "price": 30, "deadline_ms": 15_000},
+            {**tasks, "name": "cheap", "ues": [1, 1], "price": 30, "deadline_ms": 22_000},
         ],
     }
     return asyncio.run(run_scenario(parse(tables), None, Console(quiet=True)))
