@@ -1,14 +1,16 @@
 """The client on a phone's link, in virtual time: slow, far and sometimes gone."""
 
 import asyncio
+import gc
 import random
 from contextlib import asynccontextmanager
 
 import httpx2
 import pytest
 
-from edgora import Refused, Unavailable
+from edgora import Client, Refused, Unavailable
 from edgora.client import Program
+from edgora.client.network.outages import probe
 from edgora.compute.limits import RunResult
 from edgora.lab.platform_sim import SimulatedPlatform
 from edgora.lab.platform_sim.device_link import DeviceLink
@@ -17,6 +19,7 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput
 from edgora.wire.tasks.packs import PackedRun, PackInput, PackOutput, is_pack
+from embedded import wallet
 from sizes import sampled, sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio]
@@ -307,3 +310,23 @@ async def test_the_client_moves_only_to_a_given_node_that_is_clearly_nearer(node
             await asyncio.gather(*(near(b"") for near in channels), asyncio.sleep(1))
         assert [near.server for near in channels] == [nearest, 1, 0]
         assert (sources(platform)[0], (await user.run(program())).ticket.offer.source) == (0, nearest)
+
+
+async def test_the_search_for_a_nearer_node_ends_quietly_if_only_the_given_http_client_is_closed():
+    errors = []
+    async with phone(DeviceLink(0.21, farther_s={"node2.test": -0.2})) as (_, user):
+        asyncio.get_running_loop().set_exception_handler(lambda _, error: errors.append(error))
+        assert user._maps._beside, "the search is under way"
+        await user._http.aclose()
+        await asyncio.sleep(10)
+        gc.collect()  # asyncio reports a task's exception when it frees the task
+        assert errors == []
+
+
+async def test_so_does_that_of_a_blocking_client(monkeypatch):
+    monkeypatch.setattr("threading.excepthook", (errors := []).append)
+    http = httpx2.Client(transport=httpx2.MockTransport(lambda _: httpx2.Response(200)))
+    with Client("http://node0.test", wallet(), http=http) as user:
+        http.close()
+        user._maps.start_beside(probe("http://node0.test")).join()
+    assert errors == []

@@ -228,7 +228,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
         )
 
     def _new_maps(self) -> AsyncMaps:
-        maps = AsyncMaps(self._run, self.session)
+        maps = AsyncMaps(self._run, self.session, lambda: self._http.is_closed)
         self._shared_calls = SharedCalls(self.session, maps.run_beside)
         maps.before_close = self._shared_calls.close
         return maps

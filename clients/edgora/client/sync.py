@@ -281,7 +281,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         )
 
     def _new_maps(self) -> Maps:
-        maps = Maps(self._run, self.session)
+        maps = Maps(self._run, self.session, lambda: self._http.is_closed)
         self._shared_calls = SharedCalls(self.session, maps.run_beside)
         return maps
 

@@ -169,6 +169,7 @@ class Equipment:
 
     async def close(self) -> None:
         await asyncio.gather(*(calls.channel.aclose(is_interrupted=True) for calls in self._channels.values()))
+        await self.client.aclose()
         await self._http.aclose()
         if self.device is not None:
             await self.device.close()

@@ -28,8 +28,10 @@ _Pairs = AsyncGenerator[tuple[int, Any], None]
 class AsyncMaps:
     """The maps of one client. See `blocking.Maps`."""
 
-    def __init__(self, run: Callable[[Flow[Any]], Coroutine[Any, Any, Any]], session: Session) -> None:
-        self.run, self._session = run, session
+    def __init__(
+        self, run: Callable[[Flow[Any]], Coroutine[Any, Any, Any]], session: Session, is_http_closed: Callable[[], bool]
+    ) -> None:
+        self.run, self._session, self._is_http_closed = run, session, is_http_closed
         self._cancelling: set[asyncio.Task[None]] = set()
         self.running: dict[Driver, _Pairs] = {}
         self.left: list[Driver] = []
@@ -48,8 +50,15 @@ class AsyncMaps:
 
     def start_beside(self, flow: Flow[None]) -> None:
         """Run a flow that nobody waits for, until the client is closed."""
-        self._beside.add(task := asyncio.create_task(self.run(flow), context=Context()))
+        self._beside.add(task := asyncio.create_task(self._run_while_open(flow), context=Context()))
         task.add_done_callback(self._beside.discard)
+
+    async def _run_while_open(self, flow: Flow[None]) -> None:
+        try:
+            await self.run(flow)
+        except RuntimeError:  # httpx raises this once it is closed
+            if not self._is_http_closed():
+                raise
 
     async def cancel_beside(self, flow: Flow[None], *, waits: bool) -> None:
         """Cancel tasks in the background. With `waits`, wait for that for `CLOSE_S`."""

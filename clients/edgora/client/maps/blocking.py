@@ -40,8 +40,9 @@ class _Closing(Protocol):
 class Maps:
     """The maps and channels of one client."""
 
-    def __init__(self, run: Callable[[Flow[Any]], Any], session: Session) -> None:
-        self.run, self._session = run, session
+    def __init__(self, run: Callable[[Flow[Any]], Any], session: Session, is_http_closed: Callable[[], bool]) -> None:
+        """A user who has given the HTTP client may close that alone."""
+        self.run, self._session, self._is_http_closed = run, session, is_http_closed
         self._cancelling: set[threading.Thread] = set()
         self._was_closed = False
         self.running = WeakSet[_Closing]()
@@ -66,7 +67,7 @@ class Maps:
                 with unbounded():
                     self.run(flow)
             except Exception:
-                if not self._was_closed:
+                if not (self._was_closed or self._is_http_closed()):
                     raise
             finally:
                 on_end()
