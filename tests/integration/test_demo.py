@@ -189,7 +189,8 @@ def test_ctrl_c_ends_a_served_demo_without_waiting_for_its_tasks(monkeypatch: py
             node = urls["node"]
             assert_own_page_is_admitted(**urls)
             assert_allocator_solves(urls["allocator"])
-            while not httpx2.get(f"{node}/v1/tasks", timeout=60, trust_env=False).json()["items"]:
+            # The summary counts no puzzle of a miner, and the first two tasks are refunded.
+            while len(httpx2.get(f"{node}/v1/tasks", timeout=60, trust_env=False).json()["items"]) < 4:
                 time.sleep(0.1)
             demo.send_signal(signal.SIGTERM)  # the same as Ctrl-C, which a runner in the background may ignore
             told, said = demo.communicate()

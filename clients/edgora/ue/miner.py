@@ -229,6 +229,7 @@ async def mine(
         for task in solving:
             task.cancel()
         site.fade(1.0)
+        await asyncio.gather(*solving, return_exceptions=True)
     return slots
 
 

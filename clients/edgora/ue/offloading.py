@@ -47,7 +47,7 @@ class SplitTask:
 
     async def cancel_local(self) -> None:
         """Cancel the UE's part if it is still running."""
-        if self.local is not None and not self.local.done():
+        if self.local is not None:
             self.local.cancel()
             await asyncio.gather(self.local, return_exceptions=True)
 

@@ -37,6 +37,7 @@ test("the budget is never passed", async () => {
 test("a liar is fined", async () => {
   writeFileSync(process.env.LIE_OF_3, "false_result");
   const near = await (await userNear(3)).channel("sobel");
+  near.move(3); // on a busy machine, another node may have answered first
   await near.call(picture(12));
   rmSync(process.env.LIE_OF_3);
   await assert.rejects(near.audit(), /server 3 .* it is fined/);
