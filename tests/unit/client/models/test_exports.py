@@ -8,7 +8,6 @@ import pytest
 from PIL import Image
 
 from edgora import Refused
-from edgora.client.models.hub import Repository
 from saved_models import classifier, classify, embed
 from sizes import sized
 
@@ -16,10 +15,6 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.usefixture
 
 ESPRESSO = Path(__file__).parents[3] / "photos/espresso.jpg"
 TEXTS = ["A man is eating food.", "", "  Überraschung: naïve café, 東京 🚀\n", "The quick brown fox jumps. " * 90]
-
-
-def downloaded(name):
-    return str(Repository(name, progress=False).path("model.safetensors").parent)
 
 
 def test_mpnet_agrees_with_sentence_transformers(tmp_path):
@@ -36,8 +31,8 @@ def test_vit_agrees_with_transformers(tmp_path):
     from transformers import ViTForImageClassification, ViTImageProcessorPil
 
     name, layers = "google/vit-base-patch16-224", sized(1, 12)
-    processor = ViTImageProcessorPil.from_pretrained(downloaded(name))
-    network = ViTForImageClassification.from_pretrained(downloaded(name), num_hidden_layers=layers)
+    processor = ViTImageProcessorPil.from_pretrained(name)
+    network = ViTForImageClassification.from_pretrained(name, num_hidden_layers=layers)
     if layers < 12:
         for part in processor, network:
             part.save_pretrained(name := str(tmp_path / "model"))
