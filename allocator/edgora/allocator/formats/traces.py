@@ -13,7 +13,7 @@ import re
 import zlib
 from array import array
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
 from itertools import chain, islice
@@ -24,7 +24,7 @@ import msgspec
 import numpy as np
 
 from edgora.allocator.formats.arrays import Floats
-from edgora.allocator.formats.numerals import is_totals_label, readings
+from edgora.allocator.formats.numerals import decimal_marks, is_totals_label, readings
 from edgora.allocator.formats.spreadsheets import detect_separator, with_decimal_point
 from edgora.user_files import open_text
 from edgora.wire.errors import Refused
@@ -152,8 +152,8 @@ def read_trace(path: Path, field: str = "--data") -> Trace:
 def read_trace_or_list(path: Path, field: str) -> tuple[Trace, bool]:
     """Like `read_trace`. Also return whether the file is a plain list of times, and in no published layout."""
     try:
-        with path.open("rb") as file:
-            layout, values = _read_values(file, str(path), field)  # first, because it refuses a wrong file at once
+        with _open_lines(path) as lines:
+            layout, values = _read_values(lines, path, field)  # first, because it refuses a wrong file at once
         with path.open("rb") as file:
             digest = hashlib.file_digest(file, "sha256").hexdigest()
     except (OSError, ValueError, EOFError, zlib.error, csv.Error) as error:
@@ -166,13 +166,19 @@ def read_trace_or_list(path: Path, field: str) -> tuple[Trace, bool]:
     return Trace(source, values), layout not in LAYOUTS
 
 
-def _read_values(file: BinaryIO, file_name: str, field: str) -> tuple[Layout, Floats]:
+@contextmanager
+def _open_lines(path: Path) -> Iterator[Iterator[str]]:
+    with path.open("rb") as file:
+        gzipped = file.read(2) == b"\x1f\x8b"  # gzip's magic number
+        file.seek(0)
+        plain = gzip.GzipFile(fileobj=file) if gzipped else file
+        text = open_text(cast("BinaryIO", plain))  # text columns are ignored, so decoding errors in them do no harm
+        yield iter(partial(text.readline, _MAX_LINE_LENGTH), "")
+
+
+def _read_values(lines: Iterator[str], path: Path, field: str) -> tuple[Layout, Floats]:
     """Return the file's layout and the values of the layout's columns, with shape (rows, columns)."""
-    gzipped = file.read(2) == b"\x1f\x8b"  # gzip's magic number
-    file.seek(0)
-    plain = gzip.GzipFile(fileobj=file) if gzipped else file
-    text = open_text(cast("BinaryIO", plain))  # text columns are ignored, so decoding errors in them do no harm
-    lines = iter(partial(text.readline, _MAX_LINE_LENGTH), "")
+    file_name, mark = str(path), ""
     head = list(islice(lines, _HEAD_LINES))
     if not "".join(head).strip():
         raise Refused(f"{file_name} is empty", field=field, fix="download it again")
@@ -183,7 +189,7 @@ def _read_values(file: BinaryIO, file_name: str, field: str) -> tuple[Layout, Fl
     if listed is None:
         layout, indices = _detect_layout(head, separator, rows, file_name, field)
     else:
-        layout, indices = listed[0], [0]
+        layout, indices, mark = listed[0], [0], _decimal_mark_of_list(path, field)
         list(islice(rows, listed[1]))
     values = array("d")
     count = 0
@@ -195,7 +201,7 @@ def _read_values(file: BinaryIO, file_name: str, field: str) -> tuple[Layout, Fl
             detail = f"{file_name} has more than {MAX_ROWS:,} rows"
             raise Refused(detail, field=field, fix=f"cut it: head -n {MAX_ROWS} FILE")
         for column, cell in zip(layout.columns, selected, strict=True):
-            values.append(_parse_cell(column, cell, separator, f"{file_name}, line {rows.line_num}", field))
+            values.append(_parse_cell(column, cell, separator, mark, f"{file_name}, line {rows.line_num}", field))
         count += 1
     if not count:
         raise Refused(f"{file_name} has names of columns and no row", field=field, fix="download it again")
@@ -211,6 +217,25 @@ def _list_of_times(head: Sequence[str]) -> tuple[Layout, int] | None:
             return Layout("arrivals", (_Column("the time", read),)), index + 1
     is_bare = all(map(_ONE_TIME.fullmatch, head))
     return (Layout("arrivals", (_Column("the time", _parse_time),)), 0) if is_bare else None
+
+
+def _decimal_mark_of_list(path: Path, field: str) -> str:
+    """Return the one decimal mark that a list of times with commas shows, or "". Refuses a "1,200" that stays open."""
+
+    def cells() -> Iterator[str]:
+        with _open_lines(path) as lines:
+            yield from map(str.strip, islice(lines, _HEAD_LINES + MAX_ROWS))
+
+    if not any("," in cell for cell in cells()):
+        return ""
+    if len(marks := decimal_marks(cell.strip('"') for cell in cells())) == 1:
+        return marks.pop()
+    for line, cell in enumerate(cells(), 1):
+        # Without quotes, the comma separates nothing in this file, and so is free for decimals.
+        if cell.startswith('"') and "," in cell and len(set((numbers := readings(cell.strip('"'))).values())) > 1:
+            detail = f"{path}, line {line}: the time {cell} may be {' or '.join(numbers.values())}"
+            raise Refused(detail, field=field, fix="write it as one of these")
+    return ""
 
 
 def _detect_layout(
@@ -236,10 +261,12 @@ def _detect_layout(
     raise Refused(f"{file_name} matches no known trace layout", field=field, fix=fix)
 
 
-def _parse_cell(column: _Column, cell: str, separator: str, where: str, field: str) -> float:
+def _parse_cell(column: _Column, cell: str, separator: str, mark: str, where: str, field: str) -> float:
     if is_totals_label(cell.partition(",")[0]):
         raise Refused(f"{where} is a row of totals: {cell[:40]!r}", field=field, fix="remove this line")
-    if not cell.replace(".", "", 1).isdecimal() and len(numbers := set(readings(cell).values())) == 1:
+    if mark and mark in (marked := readings(cell)):
+        cell = marked[mark]
+    elif not cell.replace(".", "", 1).isdecimal() and len(numbers := set(readings(cell).values())) == 1:
         [cell] = numbers
     try:
         value = column.read(with_decimal_point(cell, separator))

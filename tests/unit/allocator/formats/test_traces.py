@@ -71,6 +71,21 @@ def test_each_layout_is_known_by_its_columns(tmp_path: Path, text: str, kind: st
     assert np.allclose(found, values, rtol=0, atol=1e-6)
 
 
+@pytest.mark.parametrize(
+    ("times", "seconds"),
+    [
+        (["0.5", '"1,200.5"', '"1,300"'], [0.5, 1200.5, 1300]),
+        ([*["0"] * 30, '"1,300"', "1400.5"], [*[0] * 30, 1300, 1400.5]),
+        (["0,5", "1.200,5", "1.300"], [0.5, 1200.5, 1300]),
+        (['"0,5"', '"1,300"'], [0.5, 1.3]),
+        (["1,300", "7"], [1.3, 7]),
+        (["1.300", "7"], [1.3, 7]),
+    ],
+)
+def test_the_other_times_of_a_list_tell_thousands_from_decimals(tmp_path, times, seconds):
+    assert read_trace(written(tmp_path, "\n".join(["time", *times]))).values.tolist() == seconds
+
+
 def test_stations_without_site_id_are_known_by_their_files_name(tmp_path: Path) -> None:
     text = "id,latitude,longitude\n1,31.2,121.4\n"
     kinds = [read_trace(written(tmp_path, text, name)).source.kind for name in ("base_stations.csv", "site_users.csv")]
@@ -106,13 +121,14 @@ def test_a_trace_is_read_as_people_save_it(tmp_path: Path) -> None:
         (SITES.replace("-10.002", "-100.2"), "line 5: latitude is '-100.2'"),
         (SITES.replace("-10.002", ""), "line 5: latitude is ''"),
         (REQUESTS.replace("18:17:04.9799600", "noon"), "line 3: timestamp is '2023-11-16 noon', which is not a time"),
+        ('time\n7\n"1,300"\n', 'line 3: the time "1,300" may be 1300 or 1.300'),
         ("a,b\n1,2\n", "no known trace layout"),
         ("Latitude,Longitude\n", "no row"),
         ("", "is empty"),
         (gzip.compress(SITES.encode())[:60], "cannot be read"),
         (b"PK\x03\x04" + bytes(100), "no known trace layout"),
     ],
-    ids=range(9),
+    ids=range(10),
 )
 def test_a_line_that_is_wrong_is_named(tmp_path: Path, text: str | bytes, told: str) -> None:
     path = written(tmp_path, text)
