@@ -75,7 +75,7 @@ def test_each_node_has_a_set_a_service_and_its_own_keys(parts: dict[tuple[str, s
         assert reached == [name]
         secrets = [volume["secret"]["secretName"] for volume in pod["spec"]["volumes"] if "secret" in volume]
         assert secrets == [name]
-    assert parts["PodDisruptionBudget", "edgora-nodes"]["spec"]["maxUnavailable"] == 1
+    assert parts["PodDisruptionBudget", "edgora-nodes"]["spec"]["minAvailable"] == 3
 
 
 def test_sellers_have_names_of_their_own_and_reach_the_links_of_the_nodes(parts):

@@ -115,6 +115,14 @@ class TestTrial:
         stored = base64.b64decode(space.get("configmap/edgora-trial-genesis")["binaryData"]["genesis.bin"])
         assert get(f"{node}/v1/info")["genesis"] == f"0x{stored.hex()}"
 
+    def test_a_validator_without_a_pod_uses_up_the_budget(self, space: Namespace) -> None:
+        space.run("kubectl scale statefulset edgora-node3 --replicas 0")
+        space.run("kubectl wait --for delete pod/edgora-node3-0 --timeout 5m")
+        until(lambda: space.get("pdb/edgora-nodes")["status"]["expectedPods"] == 3, 2)
+        assert space.get("pdb/edgora-nodes")["status"]["disruptionsAllowed"] == 0
+        space.run("kubectl scale statefulset edgora-node3 --replicas 1")
+        await_budget(space, 1)
+
     def test_a_lost_disk_uses_up_the_budget_until_the_validator_is_replaced(self, space: Namespace, node: str) -> None:
         space.run("kubectl delete pvc/home-edgora-node3-0 pod/edgora-node3-0")
         until(lambda: "3 has lost its disk" in get(f"{node}/v1/tolerance")["sentence"], 2)

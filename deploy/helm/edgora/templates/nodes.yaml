@@ -168,6 +168,7 @@ metadata:
   labels: {{ include "edgora.labels" (list $ "node") | nindent 4 }}
 spec: # of 3 f + 1 nodes f may be away; a drain of machines waits for the others
   # No `unhealthyPodEvictionPolicy: AlwaysAllow`: while the chain is away, all validators are unready and still vote.
-  maxUnavailable: {{ div (sub (int .Values.genesis.members) 1) 3 }}
+  # Not `maxUnavailable`: Kubernetes would leave a StatefulSet without a pod out of its count.
+  minAvailable: {{ max 0 (sub (len .Values.nodes) (div (sub (int .Values.genesis.members) 1) 3)) }}
   selector:
     matchLabels: {{ include "edgora.selector" (list $ "node") | nindent 6 }}
