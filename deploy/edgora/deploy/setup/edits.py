@@ -16,6 +16,7 @@ from edgora.adapters.chain.chain_deploy import read_deployment
 from edgora.contracts import expected_code, regions
 from edgora.contracts.sources import stale_contracts
 from edgora.deploy.scenario import Scenario, load
+from edgora.deploy.scenario.effects import unused_keys
 from edgora.deploy.scenario.preference import founders_preference, is_founded_with_votes, preference_of
 from edgora.deploy.setup.run_folder import flat_settings, list_settings, read_genesis, read_scenario
 from edgora.deploy.setup.stakes import required_stake_gwei
@@ -68,6 +69,7 @@ def compare(folder: Path, wanted: Scenario, commands: Commands) -> Edits:
             f"the scenario's policies need this release's rules; unless the ledger has them: {commands.upgrade}"
         )
     applied = [f"edits take effect: {taken}"] if taken else []
+    applied += [f"but {line}" for line in unused_keys(edited, "live") if line not in unused_keys(stored, "live")]
     if edited.max_fine_ask > stored.max_fine_ask and (stake := required_stake_gwei(edited)) > genesis.min_stake_gwei:
         applied.append(f"the least stake stays {genesis.min_stake_gwei:,} gwei, where these asks would set {stake:,}")
     return Edits(edited, applied, pending)

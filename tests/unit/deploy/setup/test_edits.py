@@ -75,6 +75,12 @@ def test_every_start_names_an_edit_of_the_founding_terms_and_the_other_edits_go_
         assert load(folder) == load(Path("compose"), ["policy=random"])
 
 
+@pytest.mark.parametrize("setting", ["market.prefer=exact", "market.floor_bps=5000"])
+def test_the_start_names_an_edit_that_the_sole_policy_overrides(folder, setting):
+    assert f"{setting.partition('=')[0]} has no effect: `policy` alone decides" in start(folder, setting)
+    assert "no effect" not in start(folder, "policy=default", setting)
+
+
 def test_another_consortium_is_refused_with_the_command_and_nothing_changes(folder):
     assert RESET in start(folder, "name=other", "policy=random", status=2)
     assert load(folder) == load(Path("compose"))
