@@ -95,6 +95,7 @@ async def test_a_paper_lists_the_rounds_that_it_won_beside_its_baseline(platform
         )
         assert {p["task"] for p in decision["placements"] if p["server"] == 0} == found.served
         assert decision["is_contested"] is False, "only one server takes these prices"
+        assert (await get(platform, "/v1/papers/mta/decisions?contested=true", node))["items"] == []
         assert (await get(platform, "/v1/papers", node))["items"] == [{"name": "mta", "newest": decision}]
         won, left_over = [
             (await get(platform, f"/v1/tasks/{task}/why", node))["decided_by"] for task in found.tasks[1::-1]
