@@ -133,7 +133,7 @@ services:
       - --port=8545
       - --chain-id=31337
       - --no-cors
-      - --base-fee=0 # these three make gas free, since the tasks are too small to pay for it
+      - --base-fee=0 # these two make gas free, since the tasks are too small to pay for it
       - --gas-price=0
     environment:
       EDGORA_CHAIN_BLOCK_S: ${EDGORA_CHAIN_BLOCK_S:-}
