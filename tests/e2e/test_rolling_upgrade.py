@@ -25,6 +25,7 @@ from edgora.deploy.launch.supervise import LaunchConfig
 from edgora.kernels.images import photo
 from edgora.wire.versions import NEWEST_VERSION
 from embedded import Embedded, binary
+from released.consortia import STORED
 from sizes import sampled, sized
 from waiting import until_served
 
@@ -34,7 +35,7 @@ pytestmark = [
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]
 
-RELEASES = ("398c6e2", "600788a8", "8239cc09", "8e880e7b", "adb6d4e1", "74022987")
+RELEASES = tuple(stored.release for stored in STORED)
 FIRST, SECOND = RELEASES[:2]
 AT_FIRST = sized({0: RELEASES[-1], 1: FIRST}, {number: RELEASES[(number + 1) % 4] for number in NODES})
 """The release with which a node begins. The others begin with this one."""

@@ -98,7 +98,9 @@ def check_opened(stored: Stored, urls: list[str]) -> None:
     info, account = get(urls[1], "/v1/info"), get(urls[2], f"/v1/accounts/{stored.ue}")
     assert (info["genesis_id"], info["height"] >= stored.height) == (stored.genesis_id, True)
     assert [int(account[name]) for name in ("balance", "spent", "reserved")] == [stored.balance, stored.spent, 0]
-    assert account["lanes"] == [{"lane": 0, "next_seq": stored.tasks}]
+    assert account["lanes"] == [
+        {"lane": n, "next_seq": seq} for n, seq in enumerate((stored.tasks, *stored.later_lanes))
+    ]
     assert [int(get(url, f"/v1/servers/{number}")["earned"]) for number, url in enumerate(urls)] == stored.earned
     assert get(urls[3], f"/v1/blocks/{stored.height - 2}")["certified"]
     rules = edgora("consortium", "upgrade", "--node", urls[0])

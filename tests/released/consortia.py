@@ -17,6 +17,8 @@ class Stored(NamedTuple):
     balance: int
     spent: int
     earned: list[int]
+    later_lanes: tuple[int, ...] = ()
+    """The next number in each lane after the first, for which `tasks` has it."""
 
     def unpack(self, home: Path) -> Path:
         """Return the run folder. The UE's files are beside it."""
@@ -98,4 +100,19 @@ SIXTH = Stored(
 """It audits every other task. It ran a verified program, a shared task, a channel, and twelve long tasks of two accounts,
 of which six waited for their turns. Server 4 is a seller that ran four of them. Its home `seller` is beside the run folder.
 """
-STORED = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH)
+SEVENTH = Stored(
+    release="94eb407c",
+    version=7,
+    genesis_id="0x731114f8976af798c94212d2c8f12bf12238e236adb0ec1d49b3ec9f6454245b",
+    height=157,
+    ue="0x1a7cd7cf65506bc4e368255675c01cdd9bea35c2",
+    tasks=7,
+    balance=99_999_999_951_874_000,
+    spent=48_126_000,
+    earned=[19_216_400, 17_000, 0, 28_877_300],
+    later_lanes=(1,),
+)
+"""It audits every other task. It ran a verified program, a shared task, a channel, and a task for members only. Its
+validators voted for a preferred policy, and for the wallet of server 4. That seller ran a task, hung, and came last.
+"""
+STORED = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH)

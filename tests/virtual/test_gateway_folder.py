@@ -152,9 +152,10 @@ def test_a_new_key_is_flushed_to_the_disk(gateway):
     assert [statement for statement in before if "synchronous" in statement][-1].endswith("FULL")
 
 
-def test_a_released_folder_keeps_its_results_keys_uploads_and_waiting_jobs(gateway, tmp_path):
-    job_folders.unpack(tmp_path)
-    hours = (job_folders.WRITTEN_MS - table.unix_ms()) // 3_600_000 + 48
+@pytest.mark.parametrize("release", job_folders.WRITTEN_MS)
+def test_a_released_folder_keeps_its_results_keys_uploads_and_waiting_jobs(gateway, tmp_path, release):
+    job_folders.unpack(release, tmp_path)
+    hours = (job_folders.WRITTEN_MS[release] - table.unix_ms()) // 3_600_000 + 48
     for _ in range(2):  # the second start reads what the first has written
         with after(hours), gateway() as http:
             assert http.post(f"{RUN}.wasm", content=b"abc", headers=keyed("answered")).text == "ABC"

@@ -1,4 +1,4 @@
-"""Under versions 1 to 6 of the rules the market computes what the releases did, to the byte."""
+"""Under versions 1 to 7 of the rules the market computes what the releases did, to the byte."""
 
 import pytest
 
@@ -18,6 +18,8 @@ from unit.market.released_blocks import record
         (5, 1, "c95fb7607b3c86ad"),
         (6, 0, "db7457df89ffb685"),  # by 74022987, as the next
         (6, 1, "0e16f09f6fca54c7"),
+        (7, 0, "4fdc02c65588694b"),  # by 94eb407c, as the next
+        (7, 1, "cd466d341905812a"),
     ],
 )
 def test_receipts_and_writes_are_those_of_the_releases(version, seed, digest):

@@ -441,9 +441,12 @@ async def test_a_key_names_one_job_at_the_same_moment_after_a_restart_and_when_i
         assert answer.status_code == status
 
 
-async def test_a_released_folder_keeps_its_results_and_its_queue(tmp_path: Path) -> None:
-    async with opened(job_folders.unpack(tmp_path) / "allocator") as jobs:
+@pytest.mark.parametrize("release", job_folders.WRITTEN_MS)
+async def test_a_released_folder_keeps_its_results_and_its_queue(tmp_path: Path, release: str) -> None:
+    async with opened(job_folders.unpack(release, tmp_path) / "allocator") as jobs:
         queued, finished = jobs.listing().items
         await until_end(jobs, queued.id)
         assert (finished.state, jobs.job(queued.id).why) == ("finished", finished.why)
+        if release != "74022987":  # it had no keys
+            assert (await posted(jobs, QUICK, "finished")).json()["id"] == finished.id
         jobs.remove(finished.id)
