@@ -62,7 +62,9 @@ __all__ = [
 
 T = TypeVar("T")
 
-_RETRY_PAUSE_MS = 300
+_RETRY_PAUSE_MS, _MAX_RETRY_PAUSE_MS = 300, 3_000
+_WAIT_PER_PAUSE = 4
+"""A pause is a quarter of the wait so far, so a short outage is not made much longer."""
 _LISTING_LOOKS, _LISTING_PAUSE_MS = 50, 20
 _CONTACT_CHECK_MS = 3_000
 CACHE_TTL_MS = 60_000
@@ -338,12 +340,12 @@ def _wait_message(cause: errors.Unavailable) -> str:
 
 
 def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
-    """Run `make_flow()`, retry while it raises Unavailable, and report the reason as progress.
+    """Run `make_flow()`, retry with growing pauses while it raises Unavailable, and report the reason as progress.
 
     After `patience_ms`, raise the lack of a quorum if that is the cause, and otherwise the last error. If no node has
     ever answered, raise at once.
     """
-    deadline_ms = (yield TimeOnline()) + patience_ms
+    began_ms = yield TimeOnline()
     last_message = ""
     while True:
         try:
@@ -356,11 +358,12 @@ def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patien
             session.listing = None
         session.prefer_next()
         try:
-            yield from require_quorum(session)
+            if not isinstance(cause, errors.NoQuorum):
+                yield from require_quorum(session)
         except errors.Unavailable as quorum_error:
             if isinstance(quorum_error, errors.NoQuorum):
                 cause = quorum_error
-        if (yield TimeOnline()) >= deadline_ms:
+        if (waited_ms := (yield TimeOnline()) - began_ms) >= patience_ms:
             raise cause
         message = _wait_message(cause)
         if message != last_message:
@@ -369,7 +372,9 @@ def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patien
                 message == SILENCE_MESSAGE and session.silence_reported
             ):  # `ask_several` may have reported the silence already
                 yield Tell("waiting", message)
-        yield Pause(_RETRY_PAUSE_MS)
+        grown_ms = min(waited_ms // _WAIT_PER_PAUSE, _MAX_RETRY_PAUSE_MS, patience_ms - waited_ms)
+        is_silent = isinstance(cause, errors.NoAnswer)  # asking silent nodes has pauses of its own
+        yield Pause(_RETRY_PAUSE_MS if is_silent else max(_RETRY_PAUSE_MS, grown_ms))
 
 
 def servers(session: Session) -> Flow[Sequence[rest.Server]]:

@@ -30,6 +30,8 @@ import { Upload } from "../wire/structures.js";
 /** @typedef {{offer: OfferFields, envelope: Jwe, contentKey: Octets, bringFiles?: import("./orders.js").BringFiles, preferences?: import("./orders.js").Preferences}} SealedInput */
 
 const RETRY_MS = 300;
+const MAX_RETRY_MS = 3_000;
+const WAIT_PER_PAUSE = 4; // a pause is a quarter of the wait so far, so a short outage is not made much longer
 const CONTACT_CHECK_MS = 3_000;
 export const CACHE_TTL_MS = 60_000; // how long cached data counts as fresh
 
@@ -188,7 +190,7 @@ export class Session extends Nodes {
    * @returns {Promise<T>}
    */
   async retryUnavailable(work, maxWaitMs, report) {
-    const deadline = this.waitClockMs() + maxWaitMs;
+    const beganMs = this.waitClockMs();
     for (let lastSentence = ""; ; ) {
       let cause;
       try {
@@ -199,16 +201,18 @@ export class Session extends Nodes {
       }
       if (!this.link.isOffline) this.preferNext();
       try {
-        await this.requireQuorum();
+        if (!(cause instanceof NoQuorum)) await this.requireQuorum();
       } catch (error) {
         if (!isTransient(error)) throw error;
         if (error instanceof NoQuorum) cause = error;
       }
-      if (this.waitClockMs() >= deadline) throw cause;
+      const waitedMs = this.waitClockMs() - beganMs;
+      if (waitedMs >= maxWaitMs) throw cause;
       const sentence = waitMessage(cause);
       if (sentence !== lastSentence) report("waiting", sentence);
       lastSentence = sentence;
-      await pause(RETRY_MS);
+      const grownMs = Math.min(waitedMs / WAIT_PER_PAUSE, MAX_RETRY_MS, maxWaitMs - waitedMs);
+      await pause(cause instanceof NoAnswer ? RETRY_MS : Math.max(RETRY_MS, grownMs)); // asking silent nodes has pauses of its own
     }
   }
 
