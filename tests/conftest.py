@@ -20,7 +20,6 @@ import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from hypothesis import HealthCheck, settings
 
-from edgora.client.maps import blocking
 from edgora.compute.runtimes.children.system import allow_many_files
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.runtimes.wasi import code_cache
@@ -108,9 +107,6 @@ os.environ.setdefault("EDGORA_OWN_MODELS_DIR", os.devnull)  # nor any model that
 httpcore2.default_ssl_context = cache(httpcore2.default_ssl_context)
 
 share_route_fields()
-
-# This wait is in real time, so on a busy machine a client would close before it has cancelled its tasks.
-blocking.CLOSE_S = 20
 
 # Making an RSA key takes a fifth of a second, and so does reading one. Sixteen that were made for tests are dealt out in
 # turn, so those of one platform are distinct.

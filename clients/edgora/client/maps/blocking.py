@@ -5,6 +5,7 @@ import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Generator, Iterator
+from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from contextvars import Context, copy_context
 from functools import partial
@@ -43,7 +44,7 @@ class Maps:
     def __init__(self, run: Callable[[Flow[Any]], Any], session: Session, is_http_closed: Callable[[], bool]) -> None:
         """A user who has given the HTTP client may close that alone."""
         self.run, self._session, self._is_http_closed = run, session, is_http_closed
-        self._cancelling: set[threading.Thread] = set()
+        self._cancelling: set[Future[None]] = set()
         self._was_closed = False
         self.running = WeakSet[_Closing]()
         self.channels: set[Any] = set()
@@ -83,8 +84,11 @@ class Maps:
         """
         posted, began_ms = SimpleQueue[Any](), now_ms()
         relay = Relay(posted.put, self.run)
-        self._cancelling -= {thread for thread in self._cancelling.copy() if not thread.is_alive()}
-        self._cancelling.add(self.start_beside(relay.around(flow) if relays else flow, partial(posted.put, None)))
+        ended = Future[None]()
+        self._cancelling.add(ended)
+        ended.add_done_callback(self._cancelling.discard)
+        ended.add_done_callback(lambda _: posted.put(None))
+        self.start_beside(relay.around(flow) if relays else flow, partial(ended.set_result, None))
         _with_cancellations.add(self)
         try:
             while not self._session.is_closing:
@@ -99,9 +103,14 @@ class Maps:
             relay.release()
 
     def await_cancellations(self) -> None:
-        until_s = now_ms() / 1000 + CLOSE_S
-        while self._cancelling:
-            self._cancelling.pop().join(max(0, until_s - now_ms() / 1000))
+        """It waits on a queue, whose timeout follows a virtual platform's clock. Joining a thread would not."""
+        until_s, ended = now_ms() / 1000 + CLOSE_S, SimpleQueue[Future[None]]()
+        while awaited := self._cancelling.copy():
+            self._cancelling -= awaited
+            with suppress(Empty):
+                for cancellation in awaited:
+                    cancellation.add_done_callback(ended.put)
+                    ended.get(timeout=max(0, until_s - now_ms() / 1000))
         warn_of_uncancelled(self._session)
 
     def close(self, *, is_interrupted: bool = False) -> None:
