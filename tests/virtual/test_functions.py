@@ -2,19 +2,26 @@
 
 import re
 import runpy
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
+import joblib
 import numpy as np
 import pytest
 from typer.testing import CliRunner
 
 from edgora import Client, ProgramFailed, Refused, Untrusted
 from edgora.cli import app
+from edgora.client import Bill, Budget
 from edgora.client.functions.calls import Function
+from edgora.client.joblib_backend import Backend
 from edgora.client.keys.home import Pins
 from edgora.client.tasks.ticket import ticket_of
 from python_runtime import INSTALL_S, python_offered
 from unit.client.functions import specimens
+from unit.client.functions.comparisons import SCRIPTS
+from unit.client.functions.scripts import users_scripts
 from unit.client.functions.test_values import VALUES
 from virtual import Virtual
 from virtual.users import at_home
@@ -131,3 +138,83 @@ def test_a_script_runs_with_its_modules_packages_and_arguments() -> None:
 async def test_a_blocking_call_works_inside_an_event_loop_and_can_raise_stop_iteration(edge) -> None:
     with pytest.raises(StopIteration):
         edge.call(lambda: next(iter(())))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_a_function_gives_what_it_gives_at_home(platform, tmp_path, name):
+    def outcome(call):
+        try:
+            return repr(user.shown(call()))
+        except getattr(user, "BadRow", ()) as error:
+            return repr(error)
+
+    with users_scripts(tmp_path) as script:
+        user, edge = script(SCRIPTS[name]), platform.edge
+        there = {outcome(lambda: edge.call(user.f, *user.ARGS))}
+        if user.ARGS and name != "networkx":  # which takes seconds to import
+            there.add(outcome(lambda: list(edge.map(user.f, *zip(user.ARGS)))[-1]))
+        assert there == {outcome(partial(user.f, *user.ARGS))}
+
+
+@dataclass(frozen=True)
+class BadRow(Exception):
+    row: int
+
+
+def check_row(row):
+    raise BadRow(row)
+
+
+def check_rows(row):
+    yield row
+    raise BadRow(row)
+
+
+def inside(block, use=lambda _: check_row(4)):
+    with block as entered:
+        return use(entered)
+
+
+def by_joblib(edge):
+    with joblib.parallel_config(Backend(edge)):
+        joblib.Parallel(2)(joblib.delayed(check_row)(4) for _ in range(2))
+
+
+WAYS = {
+    "call": lambda edge: edge.call(check_row, 4),
+    "call with a timeout": lambda edge: edge.limited(timeout=600).call(check_row, 4),
+    "map": lambda edge: list(edge.map(check_row, [4, 5])),
+    "a map's items": lambda edge: list(edge.map(abs, map(check_row, [4]))),
+    "executor": lambda edge: inside(edge.executor(), lambda pool: pool.submit(abs, pool.submit(check_row, 4)).result()),
+    "joblib": by_joblib,
+    "channel": lambda edge: inside(edge.channel(check_row), lambda near: near(4)),
+    "a channel's future": lambda edge: inside(edge.channel(check_row), lambda near: near.submit(4).result()),
+    "a channel's generator": lambda edge: inside(edge.channel(check_rows), lambda near: list(near(4))),
+    "offload": lambda edge: inside(edge.offload(check_row), lambda near: near(4)),
+    "a bill's block": lambda _: inside(Budget(1).charged_to(Bill())),
+}
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_frozen_exception_keeps_its_class(platform, way):
+    with pytest.raises(BadRow) as raised, platform.as_default(), platform.client(platform.edge.session.wallet) as edge:
+        WAYS[way](edge)
+    assert raised.value.row == 4
+    assert way != "map" or raised.value.__notes__ == ["in item 0 of the map"]
+
+
+@pytest.mark.parametrize("way", ["call", "map", "channel", "offload"])
+def test_a_frozen_exception_keeps_its_class_under_asyncio(platform, way):
+    async def use(keys):
+        async with platform.async_client(keys) as client:
+            edge = client if way == "offload" else client.limited(timeout=600)
+            if way == "call":
+                return await edge.call(check_row, 4)
+            if way == "map":
+                return [each async for each in edge.map(check_row, [4, 5])]
+            async with getattr(edge, way)(check_row) as near:
+                return await near(4)
+
+    with pytest.raises(BadRow):
+        platform.run(use(platform.edge.session.wallet))

@@ -9,7 +9,7 @@ import time
 import traceback
 from collections.abc import Callable, Iterator, Sequence, Sized
 from concurrent.futures import Future
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from copy import copy
 from functools import partial
 from typing import Any
@@ -24,6 +24,7 @@ from edgora.client.functions.imports import origin_of
 from edgora.client.functions.opaque import Opaque
 from edgora.client.functions.surroundings import warn
 from edgora.client.maps.executor import Executor, open_clients, when_done
+from edgora.client.raising import contextmanager
 from edgora.client.sync import Client
 from edgora.wire.errors import Refused
 
@@ -46,6 +47,10 @@ _SHORT_S = 0.5
 _SEARCH_MODULES = tuple(f"sklearn.{name}" for name in ("model_selection", "utils", "base", "callback"))
 _MANY_ELEMENTS = 256
 _WARNING_LIBRARIES = frozenset(("builtins", "numpy", "scipy", "sklearn"))
+
+
+class _Carrier(Exception):
+    """Takes a frozen exception through joblib, which would fail to assign its traceback and then wait for ever."""
 
 
 class Backend(joblib.ParallelBackendBase):  # type: ignore[misc]  # joblib has no types
@@ -109,11 +114,22 @@ class Backend(joblib.ParallelBackendBase):  # type: ignore[misc]  # joblib has n
             if not must_stay and len(self._held) > 1 and time.process_time() - began_s > _SHORT_S:
                 self._is_at_home = must_stay = not _can_come_back(results)
         self._send_held()
-        yield
+        try:
+            yield
+        except _Carrier as carrier:
+            [error] = carrier.args
+            raise error from error.__cause__
 
     def retrieve_result_callback(self, out: _Results) -> list[Any]:
-        with fix_shown():
-            return out()
+        try:
+            with fix_shown():
+                return out()
+        except Exception as error:
+            try:
+                error.__traceback__ = error.__traceback__
+            except Exception:
+                raise _Carrier(error) from None
+            raise
 
     def terminate(self) -> None:
         self._stack.close()

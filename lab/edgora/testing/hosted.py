@@ -11,6 +11,7 @@ from typing import Any, Self, TypeVar
 import httpx2
 
 from edgora.client import AsyncClient, Client, Wallet
+from edgora.client.raising import contextmanager
 from edgora.outbound.clients import http_client
 from edgora.wire.consortium.genesis import Genesis
 
@@ -67,7 +68,7 @@ class Hosted(ABC):
         finally:
             done.cancel()  # if the test was interrupted
 
-    @contextlib.contextmanager
+    @contextmanager
     def entered(self, context: AbstractAsyncContextManager[T]) -> Iterator[T]:
         """Like `async with`, in the platform's loop."""
         stack, turn = contextlib.AsyncExitStack(), asyncio.Lock()

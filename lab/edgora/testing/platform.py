@@ -5,12 +5,12 @@ import os
 import tempfile
 from abc import abstractmethod
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
 from typing import TypeVar
 
 from edgora.client import Client
+from edgora.client.raising import contextmanager
 from edgora.node.lies import parse_lie
 from edgora.ports.faults import Lie
 from edgora.testing.hosted import Hosted

@@ -5,7 +5,7 @@ import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterator
 from concurrent.futures import Future
-from contextlib import asynccontextmanager, contextmanager, nullcontext
+from contextlib import nullcontext
 from functools import partial
 from typing import Any, TypeVar
 from unittest import mock
@@ -13,6 +13,7 @@ from unittest import mock
 from rich.console import Console
 
 from edgora.client import Wallet
+from edgora.client.raising import asynccontextmanager, contextmanager
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.runtimes import install_offered

@@ -1,15 +1,11 @@
-"""A function gives in the servers' sandbox what it gives at home, or it is refused before a task is made."""
+"""A function gives in the servers' sandbox what it gives at home, or it is refused before a task is made.
 
-import calendar
-import csv
-import decimal
-import importlib.util
+tests/virtual/test_functions.py runs the scripts of `comparisons` through the client.
+"""
+
 import re
-import reprlib
-import sys
 import time
 
-import mpmath
 import numpy as np
 import pytest
 
@@ -21,8 +17,9 @@ from edgora.wire.tasks.inputs import ProgramOutput
 from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.runtimes import PYTHON, PYTHON_PAGES
 from python_runtime import INSTALL_S, python_offered
-from unit.client.functions.comparisons import REFUSED, SCRIPTS
+from unit.client.functions.comparisons import REFUSED
 from unit.client.functions.native import Held, content
+from unit.client.functions.scripts import users_scripts
 
 pytestmark = pytest.mark.timeout(INSTALL_S)
 
@@ -45,52 +42,14 @@ def served():
 
 
 @pytest.fixture
-def script(tmp_path, monkeypatch):
-    """Runs a text as a module of the user's, and afterwards takes its settings back."""
-
-    def runs(text, name="users_script"):
-        (tmp_path / f"{name}.py").write_text(text)
-        spec = importlib.util.spec_from_file_location(name, tmp_path / f"{name}.py")
-        module = importlib.util.module_from_spec(spec)
-        module.ARGS, module.shown = (), lambda result: result
-        monkeypatch.setitem(sys.modules, name, module)
-        spec.loader.exec_module(module)
-        return module
-
-    (tmp_path / "data").mkdir()
-    (tmp_path / "data/a.txt").write_text("a")
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(reprlib.aRepr, "maxlist", reprlib.aRepr.maxlist)
-    before = {
-        sys.setrecursionlimit: sys.getrecursionlimit(),
-        sys.set_int_max_str_digits: sys.get_int_max_str_digits(),
-        csv.field_size_limit: csv.field_size_limit(),
-        calendar.setfirstweekday: calendar.firstweekday(),
-    }
-    with decimal.localcontext(), mpmath.workdps(15):
+def script(tmp_path):
+    with users_scripts(tmp_path) as runs:
         yield runs
-    for restore, value in before.items():
-        restore(value)
 
 
 def as_items(function, calls):
     captured = Function(function)
     return captured.batch([captured.encode(args) for args in calls])
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", SCRIPTS)
-def test_a_function_gives_what_it_gives_at_home(served, script, name):
-    user = script(SCRIPTS[name])
-    outcomes = served(single_call(user.f, user.ARGS, {}))
-    if user.ARGS and name != "networkx":  # which takes seconds to import
-        outcomes += served(as_items(user.f, [user.ARGS]))
-    there = [repr(outcome.error or user.shown(outcome.value)) for outcome in outcomes]
-    try:
-        at_home = user.shown(user.f(*user.ARGS))
-    except getattr(user, "BadRow", ()) as error:
-        at_home = error
-    assert set(there) == {repr(at_home)}, [str(outcome.error.__cause__) for outcome in outcomes if outcome.error]
 
 
 @pytest.mark.parametrize("words", REFUSED)
