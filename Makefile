@@ -16,7 +16,10 @@ INSTALL = $(BIN)/uv pip install --quiet --python $(BIN)/python --constraint cons
 TORCH   = sh deploy/images/install_torch.sh $(BIN)/python constraints.txt
 
 # A library's threads that spin while they wait would take the cores of the other tests.
-PYTEST  = OMP_NUM_THREADS=1 $(BIN)/pytest -q
+PYTEST  = OMP_NUM_THREADS=1 $(BIN)/pytest -q $(if $(TEST_REPORTS),$(REPORTED))
+COLLECT = $(BIN)/pytest -q --collect-only
+# .ci/run gives TEST_REPORTS, a path without its suffix. No stage shall wait while an earlier one's files are deleted.
+REPORTED = --events='$(TEST_REPORTS).jsonl' --junitxml='$(TEST_REPORTS).xml' --strict-skips -o tmp_path_retention_count=20
 # A run that replaces a crashed worker never ends.
 WORKERS = --max-worker-restart 0 --dist loadfile --no-loadscope-reorder --ignore tests/browser -n
 TIERS   = test test-compiled test-slow test-realtime
@@ -25,6 +28,10 @@ IN_CI   = and not needs
 QUICK   = -m 'not realtime and not slow $(IN_CI)'
 HALF_OF_TESTS = $(addprefix tests/unit/,allocator client market ledger)
 HARDHAT = run/hardhat/node_modules/hardhat/dist/src/cli.js
+BROWSER_PACKAGES ?= chromium-headless-shell fonts-liberation
+PACKAGES = $(BROWSER_PACKAGES) redis-server curl iproute2 python3-venv nginx-light caddy qemu-user
+# numba does not notice a change in another file than a function's own, so this covers the folders that use it.
+SOLVERS = solvers-$$(git ls-files -z constraints.txt $(addprefix allocator/edgora/allocator/,compiled.py mta dpe) | xargs -0 cat | cksum | cut -d' ' -f1)
 
 # The linters see all folders of the package as one.
 GRAPH = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/package_graph.py
@@ -37,7 +44,7 @@ endif
 # What is lacking is said in one line, before anything is installed. Without the semicolons, make before 4.3 uses no shell.
 goal = $(filter $(1),$(MAKECMDGOALS))
 need = $(if $(shell command -v $(1);),,$(error `make $(MAKECMDGOALS)` needs $(1), which is not installed: $(2)))
-ifneq ($(call goal,test test-% check left-out pictures artifacts quick bench benchmarks mutants mutants-contracts invariants slither gas),)
+ifneq ($(call goal,test test-% setup tools check left-out pictures artifacts quick bench benchmarks mutants mutants-contracts invariants slither gas),)
   ifneq ($(MAKECMDGOALS),test-python)
     $(foreach tool,node npm,$(call need,$(tool),apt install npm; brew install node; or see https://nodejs.org))
     $(if $(filter v10.% v12.% v14.% v16.% $(if $(call goal,test test-%),v18.%),$(shell node --version;)),\
@@ -47,20 +54,21 @@ endif
 ifneq ($(call goal,up),)
   $(if $(EDGORA_ANVIL)$(shell command -v anvil;)$(wildcard $(VENV)/.vision),,$(call need,npm,apt install npm; it fetches the chain))
 endif
-$(if $(call goal,images release),$(call need,docker,see https://docs.docker.com/engine/install))
-$(if $(call goal,test-full),$(call need,micromamba,see https://mamba.readthedocs.io))
+$(if $(call goal,release $(if $(START_ENGINE),,images)),$(call need,docker,see https://docs.docker.com/engine/install))
+$(if $(call goal,test-full test-newest),$(call need,micromamba,see https://mamba.readthedocs.io))
 ifeq ($(wildcard $(BIN)/uv),)
-  ifneq ($(filter-out help clean images invariants,$(MAKECMDGOALS)),)
+  ifneq ($(filter-out help clean packages images invariants,$(MAKECMDGOALS)),)
     PYTHON := $(shell sh deploy/find_python.sh '$(PY)')
     $(if $(filter /%,$(firstword $(PYTHON))),,$(error $(PYTHON)))
   endif
 endif
 
 .PHONY: help redis test-oldest test-integration test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-kubernetes test-full realtime-platforms realtime-apart realtime-ray left-out check layers editors package-graph house \
+	packages engine setup tools keep-compiled test-unprivileged test-newest test-live test-containers test-ray \
 	compile-units compile-tests compile-runtime test-compiled quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 14
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 19
 
 # The machine's own pip, if it has one, saves the seconds that installing another takes.
 $(BIN)/uv:
@@ -85,10 +93,10 @@ $(VENV)/.kernels: $(VENV)/.dev
 	@touch $@
 
 compile-units:
-	@$(PYTEST) --collect-only $(QUICK) $(HALF_OF_TESTS) >/dev/null
+	@$(COLLECT) $(QUICK) $(HALF_OF_TESTS) >/dev/null
 
 compile-tests:
-	@$(PYTEST) --collect-only $(QUICK) $(addprefix --ignore=,$(HALF_OF_TESTS)) >/dev/null
+	@$(COLLECT) $(QUICK) $(addprefix --ignore=,$(HALF_OF_TESTS)) >/dev/null
 
 compile-runtime:
 	$(BIN)/edgora runtime install python
@@ -117,9 +125,32 @@ redis:
 	  && { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq redis-server >/dev/null; }; } \
 	  || echo "redis-server is not installed: the tests that need it will be skipped" >&2
 
+packages: ## Debian's packages that CI's tests need; does nothing without root
+	@[ "$$(id -u)" != 0 ] || ! command -v apt-get >/dev/null || dpkg -s $(PACKAGES) >/dev/null 2>&1 \
+	  || { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(PACKAGES); }
+
+setup: ## what `make test` needs, with the bytecode that `keep-compiled` has kept
+	$(MAKE) -j2 $(VENV)/.dev node_modules/.ready
+	.ci/compiled restore libraries $(VENV)
+	$(MAKE) $(VENV)/.collected
+
+tools: $(VENV)/.generator $(VENV)/.references $(VENV)/.ray ## what the other tests need: torch, Ray, chains, runtimes, compiled solvers
+	.ci/compiled restore libraries $(VENV)
+	.ci/compiled restore $(SOLVERS) allocator
+	$(MAKE) $(VENV)/.tools keep-compiled
+
+keep-compiled: ## keep the libraries' bytecode and the solvers' machine code for other checkouts
+	.ci/compiled save libraries $(VENV)
+	.ci/compiled save $(SOLVERS) allocator
+
 test: $(VENV)/.collected node_modules/.ready redis ## the units, and platforms in virtual time, without what is marked slow
 	@# Compiling the solvers takes far longer than these tests use them.
-	@NUMBA_DISABLE_JIT=1 $(PYTEST) $(WORKERS) 3 $(QUICK)
+	@NUMBA_DISABLE_JIT=1 $(PYTEST) $(WORKERS) 3 $(QUICK) --may-skip=numba
+
+test-unprivileged: $(VENV)/.collected redis ## `make test` without root
+	@# That user cannot keep what Python compiles.
+	@$(BIN)/python -m compileall -q */edgora >/dev/null
+	.ci/unprivileged $(MAKE) test
 
 test-compiled: $(VENV)/.kernels ## the quick tests of the solvers again, compiled by numba
 	$(PYTEST) $(QUICK) tests/unit/allocator/mta
@@ -133,7 +164,10 @@ test-integration: $(VENV)/.kernels node_modules/.ready redis ## tasks across rea
 test-oldest: | $(BIN)/uv ## the demo, with the oldest versions of the libraries that we allow
 	.ci/oldest
 
-test-python: $(VENV)/.dev ## of those and the slow ones, what depends on the version of Python: functions, signatures and host calls
+test-newest: ## the demo, and the quick part of test-python, on Python 3.14
+	.ci/newest
+
+test-python: $(VENV)/.dev ## the tests of what depends on the version of Python: functions, signatures and host calls
 	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions tests/unit/compute/wasi_runtime/test_files.py \
 	  --ignore tests/unit/client/functions/test_science.py -k 'not estimator and not any_table and not any_array' $(TESTS)
 
@@ -157,17 +191,20 @@ test-realtime: $(VENV)/.tools ## platforms in real time: processes, Chromium, co
 	@# The last tests in containers mostly wait, so Ray runs beside them.
 	$(MAKE) -j2 -k -O realtime-platforms realtime-apart realtime-ray
 
-realtime-platforms:
-	$(PYTEST) $(WORKERS) 2 -m 'realtime and not docker and not ray $(IN_CI)'
+realtime-platforms: test-live
+realtime-ray: test-ray
 
 # One after the other: Chromium drops requests whenever a container comes or goes.
 realtime-apart:
-	@status=0; \
-	$(MAKE) test-browser || status=1; \
-	$(PYTEST) -m 'docker $(IN_CI)' tests/e2e || status=1; \
-	exit $$status
+	$(MAKE) -j1 -k test-browser test-containers
 
-realtime-ray:
+test-live: $(VENV)/.tools ## of those, the platforms in threads and processes
+	$(PYTEST) $(WORKERS) 2 -m 'realtime and not docker and not ray $(IN_CI)'
+
+test-containers: $(VENV)/.dev node_modules/.ready engine ## of those, the platforms in containers
+	$(PYTEST) -m 'docker $(IN_CI)' $$(grep -rl --include='test_*.py' mark.docker tests | LC_ALL=C sort)
+
+test-ray: $(VENV)/.ray ## of those, the ones that start Ray
 	$(PYTEST) -m 'ray $(IN_CI)' $$(grep -rl --include='test_*.py' mark.ray tests)
 
 test-browser: $(VENV)/.references node_modules/.ready ## of those, only the board in Chromium
@@ -184,7 +221,7 @@ test-kubernetes: $(VENV)/.dev ## docs/clusters.md in new namespaces of kubectl's
 	TEST_KUBE_CONTEXT='$(CONTEXT)' TEST_HELM_VALUES='$(abspath $(VALUES))' $(PYTEST) -vv --durations 0 tests/helm/test_real_cluster.py
 
 left-out: $(VENV)/.dev node_modules/.ready ## the tests that CI leaves out, and what each needs
-	@$(PYTEST) -qq --collect-only -m needs $$(grep -rl --include='test_*.py' mark.needs tests) | grep ' needs '
+	@$(COLLECT) -qq -m needs $$(grep -rl --include='test_*.py' mark.needs tests) | grep ' needs '
 	@echo 'These try fewer seeds or cases than `make test-full` does:' $$(grep -rl --include='test_*.py' '^from sizes import' tests)
 
 $(VENV)/.vision: $(VENV)/.lab
@@ -224,7 +261,10 @@ $(VENV)/.ray: $(VENV)/.dev
 	$(INSTALL) 'ray[client]'
 	@touch $@
 
-images: ## the platform's container images; needs a running engine
+engine:
+	@[ -z '$(START_ENGINE)' ] || docker info >/dev/null 2>&1 || '$(START_ENGINE)'
+
+images: engine ## the platform's container images; needs a running engine
 	@# One after the other: an engine without BuildKit would make the shared layers twice at a time.
 	for service in genesis allocator fleet science chat-models; do docker compose build $$service || exit 1; done
 

@@ -1,4 +1,4 @@
-# The Makefile's targets, each on a machine of its own. .ci/run adds `make test-realtime`, with containers and Chromium.
+# The stages of .ci/run, spread over several machines, and a newcomer's commands on Linux and macOS.
 name: CI
 
 on:
@@ -14,18 +14,56 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  make:
+  stages:
+    name: ${{ matrix.stages }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 95 # .ci/run ends before, and says what still ran
+    strategy:
+      fail-fast: false
+      matrix:
+        stages:
+          - check docs left-out
+          - test-unprivileged test-compiled
+          - test-newest test-oldest
+          - test-slow
+          - test-live test-ray
+          - test-browser
+          - images test-containers
+          - quick sim-fresh
+    env:
+      EDGORA_TORCH_INDEX: https://download.pytorch.org/whl/cpu
+      BROWSER_PACKAGES: "" # the runner has Chromium, and Ubuntu no such package
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # some tests run earlier releases
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - uses: mamba-org/setup-micromamba@v2
+      - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet # the images and models need their disk space
+      # Some tests make network namespaces, or act as other users.
+      - run: sudo --preserve-env --set-home env "PATH=$PATH" PY=python3.11 .ci/run ${{ matrix.stages }}
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.stages }}
+          path: run/ci
+
+  newcomer:
     name: make ${{ matrix.targets }} (Python ${{ matrix.python }}, ${{ matrix.system }})
     runs-on: ${{ matrix.system }}
     timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
-        system: [ubuntu-24.04]
-        python: ["3.11"]
-        targets: [check docs, demo test-oldest, test test-compiled, test-integration, test-slow, quick]
         include:
           - { system: ubuntu-24.04, python: "3.14", targets: demo test-python }
+          - { system: ubuntu-24.04, python: "3.11", targets: demo test-integration }
           - { system: macos-15, python: "3.12", targets: demo test }
     steps:
       - uses: actions/checkout@v5
