@@ -149,7 +149,7 @@ class _IdleWorkers:
     def _watch_surplus(self) -> None:
         if len(self._workers) > _KEPT_WORKERS and self._timer is None:
             self._timer = threading.Timer(_IDLE_S, self._end_surplus)
-            self._timer.daemon = True
+            self._timer.name, self._timer.daemon = "edgora-idle-workers", True
             self._timer.start()
 
     def _end_surplus(self) -> None:
