@@ -5,12 +5,12 @@ import math
 import threading
 import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
 from contextvars import ContextVar
 from decimal import Decimal
 from numbers import Real
 from typing import NamedTuple
 
+from edgora.client.raising import asynccontextmanager, contextmanager
 from edgora.wire.errors import Refused
 
 __all__ = [

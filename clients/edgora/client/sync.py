@@ -20,7 +20,6 @@ from collections.abc import (
     Sequence,
 )
 from concurrent.futures import Future
-from contextlib import asynccontextmanager
 from contextvars import copy_context
 from dataclasses import dataclass
 from functools import partial
@@ -73,6 +72,7 @@ from edgora.client.operations import Items, Operations
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Files, Program
 from edgora.client.programs.results import Result, fetch_result
+from edgora.client.raising import asynccontextmanager
 from edgora.client.sharing.calls import SharedCalls
 from edgora.client.shell import KEEPALIVE_S, MAX_IDLE, Shell, copy_signature, now_ms, request_arguments
 from edgora.client.tasks import flow

@@ -2,11 +2,11 @@
 
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 
 from edgora.client.amounts import format_money
+from edgora.client.raising import contextmanager
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import OverBudget, Refused, TooMany
 from edgora.wire.market.transactions import Offer

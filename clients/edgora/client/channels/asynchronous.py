@@ -3,7 +3,6 @@
 import asyncio
 import os
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, Self
@@ -14,6 +13,7 @@ from edgora.client.deadlines import Deadline, asyncio_bound
 from edgora.client.functions.calls import Outcome, fix_shown
 from edgora.client.maps.calls import FunctionWork
 from edgora.client.maps.sizing import Unit
+from edgora.client.raising import contextmanager
 from edgora.wire.errors import Refused
 from edgora.wire.units import Wei
 

@@ -12,7 +12,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from copy import copy
 from hashlib import sha256
 from importlib.util import find_spec
@@ -39,6 +39,7 @@ from edgora.client.limits import CHOICES, LIMITS
 from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted, checked_choice, checked_cores
 from edgora.client.programs.program import Files, Program, listed_files
 from edgora.client.programs.results import Result
+from edgora.client.raising import add_note, contextmanager
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.transactions import MAX_FILES, ResultCode
 from edgora.wire.tasks.imports import IMPORTS
@@ -127,13 +128,12 @@ class _WrittenFiles:
             except Refused as refusal:
                 self._refusal = refusal
         if isinstance(self._refusal, Unfinished) and outcome.error is not None:
-            fields = vars(outcome.error)  # it may be frozen
-            fields.setdefault("files", self._places.without_report(self.files))
-            fields["__notes__"] = [*fields.get("__notes__", ()), f"{self._refusal.detail}, but they are in `files`"]
+            vars(outcome.error).setdefault("files", self._places.without_report(self.files))  # it may be frozen
+            add_note(outcome.error, f"{self._refusal.detail}, but they are in `files`")
         elif self._refusal is not None:
             error = Refused(self._refusal.detail, field="outputs", fix=self._refusal.fix)
             vars(error).update(value=outcome.value, files=self._places.without_report(self.files))
-            error.add_note("nothing is lost: this error has the call's `value` and its `files`")
+            add_note(error, "nothing is lost: this error has the call's `value` and its `files`")
             with fix_shown():
                 raise error from outcome.error
 
@@ -185,7 +185,7 @@ class Batch(NamedTuple):
                     object.__setattr__(error, "__cause__", cause)  # it may be frozen
                     outcomes[index] = Outcome(None, error)
                     if self.has_arrays and lacks_numpy(error):
-                        error.add_note('fix: with edge.limited(runtime="native"), it has numpy')
+                        add_note(error, 'fix: with edge.limited(runtime="native"), it has numpy')
                 case _:
                     raise malformed("a failed call has no exception")
         for entry in [*printed, [0, stdout[:start].decode(errors="replace"), ""]] if start else printed:
@@ -658,7 +658,7 @@ def fix_shown() -> Iterator[None]:
         yield
     except EdgoraError as error:
         if error.fix and not any(error.fix in text for text in (str(error), *getattr(error, "__notes__", ()))):
-            error.add_note(f"fix: {error.fix}")
+            add_note(error, f"fix: {error.fix}")
         raise
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from edgora.client.functions.imports import NeedsNative, check_name, origin_of, uses_of
 from edgora.client.functions.packages import FOLDER, Packages
 from edgora.client.programs.environments import NATIVE, Wanted
+from edgora.client.raising import add_note
 from edgora.wire.errors import EdgoraError, Refused
 
 __all__ = ["note_not_repeated", "wanted_after"]
@@ -35,9 +36,9 @@ def wanted_after(error: Exception | None, sent: Packages) -> Wanted | None:
 
 def note_not_repeated(error: Exception, refusal: EdgoraError) -> None:
     """Say in a call's exception why it was not repeated natively."""
-    error.add_note(f"it needs a native environment, but {refusal.detail}")
+    add_note(error, f"it needs a native environment, but {refusal.detail}")
     if refusal.fix:
-        error.add_note(f"fix: {refusal.fix}")
+        add_note(error, f"fix: {refusal.fix}")
 
 
 def _imports(path: Path, module: str) -> bool:

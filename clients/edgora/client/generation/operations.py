@@ -4,7 +4,7 @@ import secrets
 import threading
 from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import aclosing, asynccontextmanager, closing
+from contextlib import aclosing, closing
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib.util import find_spec
@@ -23,6 +23,7 @@ from edgora.client.limits import Limits, refuse_unknown, require_runtime
 from edgora.client.maps.arguments import budget_of
 from edgora.client.network.steps import Flow
 from edgora.client.programs.environments import NATIVE
+from edgora.client.raising import asynccontextmanager
 from edgora.wire.errors import EdgoraError, OverBudget, Refused
 from edgora.wire.extras import install_command
 from edgora.wire.tasks.generation import LongSpeechCall, Skill, SpeechCall

@@ -16,6 +16,7 @@ from edgora.client.programs.ladder import LONG_OUTPUT, AttemptLimits
 from edgora.client.programs.plans import plan_within
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, result_of
+from edgora.client.raising import add_note
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
@@ -177,7 +178,7 @@ class FunctionWork(CallWork):
     def value(self, outcomes: Sequence[Outcome | Exception]) -> Any:
         error = only(outcomes).error
         if self.is_channel and error is not None and self.function.successor_after(error):
-            error.add_note('fix: the sandbox lacks this module; open the channel with runtime="native"')
+            add_note(error, 'fix: the sandbox lacks this module; open the channel with runtime="native"')
         return super().value(outcomes)
 
     def read(self, args: tuple[Any, ...], kwargs: Mapping[str, Any] | None = None) -> Call | Exception:

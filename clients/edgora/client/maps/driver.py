@@ -29,6 +29,7 @@ from edgora.client.maps.work import Computation
 from edgora.client.network.outages import through_outages
 from edgora.client.network.steps import Entropy, Flow, Now, Pause, ReadJournal, Tell, WriteJournal, flow_of
 from edgora.client.programs.ladder import AttemptLimits
+from edgora.client.raising import add_note
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.market.terms import WHOLE_CORE
@@ -552,7 +553,7 @@ class Driver:
                 if not self._settings.return_exceptions:
                     self._raised = item
                     if self._settings.total != 1:
-                        error.add_note(f"in item {item:,} of the map")
+                        add_note(error, f"in item {item:,} of the map")
                     raise
                 value = error
             yield item, value

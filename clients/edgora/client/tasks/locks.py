@@ -5,7 +5,6 @@ client is killed then, the same order finds that offer again and signs it, inste
 """
 
 from collections.abc import Iterator
-from contextlib import contextmanager
 from hashlib import sha256
 from typing import NamedTuple
 
@@ -17,6 +16,7 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.keys.trust import hex0x, offer_body, offer_of, unhex
 from edgora.client.network.nodes import connect
 from edgora.client.network.steps import Flow, OpenLock, ReadJournal, Tell, UnixTime, WriteJournal
+from edgora.client.raising import contextmanager
 from edgora.client.tasks.records import all_with
 from edgora.wire import rest
 from edgora.wire.errors import Refused, RuleRefused
