@@ -187,6 +187,9 @@ async def run_fleet(
         await asyncio.gather(*(ue.close_channels() for ue in ues))
         if not awaits_end:
             await asyncio.gather(*(ues[record.ue].learn_end(record) for record in records))
+        wall_ms = int(1000 * (time.monotonic() - start))
+        if waves is not None:
+            await waves.finish(enough)
         if waves is not None or mined_slots:
             await report(once=True)  # report the final totals
             await decisions.flush()
@@ -205,7 +208,7 @@ async def run_fleet(
         addresses=addresses,
         rates_bits_s=rates_bits_s,
         positions_m=positions,
-        wall_ms=int(1000 * (time.monotonic() - start)),
+        wall_ms=wall_ms,
         waves=[] if waves is None else waves.made,
         mined=[slot for task in mining_tasks for slot in task.result()],
     )

@@ -184,6 +184,16 @@ class Waves:
         if due and self._making is None:
             self._making = asyncio.ensure_future(self._replan(number))
 
+    async def finish(self, enough: asyncio.Event) -> None:
+        """Wait for the plan in progress, or until `enough` is set. Else a slow planner would be missing from the report."""
+        if self._making is None:
+            return
+        stopped = asyncio.ensure_future(enough.wait())
+        try:
+            await asyncio.wait([self._making, stopped], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            stopped.cancel()
+
     async def end(self) -> None:
         """Cancel any planning in progress."""
         if self._making is not None:
