@@ -6,8 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import httpx2
-
+import web
 from edgora.adapters.net.loopback import free_port
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals
@@ -42,7 +41,7 @@ def wait_for_classes(nodes: Sequence[str], count: int) -> None:
         return sum(map(is_class, server["advert"]["terms"]["runtimes"]))
 
     def least(url: str) -> int:
-        return min(map(offered, httpx2.get(f"{url}/v1/servers", timeout=60).json()["items"]))
+        return min(map(offered, web.get(f"{url}/v1/servers").json()["items"]))
 
     until(lambda: min(map(least, nodes)) >= count, 0.3)
 
@@ -99,19 +98,12 @@ class BoardPlatform(Embedded):
 
     def board(self) -> Any:
         """What the board tells its page."""
-        answer = httpx2.get(f"{self.url}/board.json", timeout=30)
+        answer = web.get(f"{self.url}/board.json")
         answer.raise_for_status()
         return answer.json()
 
     def break_node(self, index: int, act: str) -> None:
         """Kill, pause, cut off or heal it, through the board's fault panel; the scenario must allow it."""
         order = {"node": index, "act": act}
-        answer = httpx2.post(f"{self.url}/faults", json=order, headers={"X-Edgora-Board": "1"}, timeout=60)
+        answer = web.post(f"{self.url}/faults", json=order, headers={"X-Edgora-Board": "1"})
         answer.raise_for_status()
-
-    def stop_node(self, index: int) -> None:
-        self.run(self.cluster.nodes[index].stop())
-
-    def start_node(self, index: int) -> None:
-        """Start a stopped node again over its own folder."""
-        self.cluster.nodes[index] = self.run(self.cluster.start_node(index))

@@ -3,7 +3,7 @@
     with Embedded() as platform:
         with platform.client() as ue:                   # the blocking client, in the test's own thread
             ue.compute(order_for_kernel("sobel", photo(), {}))
-        platform.run(platform.cluster.nodes[3].stop())   # what must happen in the platform's loop
+        platform.run(platform.chain.server(3))          # what must happen in the platform's loop
 
 The chain, the links' bus and the runners belong to that loop; tests may be blocking or have loops of their own. No
 pytest in here.
@@ -16,8 +16,11 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
+import httpx2
+
+import web
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.client import Order, Ticket, Wallet
 from edgora.client.kernels import order_for_kernel
@@ -28,10 +31,12 @@ from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.chain import fund
 from edgora.lab.demo import DEMO_SETTINGS, wait_live
+from edgora.ports.faults import Act, FaultOrder, State
 from edgora.ports.runner import Runner
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.tasks.inputs import TaskInput
 from hosted import Hosted
+from waiting import until_healthy
 
 QUICK = ("market.batch_ms=300", "fleet.tasks=1", "plan.cancelled=0", "plan.expired=0")
 """Over the demo's settings: in real time, a test cannot wait for the usual batch."""
@@ -103,6 +108,42 @@ class Embedded(Hosted):
         async with self.cluster:
             await wait_live(self.urls)
             yield
+
+    def __enter__(self) -> Self:
+        with contextlib.ExitStack() as on_failure:
+            on_failure.push(super().__enter__())
+            until_healthy(self.urls)  # `wait_live` has asked only one node
+            on_failure.pop_all()
+        return self
+
+    def get(self, path: str, node: int = 0) -> httpx2.Response:
+        """While all nodes are well, the answer is no older than what any of them has shown to a client."""
+        if not self._disturbed():
+            followers = [each.api.follower for each in self.cluster.nodes]
+            shown = max(follower.height for follower in followers)
+            self.until(lambda: followers[node].height >= shown or self._disturbed(), 0.01)
+        return web.get(self.urls[node] + path)
+
+    def _disturbed(self) -> set[int]:
+        faults = [] if self.cluster.faults is None else self.run(self.cluster.faults.nodes())
+        broken = {node.index for node in faults if node.state is not State.UP or node.lie}
+        return broken | {node.index for node in self.cluster.nodes if node._stopped}
+
+    def stop_node(self, index: int) -> None:
+        self.run(self.cluster.nodes[index].stop())
+
+    def start_node(self, index: int) -> None:
+        """Start a stopped node again over its own folder."""
+        self.cluster.nodes[index] = self.run(self.cluster.start_node(index))
+
+    def restore(self) -> None:
+        """Undo what a test has done to the nodes, also one that has failed half way, and wait until all are well."""
+        for index in self._disturbed():
+            if self.cluster.faults is not None:
+                self.run(self.cluster.faults.act(FaultOrder(node=index, act=Act.HEAL)))
+            if self.cluster.nodes[index]._stopped:
+                self.start_node(index)
+        until_healthy(self.urls)
 
     wallet = staticmethod(wallet)
 

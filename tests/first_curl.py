@@ -6,9 +6,9 @@ import subprocess
 from io import BytesIO
 from pathlib import Path
 
-import httpx2
 from PIL import Image
 
+import web
 from edgora.kernels.bundled import to_kernel_input, to_kernel_output, verify_output
 from edgora.kernels.images import photo
 
@@ -37,9 +37,9 @@ def assert_curl_returns_edges(url: str, folder: Path) -> None:
 
 
 def assert_allocator_solves(url: str) -> None:
-    answer = httpx2.post(f"{url}/problems/baas/solve", content='{"solver": "ddqn"}', timeout=None, trust_env=False)
+    answer = web.post(f"{url}/problems/baas/solve", content='{"solver": "ddqn"}')
     assert answer.json().get("objective"), answer.text
-    assert httpx2.get(f"{url}/jobs", headers={"Host": "site.invalid"}, timeout=None, trust_env=False).status_code == 403
+    assert web.get(f"{url}/jobs", headers={"Host": "site.invalid"}).status_code == 403
 
 
 OWN_PAGE = "http://localhost:3000"
@@ -49,7 +49,7 @@ OWN_PAGE = "http://localhost:3000"
 def assert_own_page_is_admitted(*, node: str, gateway: str, allocator: str, board: str, chain: str = "") -> None:
     reads = (f"{node}/v1/info", f"{gateway}/v1/programs", f"{allocator}/jobs", f"{board}/static/edgora/page.js")
     for origin in (OWN_PAGE, "http://localhost:3001"):
-        with httpx2.Client(headers={"Origin": origin}, timeout=None, trust_env=False) as http:
+        with web.client(headers={"Origin": origin}) as http:
             answers = [http.get(url) for url in reads]
             if chain:
                 answers.append(http.post(chain, json={"jsonrpc": "2.0", "id": 1, "method": "eth_chainId"}))

@@ -9,6 +9,7 @@ from typing import Any
 
 import httpx2
 
+import web
 from edgora.client import Wallet
 from edgora.gateway.server import serve
 from edgora.gateway.settings import GatewaySettings
@@ -32,7 +33,7 @@ def gateway(nodes: Sequence[str], wallet: Wallet | None = None, **settings: Any)
     thread.start()
     url, loop, stop = started.result()
     try:
-        with httpx2.Client(base_url=url, timeout=None, trust_env=False) as http:
+        with web.client(base_url=url) as http:
             yield http
     finally:
         loop.call_soon_threadsafe(stop.set)

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 from unittest import mock
 
+import waiting
 from edgora.client import Wallet
 from edgora.client.network.steps import OpenLock
 from edgora.compute.limits import RunResult
@@ -18,6 +19,12 @@ class Hosted(hosted.Hosted):
     chain: Any
     """The contract's port; its calls belong into `run`."""
     runners: list[Runner]
+
+    until = staticmethod(waiting.until)
+
+    def catch_up(self, *nodes: int) -> int:
+        """Wait until these nodes, or else all, show every block that one of them has committed. Return that height."""
+        return waiting.catch_up([self.urls[node] for node in nodes] or self.urls, self.until)
 
     def funded_all(self, count: int, wei: int = 10**16) -> list[Wallet]:
         """So many users, funded side by side."""

@@ -6,6 +6,12 @@ from typing import Any
 import msgspec
 import numpy as np
 
+AWAITED_ROUNDS = ("market.proposal_ms=20000", "market.solve_ms=10000")
+"""For rounds that answers close: that of a sole policy, or one of each validator. The deadline then plays no part.
+
+Who wins among rivals that race a deadline is tested in virtual time (virtual/test_round_winners.py).
+"""
+
 
 class Best:
     """Tries every plan of a small round."""
@@ -63,8 +69,7 @@ def unhurried(policy: str) -> list[str]:
         "market.file_ms=600000",
         "market.draw_ms=60000",
         "market.audit_bps=0",
-        "market.proposal_ms=15000",
-        "market.solve_ms=10000",
+        *AWAITED_ROUNDS,
         f"servers={msgspec.json.encode(servers).decode()}",
     )
     return [argument for setting in settings for argument in ("--set", setting)]

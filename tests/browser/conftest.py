@@ -2,7 +2,7 @@
 
     platform   a running platform with its board, four nodes and a small fleet whose tasks have ended; one for all
                files. Look, do not disturb.
-    own_platform   another one, to be disturbed: nodes may be stopped, paused and cut off, if they are healed again.
+    own_platform   another one, to be disturbed: nodes may be stopped, paused and cut off. Each test finds them well.
     selling_platform   one whose servers sell their processors, and have installed three small models that know colours.
     own_site   the origin and folder of a developer's own pages, which selling_platform admits.
     page       a page of 1280 x 800. It fails its test on any console error, uncaught exception, breach of the
@@ -225,6 +225,8 @@ def page(context: BrowserContext, request: pytest.FixtureRequest) -> Page:
 def watched(page: Page, request: pytest.FixtureRequest) -> Iterator[Watched]:
     """Fails the test at its end for whatever the page complained of and the test did not expect."""
     running: BoardPlatform = request.getfixturevalue(_platform_of(request))
+    if _platform_of(request) == "own_platform":
+        running.restore()
     watching = Watched(page, lambda url: urlsplit(url).netloc == urlsplit(running.url).netloc)
     yield watching
     watching.end()

@@ -6,10 +6,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-import httpx2
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
+import web
 from board_platform import BoardPlatform
 from edgora.kernels import load, names
 
@@ -204,7 +204,7 @@ def test_a_new_task_is_followed_to_its_payment(
     one, other = [at for at in own_platform.json("/v1/positions")["items"] if at["ue"] in seen][:2]
     moved = {"items": [{**other, "x_m": one["x_m"], "y_m": one["y_m"]}]}
     for url in own_platform.urls:
-        httpx2.put(f"{url}/v1/dev/positions", json=moved, timeout=60).raise_for_status()
+        web.put(f"{url}/v1/dev/positions", json=moved).raise_for_status()
     page.reload()
     page.wait_for_function(
         """(ues) => {
@@ -246,7 +246,7 @@ def test_a_paper_at_work_is_named_as_text_and_leads_to_its_page(platform: BoardP
     slot = {"paper": "privacy", "algorithm": "<img src=x>", "kind": "slot", "number": 0, "time_ms": 5}
     slot |= {"measure": "reward", "value": 2.5, "placements": [{"ue": "0x" + "ab" * 20, "share": 1}]}
     for url in platform.urls:
-        httpx2.post(f"{url}/v1/dev/decisions", json={"decisions": [slot]}, timeout=30).raise_for_status()
+        web.post(f"{url}/v1/dev/decisions", json={"decisions": [slot]}).raise_for_status()
     _open(platform, page)
     first = page.get_by_role("list", name="Papers at work").get_by_role("listitem").first
     expect(first).to_have_text("privacy <img src=x> decides where to mine")

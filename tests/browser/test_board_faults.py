@@ -4,15 +4,14 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-import httpx2
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
+import web
 from board_platform import BoardPlatform
 from browser.audit import findings
 from edgora.client import Wallet
 from embedded import spin
-from waiting import until
 
 pytestmark = pytest.mark.browser
 
@@ -21,7 +20,7 @@ HEADER = {"X-Edgora-Board": "1"}
 
 @pytest.fixture(scope="module")
 def own_platform() -> Iterator[BoardPlatform]:
-    with BoardPlatform("faults.allowed=true", "market.audit_bps=10000", "market.proposal_ms=1500") as running:
+    with BoardPlatform("faults.allowed=true", "market.audit_bps=10000") as running:
         yield running
 
 
@@ -30,17 +29,8 @@ def payer(own_platform: BoardPlatform) -> Wallet:
     return own_platform.funded(10**17)
 
 
-@pytest.fixture(autouse=True)
-def healed(request: pytest.FixtureRequest) -> Iterator[None]:
-    yield
-    if "own_platform" in request.fixturenames:
-        platform: BoardPlatform = request.getfixturevalue("own_platform")
-        for node in range(4):
-            httpx2.post(f"{platform.url}/faults", json={"node": node, "act": "heal"}, headers=HEADER, timeout=60)
-
-
 def faults(platform: BoardPlatform) -> dict[int, dict[str, Any]]:
-    return {node["index"]: node for node in httpx2.get(f"{platform.url}/faults", timeout=60).json()["nodes"]}
+    return {node["index"]: node for node in web.get(f"{platform.url}/faults").json()["nodes"]}
 
 
 def card(page: Page, node: int) -> Locator:
@@ -165,13 +155,10 @@ def test_lies_show_in_what_the_others_noticed(own_platform: BoardPlatform, payer
     expect(notes).to_contain_text(f'the plan "false-value" of node {liar} was refused')
     expect(notes).to_contain_text(reasons[0])
 
-    until(
-        lambda: (server := own_platform.json("/v1/servers/3"))["live"] and not server["last"]
-    )  # an earlier test may have killed it
     do(page, 3, "lie", lie="false_result", says="Only another run can tell")
     with own_platform.client(payer) as ue:
-        ended = ue.finish(ue.submit(spin(source=0)).task)
-    assert (ended.executor, ended.state) == (3, "REFUNDED"), "the cheapest server has it, and is caught"
+        ended = ue.finish(ue.submit(spin(source=3, at_source=True)).task)
+    assert (ended.executor, ended.state) == (3, "REFUNDED")
     expect(notes).to_contain_text("node 3 filed something else")
     expect(notes).to_contain_text("ended without pay")
 
@@ -198,7 +185,7 @@ def test_two_acts_of_two_people_meet_in_words(own_platform: BoardPlatform, page:
     assert findings(page) == []
     card(page, node).locator('button[data-act="cut"]').click()
     order = {"node": node, "act": "pause"}
-    assert httpx2.post(f"{own_platform.url}/faults", json=order, headers=HEADER, timeout=60).status_code == 200
+    assert web.post(f"{own_platform.url}/faults", json=order, headers=HEADER).status_code == 200
     with page.expect_response(lambda r: r.url.endswith("/faults") and r.request.method == "POST") as told:
         page.get_by_role("dialog").get_by_role("button", name="Do it").click()
     assert told.value.status == 409
@@ -216,5 +203,5 @@ def test_where_it_is_not_allowed_the_page_explains(platform: BoardPlatform, page
     page.goto(platform.url + "/#/faults")
     expect(page.locator("main")).to_contain_text("does not allow nodes to be broken on purpose")
     expect(page.get_by_role("navigation").get_by_role("link", name="Faults")).to_have_count(0)
-    assert httpx2.get(f"{platform.url}/faults", timeout=60).status_code == 404
-    assert httpx2.get(f"{platform.url}/board.json", timeout=60).json()["faults"] is False
+    assert web.get(f"{platform.url}/faults").status_code == 404
+    assert web.get(f"{platform.url}/board.json").json()["faults"] is False

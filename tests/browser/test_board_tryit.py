@@ -6,11 +6,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import httpx2
 import pytest
 from playwright.sync_api import BrowserContext, Locator, Page, Route, expect
 from typer.testing import CliRunner
 
+import web
 from board_platform import BoardPlatform
 from edgora.allocator.fleet.mining import SlotObservation
 from edgora.allocator.privacy.mining import MINERS
@@ -137,7 +137,7 @@ def test_without_money_a_wallet_makes_the_deposit(own_platform: BoardPlatform, p
     def wallet(call: dict[str, Any]) -> Any:
         method = {"eth_requestAccounts": "eth_accounts"}.get(call["method"], call["method"])
         asked = {"jsonrpc": "2.0", "id": 1, "method": method, "params": call.get("params", [])}
-        return httpx2.post(own_platform.cluster.chain.url, json=asked, timeout=60).json()["result"]
+        return web.post(own_platform.cluster.chain.url, json=asked).json()["result"]
 
     page.context.route("**/board.json", no_development)
     page.context.route("**/v1/info", no_development)
@@ -178,9 +178,7 @@ _NEW_WALLET = """(account) => {
 def test_an_empty_wallet_learns_the_local_chain_and_deposits(own_platform: BoardPlatform, page: Page) -> None:
     def call_chain(url: str, method: str, params: list[Any]) -> Any:
         asked = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
-        return httpx2.post(url, json=asked, headers={"Origin": "chrome-extension://" + "a" * 32}, timeout=60).json()[
-            "result"
-        ]
+        return web.post(url, json=asked, headers={"Origin": "chrome-extension://" + "a" * 32}).json()["result"]
 
     account, chain = "0x" + "Ab" * 20, own_platform.cluster.chain.url
     call_chain(chain, "anvil_impersonateAccount", [account])

@@ -10,15 +10,16 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import httpx2
 import pytest
 from playwright.sync_api import expect
 from typer.testing import CliRunner
 
+import web
 from board_platform import BoardPlatform
 from edgora.allocator import papers
 from edgora.cli import app
 from embedded import spin
+from live_policies import AWAITED_ROUNDS
 
 pytestmark = pytest.mark.browser
 
@@ -26,7 +27,7 @@ ROOT = Path(__file__).parents[2]
 SECTION = (ROOT / "docs/papers.md").read_text().partition("## A paper of your own")[2]
 BLOCKS = dict(re.findall(r"```(\w+)\n(.*?)```", SECTION, re.DOTALL))
 COMMANDS = {words[1]: words[1:] for words in map(shlex.split, BLOCKS["sh"].splitlines())}
-PATIENT = ("market.proposal_ms=20000", "market.solve_ms=10000", "market.file_ms=600000", "market.batch_ms=300")
+PATIENT = (*AWAITED_ROUNDS, "market.file_ms=600000", "market.batch_ms=300")
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -123,7 +124,7 @@ def test_it_is_served_by_rest_and_shown_on_the_board(platform, page):
 
     page.on("pageerror", note)
     url = platform.run(platform.cluster.serve_allocator(0, print))
-    with httpx2.Client(base_url=url, timeout=90) as http:
+    with web.client(base_url=url) as http:
         listed = {item["name"]: item for item in http.get("/problems").json()["items"]}["regret"]
         assert set(listed["settings"]) == {"tasks", "servers"}
         assert "RegretInstance" in http.get("/openapi.json").json()["components"]["schemas"]

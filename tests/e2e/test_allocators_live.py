@@ -6,13 +6,12 @@ import re
 import signal
 import socket
 import subprocess
-import urllib.request
 from pathlib import Path
 
-import httpx2
 import pytest
 from typer.testing import CliRunner
 
+import web
 from e2e.local_platform import EDGORA, platform
 from e2e.test_processes import children
 from edgora import Client
@@ -20,7 +19,7 @@ from edgora.adapters.chain.anvil_chain import start_anvil
 from edgora.cli import app
 from edgora.client import Wallet
 from embedded import spin
-from waiting import until
+from waiting import catch_up, until
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.linux("/proc")]
 
@@ -61,8 +60,7 @@ def follow(urls: list[str], log: Path, *arguments: str) -> None:
     assert any(r["followed"]["phi_met"] < 1 and r["followed"]["local_fuel"] for r in run["records"])
     told = {p["server"] for p in plans[-1]["ues"]}
     for server, url in enumerate(urls):
-        with urllib.request.urlopen(url + "/v1/status", timeout=60) as answer:
-            says = json.loads(answer.read())["duties"]["pacing"]
+        says = web.get(f"{url}/v1/status").json()["duties"]["pacing"]
         assert says.startswith("0 devices") == (server not in told)
         assert "share this server" in says
 
@@ -89,7 +87,7 @@ def up(tmp_path_factory):
         patch.setenv("PYTHONPATH", str(folder), prepend=":")
         patch.setenv("EDGORA_RUNTIMES", "none")
         secret_url = chain.url.replace("//", "//me:hunter2@") + "/?key=hunter2"
-        keys = "chain.kind=rpc", f"chain.rpc_url={secret_url}", "policy=mine:Mine", "market.proposal_ms=2000"
+        keys = "chain.kind=rpc", f"chain.rpc_url={secret_url}", "policy=mine:Mine"
         with platform(folder / "run", folder / "log", *SCENARIO, *(f"--set={key}" for key in keys)) as (process, urls):
             assert not any("anvil" in command for command in children(process).values())
             yield folder, process, urls
@@ -104,7 +102,7 @@ def test_others_stand_in_for_server_0_and_follow_a_vote(up):
 
         def has_won(policy):
             edge.compute(spin())
-            rounds = httpx2.get(f"{urls[1]}/v1/allocations", timeout=60).json()["items"]
+            rounds = web.get(f"{urls[1]}/v1/allocations").json()["items"]
             return any(each["winner"] == policy and each["winner_validator"] and each["pairs"] for each in rounds)
 
         until(lambda: has_won("mine:Mine"))
@@ -112,7 +110,8 @@ def test_others_stand_in_for_server_0_and_follow_a_vote(up):
             home = str(folder / f"run/node{validator}")
             voted = CliRunner().invoke(app, ["consortium", "prefer", "deadline", "--home", home])
             assert voted.exit_code == 0, voted.output
-        assert httpx2.get(f"{urls[3]}/v1/info", timeout=60).json()["params"]["prefer"] == "deadline"
+        catch_up(urls)
+        assert web.get(f"{urls[3]}/v1/info").json()["params"]["prefer"] == "deadline"
         until(lambda: has_won("deadline"))
 
 

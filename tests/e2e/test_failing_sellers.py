@@ -3,10 +3,10 @@
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
-import httpx2
 import psutil
 import pytest
 
+import web
 from e2e.test_sellers import OWNER, Machine
 from edgora import Client, Program
 from edgora.client import Wallet
@@ -23,13 +23,13 @@ def test_all_calls_succeed_while_one_seller_hangs_and_another_is_killed(tmp_path
     monkeypatch.setenv("EDGORA_RUNTIMES", "none")
 
     def listed(seller):
-        return httpx2.get(f"{seller.node}/v1/servers/{seller.number}", timeout=60).json()
+        return web.get(f"{seller.node}/v1/servers/{seller.number}").json()
 
     with ExitStack() as stack:
         platform = stack.enter_context(ProcessPlatform())
         urls, chain = platform.urls, platform.chain_url
         gift = {"method": "anvil_setBalance", "params": [f"0x{OWNER.address.hex()}", hex(10**18)]}
-        httpx2.post(chain, json={"jsonrpc": "2.0", "id": 1, **gift}, timeout=60)
+        web.post(chain, json={"jsonrpc": "2.0", "id": 1, **gift})
         sellers = hanging, killed = [Machine(tmp_path / ask, urls[0], chain, ask) for ask in ("0.002", "0.003")]
         for seller in sellers:
             stack.callback(seller.stop)

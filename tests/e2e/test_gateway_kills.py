@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 
-import httpx2
 import pytest
 
+import web
 from e2e.local_platform import EDGORA
 from edgora.client import Program
 from edgora.wire.tasks.shares import SHARE_FUEL
@@ -31,8 +31,7 @@ def gateway(platform, home):
             while not said.endswith(b"}\n"):
                 said += next(process.stdout)
             started = json.loads(said)
-            no_reuse = httpx2.Limits(max_keepalive_connections=0)
-            with httpx2.Client(base_url=started["gateway"], timeout=None, limits=no_reuse, trust_env=False) as http:
+            with web.client(base_url=started["gateway"]) as http:
                 yield http, started["address"], process.kill
         finally:
             process.kill()

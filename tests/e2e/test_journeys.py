@@ -13,6 +13,7 @@ import pytest
 import redis
 from web3 import Web3
 
+import web
 from e2e.local_platform import EDGORA, platform
 from edgora import Client
 from edgora.adapters.chain.anvil_chain import find_anvil
@@ -21,7 +22,7 @@ from edgora.deploy.launch.processes import find_redis
 from embedded import ECHO, own_module
 from first_curl import printed_urls
 from python_runtime import INSTALL_S, python_offered
-from waiting import until
+from waiting import catch_up, until
 
 pytestmark = [
     pytest.mark.timeout(INSTALL_S),
@@ -86,7 +87,7 @@ def up(tmp_path_factory):
     with (
         python_offered(),
         platform(folder / "run", folder / "log", *(f"--set={setting}" for setting in SETTINGS)) as (process, nodes),
-        httpx2.Client(timeout=None, trust_env=False, limits=httpx2.Limits(max_keepalive_connections=0)) as http,
+        web.client() as http,
     ):
         yield Running(
             folder / "run", psutil.Process(process.pid), nodes, printed_urls((folder / "log").read_text()), http
@@ -148,7 +149,8 @@ def test_tasks_go_on_while_the_primary_hangs(up):
     finally:
         consensus.resume()
     height = up.paid(job, primary)["height"]
-    blocks = [until(lambda node=node: up.get(f"/v1/blocks/{height}", node).get("header")) for node in range(4)]
+    catch_up(up.nodes)
+    blocks = [up.get(f"/v1/blocks/{height}", node)["header"] for node in range(4)]
     assert len({header["hash"] for header in blocks}) == 1
 
 

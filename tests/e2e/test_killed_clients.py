@@ -9,17 +9,18 @@ from asyncio.subprocess import PIPE
 from collections import Counter
 from pathlib import Path
 
-import httpx2
 import pytest
 import pytest_asyncio
 from rich.console import Console
 
+import web
 from edgora import AsyncClient, Journal
 from edgora.deploy.scenario import load
 from edgora.lab.benchmarks.nodes import node_processes
 from embedded import wallet
 from python_runtime import INSTALL_S, python_offered
 from sizes import sized
+from waiting import catch_up
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S), pytest.mark.asyncio(loop_scope="module")]
 
@@ -86,9 +87,9 @@ async def test_a_killed_client_pays_for_each_call_once(nodes, tmp_path):
             printed, _ = await client.communicate()
             assert client.returncode == (-signal.SIGKILL if after else 0)
         assert json.loads(printed) == [n * n for n in range(200)]
-        async with httpx2.AsyncClient(trust_env=False, timeout=60) as http:
-            pages = [await http.get(f"{url}/v1/tasks?ue=0x{keys.address.hex()}&limit=200") for url in urls]
-        return max(sum((task["result"] or {}).get("fuel_used", 0) for task in page.json()["items"]) for page in pages)
+        await asyncio.to_thread(catch_up, urls)
+        tasks = web.get(f"{urls[0]}/v1/tasks?ue=0x{keys.address.hex()}&limit=200").json()["items"]
+        return sum((task["result"] or {}).get("fuel_used", 0) for task in tasks)
 
     urls = list(nodes.urls.values())
     undisturbed = await fuel_of(0)

@@ -12,12 +12,12 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-import httpx2
 import pytest
 import pytest_asyncio
 from rich.console import Console
 from typer.testing import CliRunner
 
+import web
 from e2e.local_platform import EDGORA
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.adapters.net.loopback import free_port
@@ -113,7 +113,7 @@ async def test_a_lost_server_is_replaced(nodes: NodeProcesses, run: Path, tmp_pa
 
         await edgora("keys", "new", "--home", home, "--url", url, "--links", links)
         signer = read_member(home / "member.json").signer
-        async with httpx2.AsyncClient(timeout=60) as http:
+        async with web.async_client() as http:
             ether = {
                 "jsonrpc": "2.0",
                 "id": 1,

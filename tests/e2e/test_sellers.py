@@ -8,10 +8,10 @@ import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
-import httpx2
 import pytest
 from typer.testing import CliRunner
 
+import web
 from e2e.local_platform import EDGORA, platform
 from edgora import Client, Program
 from edgora.adapters.net.loopback import free_port
@@ -68,7 +68,7 @@ class Machine:
 
     def is_live(self):
         assert self.process.poll() is None, self.log.read_text()
-        return httpx2.get(f"{self.node}/v1/servers/{self.number}", timeout=60).json().get("live")
+        return web.get(f"{self.node}/v1/servers/{self.number}").json().get("live")
 
     def stop(self):
         if self.process is not None:
@@ -86,7 +86,7 @@ def test_sellers_join_sell_and_leave(tmp_path, monkeypatch):
 
         def rpc(method, *params):
             call = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
-            return httpx2.post(chain, json=call, timeout=60).json()["result"]
+            return web.post(chain, json=call).json()["result"]
 
         def vote(command, who):
             for validator in range(3):
@@ -144,7 +144,7 @@ def test_sellers_join_sell_and_leave(tmp_path, monkeypatch):
             doctor = cheap.run("doctor", "--node", url, "--slots", "0", "--json")
             assert "a quorum has removed it" in doctor.stdout
         assert cheap.run(*UNBOND).returncode == 0
-        until(lambda: not httpx2.get(f"{urls[0]}/v1/servers/{cheap.number}", timeout=60).json()["bonded"])
+        until(lambda: not web.get(f"{urls[0]}/v1/servers/{cheap.number}").json()["bonded"])
         cheap.stop()
         earnings = cheap.run(*WITHDRAW, "--json", "--yes")
         assert int(json.loads(earnings.stdout)["gained_wei"]) > 0

@@ -12,9 +12,9 @@ import tomllib
 from pathlib import Path
 from unittest import mock
 
-import httpx2
 import pytest
 
+import web
 from e2e.local_platform import platform
 from edgora import Journal
 from edgora.kernels.images import photo
@@ -22,7 +22,7 @@ from integration.test_js_tasks import install_package
 from integration.test_manual import PORT, assert_shown, blocks
 from python_runtime import FOLDER
 from science import MARKS
-from waiting import until
+from waiting import until, until_healthy
 
 pytestmark = MARKS
 ROOT = Path(__file__).parents[2]
@@ -91,8 +91,8 @@ def environment(addresses, tmp_path):
 )
 def test_the_first_command_for_operators_prints_what_its_page_shows(addresses, tmp_path, page, varying):
     node = addresses["http://127.0.0.1:8100"]
-    until(lambda: len(httpx2.get(f"{node}/v1/tolerance", timeout=60).json()["voting"]) == 4)
-    until(lambda: all(server["live"] for server in httpx2.get(f"{node}/v1/servers", timeout=60).json()["items"]))
+    until(lambda: len(web.get(f"{node}/v1/tolerance").json()["voting"]) == 4)
+    until_healthy([node])
     command = blocks(f"docs/{page}", "sh")[0].strip().replace("http://127.0.0.1:8100", node)
     command = re.sub(r"edgora (status|top)", r"\g<0> --timeout 60", command)  # a busy node is not a dead one
     env = environment(addresses, tmp_path) | {"COLUMNS": "200"}

@@ -3,9 +3,9 @@
 import socket
 from collections.abc import Iterator
 
-import httpx2
 import pytest
 
+import web
 from embedded import Embedded
 from virtual import test_bad_input
 
@@ -45,7 +45,5 @@ def test_a_body_without_an_end_is_cut_off_at_the_limit(platform: Embedded) -> No
         for _ in range(64):
             yield b" " * 65_536
 
-    answer = httpx2.post(
-        f"{platform.urls[0]}/v1/tasks", content=endless(), headers={"Content-Type": "application/json"}, timeout=60
-    )
+    answer = web.post(f"{platform.urls[0]}/v1/tasks", content=endless(), headers={"Content-Type": "application/json"})
     assert (answer.status_code, answer.json()["code"]) == (413, "too_large")

@@ -15,9 +15,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-import httpx2
 import pytest
 
+import web
 from edgora.kernels.images import photo
 from first_curl import assert_curl_returns_edges
 from integration.test_manual import PORT, assert_shown
@@ -116,12 +116,12 @@ def test_the_demo_has_a_gateway_with_play_money(served: Served, tmp_path: Path) 
 
 
 def test_the_board_serves_its_page_and_the_nodes_answer_it(served: Served) -> None:
-    page = httpx2.get(served.board, timeout=30)
+    page = web.get(served.board)
     assert page.status_code == 200
-    told = httpx2.get(f"{served.board}/board.json", timeout=30).json()
+    told = web.get(f"{served.board}/board.json").json()
     assert [node["url"] for node in told["nodes"]] == served.nodes
     for url in served.nodes:
-        answer = httpx2.get(f"{url}/v1/positions", headers={"Origin": served.board}, timeout=30)
+        answer = web.get(f"{url}/v1/positions", headers={"Origin": served.board})
         assert answer.headers["access-control-allow-origin"] == served.board
         assert len(answer.json()["items"]) == 2, "the fleet told where its UEs stand"
 

@@ -6,26 +6,25 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import httpx2
 import msgspec
 import pytest
 from pyarrow import parquet
 from typer.testing import CliRunner
 
+import web
 from edgora.cli import app
 from edgora.deploy.reports.money import Money
 from edgora.deploy.reports.rounds import RoundLine
 from edgora.deploy.reports.run import Latency, Report
 from edgora.kernels import names
 from edgora.ue.miner import MinedSlot
-from edgora.ue.replanning import Waves
 from first_curl import OWN_PAGE, assert_allocator_solves, assert_own_page_is_admitted, printed_urls
+from waiting import until
 
 DEMO_KERNELS = {"sobel", "blur", "matmul", "hashpuzzle", "nftcheck"}
 
@@ -137,17 +136,9 @@ def check_papers(report: dict[str, Any]) -> None:
     assert f"; {wins} work rounds won" in report["papers"]["baas"]
 
 
-async def await_last_plan(waves: Waves) -> None:
-    """On a busy machine, a few tasks may end before the second planner has answered."""
-    if waves._making is not None:
-        await waves._making
-
-
-def test_all_papers_run_at_once_and_every_balance_adds_up(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_all_papers_run_at_once_and_every_balance_adds_up() -> None:
     """As it runs where no anvil is installed: tests/e2e/test_wheel.py."""
-    monkeypatch.setattr(Waves, "end", await_last_plan)
-    rounds = "market.proposal_ms=3000"  # so that not each is over before a busy machine has proposed
-    status, report, said = run_demo("papers", "fleet.tasks=7", "fleet.mining.slots=5", "fleet.planning.tasks=3", rounds)
+    status, report, said = run_demo("papers", "fleet.tasks=7", "fleet.mining.slots=5", "fleet.planning.tasks=3")
     good(status, report, said)
     check_tasks(report, 7, 1)
     assert set(report["kernels"]) == DEMO_KERNELS <= set(names())
@@ -190,8 +181,7 @@ def test_ctrl_c_ends_a_served_demo_without_waiting_for_its_tasks(monkeypatch: py
             assert_own_page_is_admitted(**urls)
             assert_allocator_solves(urls["allocator"])
             # The summary counts no puzzle of a miner, and the first two tasks are refunded.
-            while len(httpx2.get(f"{node}/v1/tasks", timeout=60, trust_env=False).json()["items"]) < 4:
-                time.sleep(0.1)
+            until(lambda: len(web.get(f"{node}/v1/tasks").json()["items"]) >= 4)
             demo.send_signal(signal.SIGTERM)  # the same as Ctrl-C, which a runner in the background may ignore
             told, said = demo.communicate()
         finally:

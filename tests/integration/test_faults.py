@@ -20,6 +20,7 @@ import httpx2
 import pytest
 from typer.testing import CliRunner
 
+import web
 from edgora.cli import app
 from edgora.client import AsyncClient, MemoryJournal, Ticket, Wallet
 from edgora.deploy.launch.embedded import Cluster
@@ -47,7 +48,6 @@ def platform() -> Iterator[Embedded]:
         "faults.allowed=true",
         "market.audit_bps=10000",
         "market.prefer=exact",  # so every round takes proposals
-        "market.proposal_ms=1500",
         "market.audit_max_ms=30000",
         "market.draw_ms=60000",
         board=0,
@@ -65,33 +65,22 @@ def keys(platform: Embedded) -> Wallet:
 def breakable(platform: Embedded) -> Iterator[Embedded]:
     """Afterwards every node is as it was, and all ledgers are equal."""
     yield platform
-    broken = [node for node, state in shown(platform).items() if state != ("up", None)]
-    for node in broken:
-        act(platform, node, "heal")
-    newest = catch_up(platform)
+    platform.restore()
+    newest = platform.catch_up()
     hashes = {platform.get(f"/v1/blocks/{newest}", node).json()["header"]["hash"] for node in range(4)}
     assert len(hashes) == 1
-    until(lambda: all(server["live"] for server in platform.get("/v1/servers").json()["items"] if server["bonded"]))
-
-
-def catch_up(platform: Embedded) -> int:
-    """Wait until every node shows the highest block that one has committed, and return its height."""
-    newest = max(status(platform, node)["committed_height"] for node in range(4))
-    for node in range(4):
-        until(lambda node=node: status(platform, node)["follower_height"] >= newest)
-    return newest
 
 
 def act(platform: Embedded, node: int, what: str, lie: str | None = None) -> dict[str, Any]:
     order = {"node": node, "act": what, **({} if lie is None else {"lie": lie})}
-    reply = httpx2.post(f"{platform.cluster.board_url}/faults", json=order, headers=HEADER, timeout=60)
+    reply = web.post(f"{platform.cluster.board_url}/faults", json=order, headers=HEADER)
     assert reply.status_code == 200, reply.text
     found: dict[str, Any] = reply.json()
     return found
 
 
 def shown(platform: Embedded) -> dict[int, tuple[str, str | None]]:
-    nodes = httpx2.get(f"{platform.cluster.board_url}/faults", timeout=60).json()["nodes"]
+    nodes = web.get(f"{platform.cluster.board_url}/faults").json()["nodes"]
     return {node["index"]: (node["state"], node["lie"]) for node in nodes}
 
 
@@ -106,6 +95,7 @@ def pays(platform: Embedded, keys: Wallet, nodes: list[int], source: int = 0) ->
         ticket = ue.submit(spin(source=source, auditable=False))
         assert ue.deliver(ticket).code is ResultCode.OK
         assert ue.finish(ticket.task).state == "SETTLED"
+    platform.catch_up(*(node for node, (state, _) in shown(platform).items() if state == "up" and node in nodes))
     found: dict[str, Any] = platform.get(f"/v1/tasks/0x{ticket.task.hex()}", nodes[-1]).json()
     return found
 
@@ -130,11 +120,8 @@ def test_a_killed_node_is_an_outage_for_nobody(breakable: Embedded, keys: Wallet
         alone.connect()
 
     act(breakable, 2, "heal")
-    newest = status(breakable, 0)["committed_height"]
-    until(lambda: status(breakable, 2)["follower_height"] >= newest)
+    breakable.restore()
     until(lambda: breakable.get("/readyz", 2).status_code == 200)
-    # It asks the others for their key documents again; that takes as long as its slowest link needs to come up.
-    until(lambda: all(server["keys"] for server in breakable.get("/v1/servers", 2).json()["items"]))
     delivers(breakable, keys, 2, earlier)
     pays(breakable, keys, [2])
 
@@ -173,14 +160,14 @@ def test_a_killed_node_leaves_no_connection_behind_that_came_at_its_end(breakabl
 def test_a_paused_node_answers_nobody_and_goes_on_where_it_was(breakable: Embedded, keys: Wallet) -> None:
     act(breakable, 1, "pause")
     with pytest.raises(httpx2.TimeoutException):
-        httpx2.get(breakable.urls[1] + "/healthz", timeout=0.3)
+        web.get(breakable.urls[1] + "/healthz", timeout=0.3)
     pays(breakable, keys, [0, 2, 3])
     until(lambda: "silent: 1" in status(breakable, 0)["sentence"])
     assert (
         "1"
-        in httpx2.post(
-            f"{breakable.cluster.board_url}/faults", json={"node": 1, "act": "cut"}, headers=HEADER, timeout=60
-        ).json()["detail"]
+        in web.post(f"{breakable.cluster.board_url}/faults", json={"node": 1, "act": "cut"}, headers=HEADER).json()[
+            "detail"
+        ]
     ), "what stands still cannot be cut off, too"
     act(breakable, 1, "heal")
     assert breakable.get("/healthz", 1).status_code == 200
@@ -211,13 +198,13 @@ def test_cut_off_nodes_say_so_and_with_two_gone_everybody_does(breakable: Embedd
     assert "2 of 4 validators are connected, 3 are needed" in status(breakable, 0)["sentence"]
 
     before = status(breakable, 0)["committed_height"]
-    post = {"content": fields["submission"], "headers": {"Content-Type": "application/json"}, "timeout": 60}
-    waits = httpx2.post(f"{breakable.urls[0]}/v1/tasks?timeout_ms=100", **post)
+    post = {"content": fields["submission"], "headers": {"Content-Type": "application/json"}}
+    waits = web.post(f"{breakable.urls[0]}/v1/tasks?timeout_ms=100", **post)
     assert (waits.status_code, waits.json()["code"]) == (504, "unknown"), "nobody can order it"
     assert status(breakable, 0)["committed_height"] == before
 
     act(breakable, 1, "heal")  # and not the way between 1 and 2, which is still cut off
-    again = httpx2.post(f"{breakable.urls[0]}/v1/tasks", **post)
+    again = web.post(f"{breakable.urls[0]}/v1/tasks", **post)
     assert again.status_code == 202, again.text
     with breakable.client(keys, nodes=[breakable.urls[i] for i in (0, 1, 3)]) as ue:
         assert ue.finish(task).state == "SETTLED"
@@ -243,16 +230,16 @@ def test_a_false_allocation_is_refused_with_its_reason(breakable: Embedded, keys
 def test_a_false_result_is_caught_by_audit_and_costs_the_user_nothing(breakable: Embedded, keys: Wallet) -> None:
     # A fuel limit that gives the auditors half a minute: what they say counts here, not how fast.
     echo = replace(own_module(ECHO, b"what the user sent", fuel_limit=20_000_000), source=0)
-    liar = 3  # the cheapest, so it gets the task
+    liar = 3
     act(breakable, liar, "lie", "false_result")
     with breakable.client(keys) as ue:
         before = int(breakable.get(f"/v1/accounts/0x{keys.address.hex()}").json()["balance"])
-        ticket = ue.submit(echo)
+        ticket = ue.submit(replace(echo, source=liar, at_source=True))
         ended = ue.finish(ticket.task)
         assert (ended.executor, ended.state) == (liar, "REFUNDED")
         assert ended.reason is not None
         assert ended.reason.code == "LOST_DISPUTE"
-        catch_up(breakable)
+        breakable.catch_up()
         account = breakable.get(f"/v1/accounts/0x{keys.address.hex()}").json()
         assert (int(account["balance"]), int(account["reserved"])) == (before, 0)
         act(breakable, liar, "heal")
@@ -260,7 +247,7 @@ def test_a_false_result_is_caught_by_audit_and_costs_the_user_nothing(breakable:
         answer = ue.deliver(again := ue.submit(echo))
         assert answer.output.endswith(b"what the user sent")
         assert ue.finish(again.task).state == "SETTLED"
-    catch_up(breakable)
+    breakable.catch_up()
     fined = breakable.run(breakable.cluster.chain.chain.server(liar))
     placed = breakable.cluster.setup.genesis.min_stake_gwei * 10**9
     assert fined is not None
@@ -320,7 +307,7 @@ def test_an_equivocating_primary_loses_its_turn_and_its_stake_and_forks_nothing(
     after = status(breakable, others[0])
     assert after["view"] > before["view"]
     assert after["primary"] != liar
-    first, last = before["committed_height"], catch_up(breakable)
+    first, last = before["committed_height"], breakable.catch_up()
     path = f"/v1/headers?from={max(first, last - 200)}&to={last}"
     histories = {tuple(h["hash"] for h in breakable.get(path, node).json()["items"]) for node in range(4)}
     assert len(histories) == 1, "one history, whoever tells it"
@@ -332,7 +319,7 @@ def test_a_platform_with_a_paused_node_can_be_stopped(platform: Embedded) -> Non
     """A request that the node holds back does not hold the whole platform. No test after this one has it."""
     act(platform, 1, "pause")
     with ThreadPoolExecutor(1) as pool:
-        held = pool.submit(httpx2.get, f"{platform.urls[1]}/healthz", timeout=200)
+        held = pool.submit(web.get, f"{platform.urls[1]}/healthz")
         platform.run(platform.cluster.stop())
         held.exception()  # answered or not, it has ended
 

@@ -10,6 +10,7 @@ from starlette.websockets import WebSocketDisconnect
 from websockets.exceptions import InvalidStatus
 from websockets.sync.client import connect
 
+import web
 from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
 from edgora.own_hosts import OwnHosts, OwnHostsMiddleware
 from embedded import Embedded
@@ -26,7 +27,7 @@ CHAIN_ID = {"jsonrpc": "2.0", "id": 1, "method": "eth_chainId", "params": []}
 
 @pytest.mark.parametrize("headers", FOREIGN)
 def test_a_node_gives_a_foreign_page_no_play_money(platform: Embedded, headers) -> None:
-    answer = httpx2.post(f"{platform.urls[0]}/v1/dev/faucet", json={}, headers=headers, timeout=60)
+    answer = web.post(f"{platform.urls[0]}/v1/dev/faucet", json={}, headers=headers)
     assert (answer.status_code, answer.json()["field"]) == (403, next(iter(headers)))
 
 
@@ -34,7 +35,7 @@ def test_a_node_gives_a_foreign_page_no_play_money(platform: Embedded, headers) 
     ("host", "status"), [("localhost:1", 200), ("10.1.2.3:8000", 200), ("other-site.invalid", 403)]
 )
 def test_a_node_is_read_only_under_its_own_names(platform: Embedded, host, status) -> None:
-    assert httpx2.get(f"{platform.urls[0]}/v1/status", headers={"Host": host}, timeout=60).status_code == status
+    assert web.get(f"{platform.urls[0]}/v1/status", headers={"Host": host}).status_code == status
 
 
 @pytest.mark.parametrize(("origin", "is_served"), [("http://127.0.0.1:8080", True), (PAGE, False)])
@@ -55,14 +56,14 @@ async def test_the_chain_admits_no_page_and_keeps_its_state(tmp_path) -> None:
     state, account = tmp_path / "state.json", "0x" + "12" * 20
     with await asyncio.to_thread(start_anvil, state=state, has_door=True) as anvil:
         for headers in FOREIGN:
-            assert httpx2.post(anvil.url, json=CHAIN_ID, headers=headers, timeout=60).status_code == 403
+            assert web.post(anvil.url, json=CHAIN_ID, headers=headers).status_code == 403
         url = anvil.url.replace("http", "ws")
         with pytest.raises(InvalidStatus, match="403"):
             connect(url, origin=PAGE, proxy=None)
         with connect(url, proxy=None) as tool:
             tool.send(f'{{"jsonrpc":"2.0","id":1,"method":"anvil_setBalance","params":["{account}","0xa1b2c3"]}}')
             assert "error" not in tool.recv()
-        with httpx2.Client(timeout=60) as http:  # a picture has no Origin, so a page can get a connection
+        with web.client(limits=httpx2.Limits()) as http:  # a picture has no Origin, so a page can get a connection
             http.get(anvil.url)
             assert http.post(anvil.url, json=CHAIN_ID, headers={"Origin": PAGE}).status_code == 403
             for wallet in "chrome-extension://" + "a" * 32, "moz-extension://0b8e3c52-6f0d-4d6e-9c57-2f6c1f7a9d10":

@@ -14,9 +14,9 @@ from importlib import import_module
 from pathlib import Path
 from unittest import mock
 
-import httpx2
 import pytest
 
+import web
 from chain.hardhat import HARDHAT, hardhat_node
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.client import Wallet
@@ -40,9 +40,7 @@ def platform(request: pytest.FixtureRequest) -> Iterator[Embedded]:
         return
     with hardhat_node() as url:
         call = {"jsonrpc": "2.0", "id": 1, "method": "evm_setIntervalMining", "params": [2_000]}
-        httpx2.post(
-            str(url), json=call, timeout=60
-        ).raise_for_status()  # as anvil's, its time passes while nobody sends
+        web.post(str(url), json=call).raise_for_status()  # as anvil's, its time passes while nobody sends
         with Embedded("chain.kind=rpc", f"chain.rpc_url={url}") as running:
             yield running
 

@@ -16,11 +16,11 @@ from itertools import pairwise, takewhile
 from pathlib import Path
 from typing import Any, TypeVar
 
-import httpx2
 import msgspec
 import pytest
 from typer.testing import CliRunner
 
+import web
 from edgora.cli import app
 from edgora.client import Wallet
 from edgora.kernels.images import photo
@@ -29,6 +29,7 @@ from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals
 from edgora.wire import rest
 from embedded import Embedded, spin
+from live_policies import AWAITED_ROUNDS
 from waiting import until
 
 T = TypeVar("T")
@@ -192,8 +193,7 @@ def test_a_fleet_and_auditors_tell_their_parts(tmp_path: Path, monkeypatch: pyte
     monkeypatch.setenv("EDGORA_TRACE", "file")
     monkeypatch.setenv("EDGORA_TRACE_FILE", str(spans))
     settings = "fleet.ues=1", "fleet.tasks=2", "fleet.patience_ms=900000", "market.audit_bps=10000"
-    awaited = "policy=exact", "market.proposal_ms=20000", "market.solve_ms=10000"  # its answer closes a round
-    with Embedded(*settings, *awaited) as platform:
+    with Embedded(*settings, "policy=exact", *AWAITED_ROUNDS) as platform:
         cluster, plan = platform.cluster, platform.cluster.scenario
         arrivals = draw_arrivals(plan.fleet, plan.plan, plan.seed)
         run = platform.run(
@@ -291,7 +291,7 @@ def test_commands_of_the_pages_work(
         settings = dict(word.split("=", 1) for word in takewhile(lambda word: "=" in word, words))
         program, *arguments = words[len(settings) :]
         if program == "curl":
-            reply = httpx2.get(arguments[-1], timeout=60)
+            reply = web.get(arguments[-1])
             assert reply.status_code == 200, line
             assert reply.content, line
         else:

@@ -14,13 +14,13 @@ from edgora.deploy.scenario import load
 from edgora.lab.demo.one_paper import PaperRun
 from edgora.lab.policy_sim import run_virtual
 from integration.test_manual import FIGURE, assert_shown
-from sizes import sampled, sized
+from live_policies import AWAITED_ROUNDS
+from sizes import sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 STEADY = ("fleet.patience_ms=900000", "market.file_ms=600000", "market.batch_ms=300", "fleet.ues=3")
 """Deadlines that no busy machine misses, and few devices."""
-PATIENT_ROUNDS = ("market.proposal_ms=20000", "market.solve_ms=10000")
 
 
 def demo(paper: str, out: Path, *settings: str) -> dict[str, Any]:
@@ -55,7 +55,7 @@ def check(run: dict[str, Any], key: str, rivals: list[str], *settings: str) -> s
 
 def test_mta_is_decided_by_q_learning(tmp_path: Path) -> None:
     burst = 'workloads.0.arrivals={"model": "bursts", "size": 5, "within_s": 0}'
-    short = (*PATIENT_ROUNDS, burst, "city.seconds=2", "workloads.0.deadline_ms=600000", "workloads.0.fuel=100000")
+    short = (*AWAITED_ROUNDS, burst, "city.seconds=2", "workloads.0.deadline_ms=600000", "workloads.0.fuel=100000")
     run = demo("mta", tmp_path, *short)
     text = check(run, "policy", ["qlearning-explore", "greedy", "exact"], *short)
     assert "mta qlearning-explore gave tasks to servers" in text
@@ -65,7 +65,7 @@ def test_mta_is_decided_by_q_learning(tmp_path: Path) -> None:
 
 
 def test_in_baas_one_double_dqn_places_tasks_and_grants_hash_power(tmp_path: Path) -> None:
-    short = (*PATIENT_ROUNDS, "fleet.tasks=10", "work.pace_ms=300")
+    short = (*AWAITED_ROUNDS, "fleet.tasks=10", "work.pace_ms=300")
     run = demo("baas", tmp_path, *short)
     text = check(run, "policy", ["baas:ddqn", "baas:qlearning", "baas:priced"], *short)
     assert "baas ddqn gave tasks to servers" in text
@@ -100,12 +100,10 @@ def test_privacy_is_decided_by_the_deep_q_network(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("algorithm", "settings"),
-    sampled(
-        [
-            ("tcr.dashf.Dashf.solve", ["fleet.allocation=tcr:dashf"]),
-            ("privacy.mining.PrivacyMiner.should_offload", ["fleet.mining.policy=DRLO"]),
-        ]
-    ),
+    [
+        ("tcr.dashf.Dashf.solve", ["fleet.allocation=tcr:dashf"]),
+        ("privacy.mining.PrivacyMiner.should_offload", ["fleet.mining.policy=DRLO"]),
+    ],
 )
 def test_an_algorithm_that_raises_fails_the_demo(monkeypatch: pytest.MonkeyPatch, algorithm, settings) -> None:
     def fail(*_: object, **__: object) -> None:

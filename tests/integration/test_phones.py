@@ -11,6 +11,7 @@ import httpx2
 import psutil
 import pytest
 
+import web
 from edgora.adapters.net.loopback import free_port
 from embedded import Embedded
 from waiting import until
@@ -35,7 +36,7 @@ def platform(folder: Path) -> Iterator[Embedded]:
 def phone(platform: Embedded, folder: Path) -> Iterator[httpx2.Client]:
     """A phone that has accepted this certificate and no other."""
     accepted = ssl.create_default_context(cafile=folder / "phones" / f"{ADDRESS}.pem")
-    with httpx2.Client(verify=accepted, base_url=platform.cluster.phones_url, timeout=60, trust_env=False) as client:
+    with web.client(verify=accepted, base_url=platform.cluster.phones_url) as client:
         yield client
 
 
@@ -61,11 +62,10 @@ def test_the_page_names_nodes_at_its_own_origin(platform: Embedded, phone: httpx
     for node, url in zip(told["nodes"], platform.urls, strict=True):
         until(  # a block may come between the two answers
             lambda node=node, url=url: (
-                phone.get(f"{node['url']}/v1/servers?read=local").json()
-                == httpx2.get(f"{url}/v1/servers", timeout=60).json()
+                phone.get(f"{node['url']}/v1/servers?read=local").json() == web.get(f"{url}/v1/servers").json()
             )
         )
-    desktop = httpx2.get(f"{platform.cluster.board_url}/board.json", timeout=60).json()
+    desktop = web.get(f"{platform.cluster.board_url}/board.json").json()
     assert desktop["phones"]["url"] == platform.cluster.phones_url
     assert desktop["phones"]["code"].startswith("data:image/svg+xml")
 
@@ -121,9 +121,7 @@ def test_a_channel_goes_through(platform, folder):
     async def call_twice():
         accepted = ssl.create_default_context(cafile=folder / "phones" / f"{ADDRESS}.pem")
         async with (
-            httpx2.AsyncClient(
-                verify=accepted, trust_env=False, event_hooks={"request": [relayed]}, timeout=60
-            ) as http,
+            web.async_client(verify=accepted, event_hooks={"request": [relayed]}) as http,
             platform.async_client(http=http) as edge,
             edge.channel("hashpuzzle") as near,
         ):

@@ -24,7 +24,7 @@ from edgora.ue.records import FleetRun, TaskRecord
 from edgora.ue.workload import draw_task
 from edgora.wire.market.transactions import ResultCode
 from embedded import Embedded, wallet
-from sizes import sampled
+from live_policies import AWAITED_ROUNDS
 
 SPEED = 20_000_000
 POLICIES = ["associated", *(f"live_policies:{name}" for name in ("NEXT", "SECOND", "THIRD"))]
@@ -33,8 +33,7 @@ SERVERS = [
     for i, (policy, (x, y)) in enumerate(zip(POLICIES, [(100, 100), (300, 100), (100, 300), (300, 300)], strict=True))
 ]
 SETTINGS = (
-    "market.proposal_ms=15000",  # a round ends once all have proposed, which takes them no second
-    "market.solve_ms=10000",
+    *AWAITED_ROUNDS,
     "market.file_ms=600000",
     "market.prefer=associated",
     "market.floor_bps=0",
@@ -145,9 +144,7 @@ def has_room(allocation: dict[str, Any], record: TaskRecord) -> bool:
     return False
 
 
-@pytest.mark.parametrize(
-    ("policy", "seed"), sampled([pytest.param("dpe:gucro", 4, marks=pytest.mark.slow), ("tcr:gucaa", 3)])
-)
+@pytest.mark.parametrize(("policy", "seed"), [pytest.param("dpe:gucro", 4, marks=pytest.mark.slow), ("tcr:gucaa", 3)])
 def test_a_plan_is_followed_by_ues_links_servers_and_runners(platform: Embedded, policy: str, seed: int) -> None:
     run = play(platform, policy, seed)
     paces = platform.cluster.paces()

@@ -1,9 +1,9 @@
 """A node that returns by a snapshot fetches the blocks that it has skipped, and believes no single peer."""
 
-import httpx2
 import msgspec
 import pytest
 
+import web
 from edgora.node.data import peer_answers
 from edgora.ports.store import PastBlock
 from edgora.wire.encoding.codec import decode, encode
@@ -42,7 +42,7 @@ def test_its_records_become_those_of_a_node_that_stayed(monkeypatch):
             return history
 
         def get(node, path):
-            return httpx2.get(f"{platform.urls[node]}/v1/{path}", timeout=60).json()
+            return web.get(f"{platform.urls[node]}/v1/{path}").json()
 
         def records(node):
             totals, tasks = get(node, "totals"), get(node, "tasks")["items"]
@@ -58,17 +58,14 @@ def test_its_records_become_those_of_a_node_that_stayed(monkeypatch):
             with platform.client(nodes=platform.urls[:AWAY]) as ue:
                 assert ue.finish(ue.submit(spin(source=0, patience_ms=300_000)).task).state == "SETTLED"
 
-        def restart():
-            cluster.nodes[AWAY] = platform.run(cluster.start_node(AWAY))
-
         monkeypatch.setattr(peer_answers, "history_for_peer", answer)
         pay_a_task()
         platform.run(cluster.nodes[AWAY].api.drain())  # or a task could wait for it
-        platform.run(cluster.nodes[AWAY].stop())
+        platform.stop_node(AWAY)
         left_at = get(0, "totals")["height"]
         while get(0, "totals")["height"] < left_at + 40:
             pay_a_task()
-        restart()
+        platform.start_node(AWAY)
         until(lambda: "cannot be fetched" in get(AWAY, "status")["duties"]["history"])
         pay_a_task()
         totals = get(AWAY, "totals")
@@ -76,9 +73,9 @@ def test_its_records_become_those_of_a_node_that_stayed(monkeypatch):
         assert totals["missing_blocks"] > 0
         assert totals["tasks"] < get(2, "totals")["tasks"]
 
-        platform.run(cluster.nodes[AWAY].stop())
+        platform.stop_node(AWAY)
         refusals.clear()
-        restart()
+        platform.start_node(AWAY)
         until(lambda: not get(AWAY, "totals")["is_fetching"])
         until(lambda: records(AWAY) == records(2), 0.5)
         for task in get(AWAY, "tasks")["items"]:

@@ -6,8 +6,7 @@ import struct
 from pathlib import Path
 from urllib.parse import urljoin
 
-import httpx2
-
+import web
 from integration.test_manual import blocks
 
 
@@ -34,7 +33,7 @@ def test_the_walkthrough_runs_a_kernel_with_only_what_a_node_serves(platform):
 
 def test_all_that_the_pages_of_a_node_name_is_on_that_node(platform):
     node = platform.urls[0]
-    with httpx2.Client(timeout=None) as http:
+    with web.client() as http:
         assert "/docs" in http.get(node).json()["links"]
         for path, least in (("/", 6), ("/docs", 4)):
             page = http.get(node + path, headers={"Accept": "text/html"})
