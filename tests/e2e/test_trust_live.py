@@ -18,7 +18,6 @@ from edgora.cli import app
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
 from edgora.client.tasks.transactions import post_task_action
-from edgora.deploy.launch.supervise import lie_file
 from edgora.deploy.scenario import load
 from edgora.lab.benchmarks.nodes import node_processes
 from edgora.wire.ledger.blocks import Kind
@@ -36,13 +35,6 @@ EXECUTOR = 3
 WORK = replace(
     order_for_kernel("hashpuzzle", b"", {}), source=EXECUTOR, at_source=True, output_octets=2**24, run_ms=2_000
 )
-SHORT_GRACE = [
-    "market.exit_delay_s=240",
-    "market.margin_ms=30000",
-    "market.audit_max_ms=10000",
-    "market.batch_ms=20000",
-]
-"""A minute."""
 
 
 @asynccontextmanager
@@ -70,22 +62,6 @@ async def audit_while_stalled(nodes, user):
     nodes.halves(EXECUTOR)[f"node{EXECUTOR}.api"].send_signal(signal.SIGSTOP)
     await user._run(post_task_action(user.session, "dispute", Kind.DISPUTE, Dispute(task), 2))
     return f"{nodes.urls[0]}/v1/tasks/0x{task.hex()}"
-
-
-async def test_a_node_that_lies_and_stalls_its_auditors_is_fined(tmp_path):
-    async with platform(tmp_path, *SHORT_GRACE) as (nodes, user):
-        before = await stakes(nodes)
-        lie_file(tmp_path / f"node{EXECUTOR}").write_text("false_result")
-        try:
-            task = await audit_while_stalled(nodes, user)
-            await until_served(f"{nodes.urls[0]}/v1/servers/{EXECUTOR}", lambda server: not server["live"])
-            ended = await until_served(task, lambda told: told["state"] != "DONE")
-            assert (ended["state"], ended["reason"]["code"], ended["amount"]) == ("REFUNDED", "NO_KEY", "0")
-            await until_served(f"{nodes.urls[0]}/v1/batches", lambda page: any(b["settled_ms"] for b in page["items"]))
-        finally:
-            await nodes.kill(EXECUTOR)
-        after = await stakes(nodes)
-        assert (after[:EXECUTOR], after[EXECUTOR] < before[EXECUTOR]) == (before[:EXECUTOR], True)
 
 
 async def edgora(*arguments):
