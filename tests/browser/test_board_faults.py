@@ -20,7 +20,8 @@ HEADER = {"X-Edgora-Board": "1"}
 
 @pytest.fixture(scope="module")
 def own_platform() -> Iterator[BoardPlatform]:
-    with BoardPlatform("faults.allowed=true", "market.audit_bps=10000") as running:
+    rounds = "market.proposal_ms=1500"  # a false plan is only judged if it comes while its round is open
+    with BoardPlatform("faults.allowed=true", "market.audit_bps=10000", rounds) as running:
         yield running
 
 
