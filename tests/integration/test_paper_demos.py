@@ -101,7 +101,7 @@ def test_privacy_is_decided_by_the_deep_q_network(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("algorithm", "settings"),
     [
-        ("tcr.dashf.Dashf.solve", ["fleet.allocation=tcr:dashf"]),
+        ("tcr.dashf.Dashf.solve", ["fleet.allocation=tcr:dashf", "fleet.mining.policy="]),
         ("privacy.mining.PrivacyMiner.should_offload", ["fleet.mining.policy=DRLO"]),
     ],
 )
@@ -119,7 +119,7 @@ def test_an_algorithm_that_raises_fails_the_demo(monkeypatch: pytest.MonkeyPatch
         "plan.expired=0",
     )
     words = [word for setting in (*short, *settings) for word in ("--set", setting)]
-    done = CliRunner().invoke(app, ["demo", "--scenario", "baas", *words], catch_exceptions=False)
+    done = CliRunner().invoke(app, ["demo", "--scenario", "paper-privacy", *words], catch_exceptions=False)
     assert done.exit_code == 1
     assert "no answer today" in " ".join(done.output.split())
 
