@@ -22,7 +22,7 @@ from edgora.deploy.launch.processes import find_redis
 from embedded import ECHO, own_module
 from first_curl import printed_urls
 from python_runtime import INSTALL_S, python_offered
-from waiting import catch_up, until
+from waiting import catch_up, until, until_healthy
 
 pytestmark = [
     pytest.mark.timeout(INSTALL_S),
@@ -92,6 +92,12 @@ def up(tmp_path_factory):
         yield Running(
             folder / "run", psutil.Process(process.pid), nodes, printed_urls((folder / "log").read_text()), http
         )
+
+
+@pytest.fixture(autouse=True)
+def healthy(up):
+    """An earlier test may have suspended a node."""
+    until_healthy(up.nodes)
 
 
 @pytest.fixture
