@@ -75,10 +75,8 @@ def _still_left(started):
 class Leaks:
     def __init__(self):
         self._threads, self._pids, self._started = set(), set(), []
-        self._has_threads = {}
-        """For each fixture that outlasts a test, and is set up now."""
-        self._set_up_now = set()
-        """Those that this test has set up, perhaps by `getfixturevalue`."""
+        self._shared = set()
+        """The fixtures that are set up now, outlast a test, and have an end."""
 
     def pytest_collection_finish(self):
         os.environ[_MARK] = str(os.getpid())
@@ -87,16 +85,13 @@ class Leaks:
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_fixture_setup(self, fixturedef):
         has_end = inspect.isgeneratorfunction(fixturedef.func) or inspect.isasyncgenfunction(fixturedef.func)
-        if fixturedef.scope == "function" or not has_end:
-            return (yield)
-        threads = _threads()
-        value = yield
-        self._has_threads[fixturedef] = bool(_threads() - threads)
-        self._set_up_now.add(fixturedef)
-        return value
+        if fixturedef.scope != "function" and has_end:
+            self._shared.add(fixturedef)
+        return (yield)
 
     def pytest_fixture_post_finalizer(self, fixturedef):
-        if self._has_threads.pop(fixturedef, None) is not None:
+        if fixturedef in self._shared:
+            self._shared.remove(fixturedef)
             for each in self._started:
                 each.owners.discard(fixturedef)
 
@@ -107,13 +102,15 @@ class Leaks:
         return set()
 
     def _note_what_is_new(self, item):
-        # A fixture with threads can start more of them during a test that does not use it.
-        owners = self._set_up_now & self._has_threads.keys()
-        owners |= {each for each, has in self._has_threads.items() if has or each.argname in item.fixturenames}
+        used = item._request.fixturenames  # the item's own list lacks those of `getfixturevalue`
+        owners = {each for each in self._shared if each.argname in used}
+        for each in self._started:  # a fixture's threads can start more during a test that does not use it
+            if isinstance(each.what, threading.Thread) and each.is_left():
+                owners |= each.owners
         threads, pids = _threads(), set(psutil.pids())
         new = [*(threads - self._threads), *_ours(pids - self._pids)]
         self._started += [Started(each, item.nodeid, owners | self._owners_of_ancestors(each)) for each in new]
-        self._threads, self._pids, self._set_up_now = threads, pids, set()
+        self._threads, self._pids = threads, pids
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_teardown(self, item):

@@ -38,8 +38,11 @@ def shared():
         thread.join()
 
 class TestShared:
-    def test_owned(self, shared):
-        shared()
+    def test_first(self, shared):
+        pass
+
+    def test_owned(self, request):
+        request.getfixturevalue("shared")()
 
     def test_outlasts(self, shared):
         waits("stray")
@@ -61,5 +64,5 @@ def test_what_outlasts_its_test_and_the_fixtures_is_named_once(tmp_path):
         ("test_orphan", "process /bin/sh"),
         ("test_outlasts", "thread stray"),
     ]
-    assert "7 passed, 4 errors" in done.stdout
+    assert "8 passed, 4 errors" in done.stdout
     assert done.returncode == 1
