@@ -26,7 +26,7 @@ from edgora.kernels.images import photo
 from edgora.wire.versions import NEWEST_VERSION
 from embedded import Embedded, binary
 from released.consortia import STORED
-from sizes import sampled, sized
+from sizes import sized
 from waiting import until_served
 
 pytestmark = [
@@ -54,9 +54,7 @@ SCENARIO = {
 
 @pytest.fixture(scope="module")
 def earlier(tmp_path_factory: pytest.TempPathFactory) -> Mapping[str, Installation]:
-    return {
-        release: install(release, tmp_path_factory.mktemp(release)) for release in (*AT_FIRST.values(), *ON_THE_WAY)
-    }
+    return {release: install(release, tmp_path_factory.mktemp(release)) for release in RELEASES}
 
 
 def install(release: str, folder: Path) -> Installation:
@@ -64,7 +62,7 @@ def install(release: str, folder: Path) -> Installation:
         pytest.skip(f"this checkout has no history back to release {release}")
     tree, env = folder / "tree", folder / "env"
     tree.mkdir(parents=True)
-    run("git", "-C", str(ROOT), "archive", "--output", str(folder / "tree.tar"), release)
+    run("git", "-C", str(ROOT), "archive", "--output", str(folder / "tree.tar"), release, ":!tests")
     run("tar", "-xf", str(folder / "tree.tar"), "-C", str(tree))
     uv, pins = (sys.executable, "-m", "uv"), ("--constraints", str(tree / "constraints.txt"))
     run(*uv, "venv", "--quiet", "--python", sys.executable, str(env))
@@ -123,7 +121,7 @@ def todays_platform() -> Iterator[Embedded]:
         yield platform
 
 
-@pytest.mark.parametrize("release", sampled(RELEASES, 5))
+@pytest.mark.parametrize("release", RELEASES)
 def test_a_released_client_is_served_by_a_consortium_founded_today(
     earlier: Mapping[str, Installation], todays_platform: Embedded, release: str, tmp_path: Path
 ) -> None:

@@ -17,11 +17,11 @@ from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
 from edgora.client import Client, Journal, Program, Wallet
 from edgora.client.kernels import order_for_kernel
+from edgora.kernels.images import photo
 from edgora.wire.errors import Refused
 from edgora.wire.versions import NEWEST_VERSION
 from embedded import binary
-from released.consortia import FIFTH, FOURTH, SECOND, SIXTH, STORED, THIRD, Stored
-from sizes import sized
+from released.consortia import FIFTH, FOURTH, SECOND, SEVENTH, SIXTH, STORED, THIRD, Stored
 
 pytestmark = [
     pytest.mark.slow,
@@ -31,10 +31,6 @@ pytestmark = [
 
 LIGHT = "--no-allocators"
 """Allocators store nothing."""
-UPGRADED = [stored for stored in sized([SECOND, SIXTH], STORED) if stored.version < NEWEST_VERSION]
-"""The others only go on. test_rolling_upgrade.py takes the first release's rules to the newest."""
-STARTED = sized([SECOND, THIRD, SIXTH], STORED)
-"""released/test_stored_ledgers.py replays the ledgers of all."""
 
 
 def get(url: str, path: str) -> dict[str, Any]:
@@ -50,14 +46,21 @@ def get(url: str, path: str) -> dict[str, Any]:
             time.sleep(0.2)
 
 
-def edgora(*arguments: str, status: int = 0) -> dict[str, Any]:
-    done = CliRunner().invoke(app, [*arguments, "--json"])
+def edgora(*arguments: str, status: int = 0, **env: str) -> dict[str, Any]:
+    done = CliRunner().invoke(app, [*arguments, "--json"], env=env)
     assert done.exit_code == status, done.output
     found: dict[str, Any] = json.loads(done.stdout or done.stderr)
     return found
 
 
-@pytest.mark.parametrize("stored", STARTED, ids=lambda stored: stored.release)
+def submit_here(urls: list[str], home: Path) -> dict[str, Any]:
+    """`submit` without the start of a process, for when no other command runs meanwhile."""
+    (picture := home / "photo.png").write_bytes(photo())
+    options = "--kernel=sobel", f"--out={home}/edges.png", "--yes", "--settled", *(f"--node={url}" for url in urls)
+    return edgora("submit", str(picture), *options, EDGORA_HOME=str(home))
+
+
+@pytest.mark.parametrize("stored", STORED, ids=lambda stored: stored.release)
 def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path: Path) -> None:
     folder = stored.unpack(tmp_path)
     scenario = json.loads((folder / "scenario.json").read_bytes())
@@ -65,20 +68,20 @@ def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path:
     (folder / "scenario.json").write_text(json.dumps(scenario))
     for proof in (tmp_path / "proof.json", *tmp_path.glob("*.proof.json")):
         assert edgora("verify", str(proof), "--genesis-id", stored.genesis_id)["ok"]
-    if stored in (FIFTH, SIXTH):  # one node must rebuild its databases, and still knows what it has earned
+    if stored in (FIFTH, SIXTH, SEVENTH):  # one node must rebuild its databases, and still knows what it has earned
         for name in ("archive", "journal", "small"):
             with (folder / f"node1/api/{name}.sqlite").open("r+b") as file:
                 file.seek(4096)
                 file.write(b"x" * 4096)
 
-    with platform(folder, tmp_path / "up.log", LIGHT) as (_, urls):
+    with platform(folder, tmp_path / "up.log", LIGHT, *stored.options) as (_, urls):
         check_opened(stored, urls)
         if stored is THIRD:
             check_programs_run_on_the_released_engines(urls, tmp_path)
-        if stored not in UPGRADED:
-            assert submit(urls, tmp_path, tmp_path / "edges.png")["state"] == "SETTLED"
+        if stored.version == NEWEST_VERSION:
+            assert submit_here(urls, tmp_path)["state"] == "SETTLED"
             return
-        if stored in (FOURTH, FIFTH, SIXTH):
+        if stored in (FOURTH, FIFTH, SIXTH, SEVENTH):
             upgrade_while_a_channel_is_open(stored, urls, tmp_path)
             return
         if stored is THIRD:
@@ -121,11 +124,11 @@ def upgrade_while_a_task_runs(stored: Stored, urls: list[str], home: Path) -> No
     assert int(get(urls[0], f"/v1/accounts/{stored.ue}")["spent"]) == spent + int(str(done["cost_wei"]))
 
     while edgora("consortium", "upgrade", "--node", urls[3])["version"] < NEWEST_VERSION:
-        submit(urls, home, home / "edges.png")
+        submit_here(urls, home)
     # Clients follow the adverts, and a server renews its own only after the new rules hold.
     while not all((get(url, f"/v1/servers/{n}")["advert"] or {}).get("terms") for url in urls for n in range(4)):
         time.sleep(0.2)
-    done = submit(urls, home, home / "edges.png")
+    done = submit_here(urls, home)
     task = get(urls[1], f"/v1/tasks/{done['task']}")
     assert task["offer"]["long"] is not None  # since version 3
     assert get(urls[1], f"/v1/allocations/{task['round']}")["verdict"]["code"] == "UNBEATABLE"  # since version 2

@@ -19,6 +19,8 @@ class Stored(NamedTuple):
     earned: list[int]
     later_lanes: tuple[int, ...] = ()
     """The next number in each lane after the first, for which `tasks` has it."""
+    options: tuple[str, ...] = ()
+    """What each `edgora up` must repeat, because it tells this consortium from the default one."""
 
     def unpack(self, home: Path) -> Path:
         """Return the run folder. The UE's files are beside it."""
@@ -111,6 +113,7 @@ SEVENTH = Stored(
     spent=48_126_000,
     earned=[19_216_400, 17_000, 0, 28_877_300],
     later_lanes=(1,),
+    options=("--set=consortium.sellers=approved",),
 )
 """It audits every other task. It ran a verified program, a shared task, a channel, and a task for members only. Its
 validators voted for a preferred policy, and for the wallet of server 4. That seller ran a task, hung, and came last.
