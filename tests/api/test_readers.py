@@ -26,7 +26,6 @@ from edgora.wire.market.transactions import Admit, OfferFlag, ResultCode
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
 from embedded import spin
-from sizes import sampled
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio]
 SELLER, STDERR = 4, b"a warning"
@@ -119,6 +118,15 @@ async def test_no_operation_for_members_reaches_a_seller_even_if_the_user_names_
                 await limited.run(Program(WASM, **wrong))
             assert refusal.value.field == field
         assert (await user.run(Program(WASM))).servers == (SELLER,)
+
+
+async def test_naming_a_seller_does_not_make_it_a_member():
+    async with consortium() as platform:
+        user = user_of(platform, SELLER, servers="members")
+        assert (await user.run(Program(WASM))).ok
+        with pytest.raises(Refused) as refusal:
+            await user.run(Program(WASM, source=SELLER))
+        assert (refusal.value.field, SELLER in readers(platform)) == ("source", False)
 
 
 async def test_rules_that_let_anybody_audit_refuse_the_limit_and_unpickle_warns_once():
@@ -224,7 +232,7 @@ async def test_a_forged_log_is_not_believed_and_a_lost_one_is_reported(caplog):
             assert ("stderr of task" in caplog.text) == is_withheld
 
 
-@pytest.mark.parametrize("version", sampled([6, 7]))
+@pytest.mark.parametrize("version", [6, 7])
 async def test_more_hanging_sellers_than_members_fail_no_call_map_or_channel(version):
     async with consortium(sellers=5, version=version) as platform:
         for runner in platform.runners[SELLER:]:

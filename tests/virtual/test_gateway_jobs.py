@@ -11,10 +11,10 @@ from unittest import mock
 
 import pytest
 
-from edgora.client import AsyncClient, Program
+from edgora.client import AsyncChannel, AsyncClient, Program
 from edgora.client.network.steps import Unreachable
 from edgora.gateway.jobs import runner, table
-from edgora.wire.errors import Refused
+from edgora.wire.errors import NoAnswer, Refused
 from sizes import sized
 from virtual.test_gateway import SHOUT, charged, events, verify, wait_until_ordered
 from virtual.test_programs import COPY, command
@@ -249,6 +249,21 @@ def test_a_call_in_a_channel_is_not_sent_again_after_a_kill(gateway, platform, t
         assert http.post(path, content=b"x", headers=keyed("a")).text == "X"
     with platform.gateway(is_play=True, folder=tmp_path / "killed", offered={"shout": SHOUT}) as http:
         assert http.post(path, content=b"x", headers=keyed("a")).json()["code"] == "gone"
+
+
+def test_a_call_in_a_channel_is_not_sent_again_when_its_answer_is_lost(gateway, monkeypatch):
+    call, answers = AsyncChannel.__call__, []
+
+    async def lose_the_first_answer(near, item):
+        answers.append(await call(near, item))
+        if len(answers) == 1:
+            raise NoAnswer("network is unreachable", field="node")
+        return answers[-1]
+
+    monkeypatch.setattr(AsyncChannel, "__call__", lose_the_first_answer)
+    with gateway() as http:
+        answer = http.post("/v1/run/shout?channel=true", content=b"x")
+    assert (answer.status_code, len(answers)) == (503, 1), answer.text
 
 
 @pytest.mark.slow

@@ -99,6 +99,17 @@ async def test_calls_follow_the_link_and_none_is_late(phone, caplog):
     assert caplog.text.count("no node answers") == 1
 
 
+@on_a_phone
+async def test_a_call_gives_up_on_a_silent_server_early_enough_to_end_within_its_time(phone):
+    within = 1.6 * HOME_S  # without it, a call waits as long as it takes at home
+    async with phone.edge.offload(size, within=within) as fast:
+        await until_it_runs("edge", fast, FRAME)
+        phone.link.cut(10)
+        assert await fast(FRAME) == len(FRAME)
+        assert fast.decisions[-1].place == "here"
+        assert HOME_S < fast.decisions[-1].seconds <= within
+
+
 @pytest.mark.parametrize("lack", ["link", "money"])
 @on_a_phone
 async def test_without_a_link_or_money_from_the_start_it_runs_at_home_with_one_notice(phone, caplog, lack):

@@ -98,6 +98,18 @@ def test_a_contract_with_other_code_is_named(folder):
         assert ("contract" in said, RESET in said) == (is_other, is_other)
 
 
+def test_edited_solidity_is_named_before_it_is_compiled(folder, tmp_path, monkeypatch):
+    genesis = read_genesis(folder)
+    code = expected_code(genesis.contract_parameters, genesis.chain_id, genesis.deployer)
+    deployed = describe_deployment(genesis.contract_parameters, 31337, genesis.market_address, keccak(code))
+    write_deployment(folder / "deployment.json", deployed)
+    source = shutil.copytree(ROOT / "contracts/src", tmp_path / "src") / "Settlement.sol"
+    monkeypatch.setattr("edgora.contracts.sources.ROOT", tmp_path)
+    assert start(folder) == ""
+    source.write_text(source.read_text() + "// edited\n")
+    assert "its sources are edited, and `edgora gas` compiles them" in start(folder)
+
+
 def test_under_earlier_rules_the_allocators_keep_the_ledgers_policy_and_the_start_names_the_upgrade(folder):
     before = load(folder)
     write_genesis(folder, before, genesis := replace(read_genesis(folder), version=6))
