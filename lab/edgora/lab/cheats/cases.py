@@ -52,9 +52,11 @@ class Cases:
     def _choose_task(self) -> None:
         """Choose a task whose witness and holders are faulty, if they can be. A native one has only a verifier."""
         trials, reach = self._trials, list[tuple[bool, bool]]()
-        while not trials.scene.is_native and len(reach) < _MOST_SALTS and (True, True) not in reach:
+        best = True, True
+        while not trials.scene.is_native and len(reach) < _MOST_SALTS and best not in reach:
             trials.salt = len(reach)
-            reached = trials.run((), Branch((True,) * trials.scene.tasks, rotation=0), until_drawn=True).reached
+            outcome = trials.run((), Branch((True,) * trials.scene.tasks, rotation=0), until_drawn=True)
+            reached, best = outcome.reached, self._best_reach(outcome)
             reach.append((DRAW.name in reached, trials.scene.channel or HOLD.name in reached))  # a pack has no holders
         has_verifier = trials.scene.is_native and trials.scene.verify and trials.scene.executor != min(FAULTY)
         while has_verifier and len(reach) < _MOST_SALTS and (True, True) not in reach:  # it follows from the task's id
@@ -62,6 +64,14 @@ class Cases:
             reach.append((True, AUDIT.name in trials.run((), Branch((True,), rotation=0)).reached))
         trials.salt = reach.index(max(reach)) if reach else 0
         self.trial_count += len(reach)
+
+    def _best_reach(self, outcome: Outcome) -> tuple[bool, bool]:
+        """Whether the rules let any task of the scene have a faulty witness, and a faulty holder."""
+        scene, execution = self._trials.scene, self._trials.platform.ledger.market.execution
+        faulty = set(filter(execution.counts, FAULTY))
+        if set(outcome.executors) == {scene.executor}:
+            faulty.discard(scene.executor)
+        return bool(faulty - {scene.source}), scene.channel or bool(faulty)
 
     def outcomes(self, case: Case) -> Weighed:
         """Return a case's distinct outcomes."""
