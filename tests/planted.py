@@ -68,8 +68,7 @@ def plant(edits: Sequence[Edit]) -> None:
 
 def processes(jobs: int = JOBS) -> ProcessPoolExecutor:
     """Each call runs in a process of its own, in which no module of ours was imported before."""
-    context = multiprocessing.get_context("forkserver")
-    context.set_forkserver_preload(["hypothesis", "pytest"])  # once for all
+    context = multiprocessing.get_context("spawn")  # a fork server would outlive the pool
     return ProcessPoolExecutor(jobs, context, max_tasks_per_child=1)
 
 

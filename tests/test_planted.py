@@ -8,7 +8,6 @@ from edgora.contracts import build
 from planted import Edit, check_places, hunt_all
 from sim.mutants import hunt
 from sim.mutations import MUTANTS as LEDGER
-from sizes import sampled, sized
 from unit.market.mutants import MUTANTS as MARKET
 from unit.market.mutants import attack
 
@@ -32,7 +31,7 @@ def test_of_the_contract() -> None:
 @pytest.mark.slow
 def test_some_are_caught() -> None:
     found = {
-        **hunt_all(["send_before_sync", *sized([], ["tip_not_reported"])], hunt, str, jobs=1),
-        **hunt_all(sampled(["room not reduced", "one Held enough"]), attack, str, jobs=1),
+        **hunt_all(["send_before_sync", "tip_not_reported"], hunt, str, jobs=1),
+        **hunt_all(["room not reduced", "one Held enough"], attack, str, jobs=1),
     }
     assert None not in found.values()

@@ -20,7 +20,7 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput
 from edgora.wire.tasks.packs import PackedRun, PackInput, PackOutput, is_pack
 from embedded import wallet
-from sizes import sampled, sized
+from sizes import covering, sampled, sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio]
 OUTAGES = ("silence", "blackhole", "reset", "login")
@@ -102,7 +102,7 @@ async def test_what_moves_is_not_repeated_when_the_link_has_become_slow(bits_s):
         assert set(sources(platform)) == {0}
 
 
-@pytest.mark.parametrize("how", sampled(OUTAGES))
+@pytest.mark.parametrize("how", OUTAGES)
 async def test_an_upload_goes_on_where_it_stopped(how):
     told = []
     async with phone(link := usual_link(), nodes=1, on_progress=told.append) as (platform, user):
@@ -114,7 +114,7 @@ async def test_an_upload_goes_on_where_it_stopped(how):
         assert (paid_runs(platform), user.session.nodes) == (1, platform.urls[:1])
 
 
-@pytest.mark.parametrize("how", sized(["blackhole"], OUTAGES))
+@pytest.mark.parametrize("how", OUTAGES)
 async def test_calls_at_every_stage_a_map_and_a_channel_survive_five_minutes_offline(how):
     async def call(number):
         await asyncio.sleep(number / 10)
@@ -129,14 +129,15 @@ async def test_calls_at_every_stage_a_map_and_a_channel_survive_five_minutes_off
     async def streamed():
         return [(await near(b"7")).stdout for _ in range(12)]
 
-    links = [usual_link() for _ in range(8)]
+    stages = [stage for stage, outage in covering(range(8), OUTAGES) if outage == how]
+    links = {stage: usual_link() for stage in stages}
     async with phone(link := usual_link()) as (platform, user):
         async with user.channel(program()) as near:
             await near(b"")
             asyncio.get_running_loop().call_later(1.2, link.cut, 300, how)
-            of_map, of_channel, *of_calls = await asyncio.gather(mapped(), streamed(), *map(call, range(8)))
-        assert [*of_map, *of_channel, *of_calls] == [noise(7)] * 26
-        assert (paid_runs(platform), set(sources(platform))) == (26 + 9, {0})
+            of_map, of_channel, *of_calls = await asyncio.gather(mapped(), streamed(), *map(call, stages))
+        assert [*of_map, *of_channel, *of_calls] == [noise(7)] * (18 + len(stages))
+        assert (paid_runs(platform), set(sources(platform))) == (19 + 2 * len(stages), {0})
 
 
 @pytest.mark.parametrize("seed", range(sized(1, 60)))
@@ -222,7 +223,7 @@ async def test_a_server_whose_answer_never_ends_is_left(path):
         assert (await asyncio.wait_for(user.run(program(b"200000")), 15)).stdout == noise(200_000)
 
 
-@pytest.mark.parametrize("how", sampled(OUTAGES))
+@pytest.mark.parametrize("how", OUTAGES)
 async def test_an_open_channel_does_not_keep_a_client_from_closing(how, caplog):
     async with phone(link := usual_link()) as (_, user):
         near, hasty = user.channel(program()), user.limited(timeout=3).channel(program())
@@ -242,6 +243,23 @@ async def test_a_cancellation_that_waits_for_the_link_holds_up_no_call_beyond_it
         for stdin in b"endless", b"other":
             with pytest.raises(Unavailable):
                 await asyncio.wait_for(user.run(program(stdin), patience_ms=3_000), 15)
+
+
+async def test_a_login_page_is_named_whether_it_redirects_or_answers_itself():
+    told = []
+    async with phone(link := usual_link(), on_progress=told.append) as (_, user):
+        for _ in range(2):  # the link takes turns with the two
+            link.cut(10, "login")
+            assert (await user.run(program())).stdout == b"ok"
+    said = " ".join(each.sentence for each in told)
+    assert "HTTP 302: a login page" in said
+    assert "HTTP 200: a login page" in said
+
+
+async def test_a_call_waits_for_the_link_for_minutes():
+    async with phone(link := usual_link()) as (platform, user):
+        link.cut(300, "reset")
+        assert ((await user.run(program())).stdout, paid_runs(platform)) == (b"ok", 1)
 
 
 async def test_a_query_a_new_client_and_a_given_patience_do_not_wait_for_the_link():

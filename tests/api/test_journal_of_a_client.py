@@ -13,7 +13,6 @@ import pytest_asyncio
 from edgora import AsyncClient, Journal, Program, order_for_kernel
 from edgora.lab.platform_sim import SimulatedPlatform, sandbox_runner
 from embedded import binary
-from sizes import sampled
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -103,7 +102,7 @@ async def test_a_client_that_lives_long_keeps_only_its_latest_results_on_disk(pl
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("work", sampled([program, kernel, mapped]))
+@pytest.mark.parametrize("work", [program, kernel, mapped])
 async def test_ended_tasks_add_nothing_to_a_start_and_a_call(platform, tmp_path: Path, monkeypatch, work) -> None:
     """It counts SQLite's instructions, which do not depend on the machine."""
     path, steps, connect = tmp_path / "journal", [], sqlite3.connect

@@ -337,7 +337,9 @@ async def test_a_paid_attempt_is_returned_if_a_larger_one_is_refused(platform) -
 @pytest.mark.slow
 @both_ways
 async def test_a_second_attempt_fits_into_any_deadline(platform, way: Way) -> None:
-    for deadline, seconds in sampled(((5, 3), (30, 20), (61, 50), (300, 200), (3_000, 400))):
+    needed_s = {5: 3, 30: 20, 61: 50, 300: 200, 3_000: 400}
+    for deadline in sampled(needed_s):
+        seconds = needed_s[deadline]
         assert (await way(platform.user().limited(deadline=deadline), needing(seconds * SPIN_SPEED))).ok, deadline
 
 

@@ -20,7 +20,7 @@ from api.test_environments import science, start  # noqa: F401 - a fixture
 from edgora import Program, Refused
 from edgora.client.files.places import Places
 from science import MARKS
-from sizes import sampled, sized
+from sizes import covering, sized
 from virtual import Virtual
 
 pytestmark = MARKS
@@ -81,15 +81,18 @@ def compare(edge, named_steps, **options):
 
 
 @in_both
-def test_every_way_to_open_a_file_ends_as_at_home_or_is_refused(edge, runtime):
+def test_every_way_to_open_a_file_ends_as_at_home(edge, runtime):
     def steps(names, files=("log", "empty", "new")):
         return [(name, f"data/{name}/{file}") for name in sorted(names) for file in files]
 
     edge = edge.limited(runtime=runtime)
     assert not compare(edge, steps(WAYS), files="data")
     assert not compare(edge, steps(NEED_NO_CONTENT) + steps(WAYS, ["new"]))
-    for name in sampled(sorted(WAYS.keys() - NEED_NO_CONTENT), 4):
-        assert compare(edge, steps([name], ["log"])), name
+
+
+@pytest.mark.parametrize(("name", "runtime"), covering(sorted(WAYS.keys() - NEED_NO_CONTENT), ["native", "sandbox"]))
+def test_a_way_that_needs_the_content_of_an_unsent_file_is_refused(edge, name, runtime):
+    assert compare(edge.limited(runtime=runtime), [(name, f"data/{name}/log")])
 
 
 @in_both
@@ -267,10 +270,7 @@ def test_a_second_run_keeps_permissions_and_gets_past_hidden_files(edge, log):
     assert Path("data/.state").read_text() == "other"
 
 
-@pytest.mark.parametrize(
-    ("runtime", "named"),
-    [("sandbox", "data"), ("native", "data/log.db"), *sized([], [("sandbox", "data/log.db"), ("native", "data")])],
-)
+@pytest.mark.parametrize(("runtime", "named"), covering(["sandbox", "native"], ["data", "data/log.db"]))
 def test_a_database_in_wal_mode_travels_both_ways_while_it_is_open(edge, runtime, named):
     def add(text):
         database = logging.root.kept = sqlite3.connect("data/log.db")

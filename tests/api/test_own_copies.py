@@ -65,7 +65,7 @@ def platform():
         yield running
 
 
-@pytest.mark.parametrize("seed", range(sized(2, 8)))
+@pytest.mark.parametrize("seed", sized([0, 3, 4, 6], range(8)))  # each form of function, and both sizes
 def test_packs_of_every_size(seed):
     function, items, right = drawn(seed)
     captured = Function(function)

@@ -30,7 +30,7 @@ from edgora.crypto.files import SealedBytes
 from edgora.node.data.files import Files
 from edgora.wire.market import events
 from science import MARKS
-from sizes import sampled, sized
+from sizes import sized
 
 # ruff: noqa: F811 - the fixtures
 
@@ -363,7 +363,9 @@ def searched_at_home(kind):
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize("start", range(sized(1, 26)))
 def test_a_search_over_each_estimator_ends_as_at_home(platform, edge, start):
-    for name, kind in sampled(all_estimators()[start::26], 3):
+    """test_way_back.py has each estimator in every run. Here they are combined with a search."""
+    some = all_estimators()[start::26]
+    for name, kind in sized(some[::-3], some):
         (home, given), before = searched_at_home(kind), tasks(platform)
         with joblib.parallel_config(backend="edgora"):
             there = base.clone(home).fit(*given)

@@ -30,7 +30,7 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import Admit, Dispute, ResultCode
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import TaskInput
-from sizes import sampled, sized
+from sizes import sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.asyncio]
 ORDER = Order(
@@ -115,7 +115,7 @@ def sparing(**arguments):
 
 @pytest.mark.parametrize(
     ("trick", "version"),
-    sampled([*((trick, 3) for trick in (*INPUT_TRICKS, no_module)), (byte_by_byte, 4), (no_module, 4)], 3),
+    [*((trick, 3) for trick in (*INPUT_TRICKS, no_module)), *sized([], [(byte_by_byte, 4)]), (no_module, 4)],
 )
 async def test_an_executor_that_keeps_its_auditors_from_running_the_task_is_fined(trick, version):
     platform = sparing(version=version)

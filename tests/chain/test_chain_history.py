@@ -13,7 +13,6 @@ from edgora.adapters.disk.journal_db import JournalDb
 from edgora.node.chain.facts import ChainFacts
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Unavailable
-from sizes import sampled
 
 PRUNED = error(4444, "pruned history unavailable")
 GAPS = {"geth": PRUNED, "a client that gives no block": result(None)}
@@ -78,15 +77,13 @@ async def node() -> AsyncIterator[Node]:
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "failure",
-    sampled(
-        [
-            error(-32603, "internal error"),
-            error(-32002, "request timed out"),
-            error(-32600, "must be authenticated"),
-            error(-32000, "header not found"),
-            (502, "Bad Gateway"),
-        ]
-    ),
+    [
+        error(-32603, "internal error"),
+        error(-32002, "request timed out"),
+        error(-32600, "must be authenticated"),
+        error(-32000, "header not found"),
+        (502, "Bad Gateway"),
+    ],
 )
 async def test_a_passing_error_does_not_make_unfinal_blocks_count(node: Node, failure: Reply) -> None:
     node.finality, validator = failure, node.validator()

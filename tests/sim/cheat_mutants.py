@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from edgora.wire.versions import NEWEST_VERSION
 from planted import Edit, plant
+from sizes import sized
 
 
 class Mutant(NamedTuple):
@@ -76,9 +77,19 @@ MUTANTS = {
 def broken_by(name: str) -> set[str]:
     """The properties that the mutant's case breaks. Changes this process."""
     plant([MUTANTS[name].edit])
+    from edgora.lab.cheats.draws import Branch
+    from edgora.lab.cheats.properties import violations
+    from edgora.lab.cheats.scenes import SCENES
     from edgora.lab.cheats.search import parse_case, quick_plans, replay
+    from edgora.lab.cheats.trial import trials_of
+    from route_fields import share_route_fields
 
+    share_route_fields()
     scene, case = parse_case(MUTANTS[name].case)
     assert any(plan.scene == scene and case in plan.cases for plan in quick_plans(0, NEWEST_VERSION))
+    if MUTANTS[name].broken == "pay" and sized(True, False):  # one draw shows it
+        with trials_of(SCENES[scene], 0, MUTANTS[name].version) as trials:
+            outcome = trials.run(case, Branch((True,) * trials.scene.tasks, rotation=0))
+        return {broken for broken, _ in violations(trials.scene, case, outcome)}
     report, _ = replay(scene, case, 0, MUTANTS[name].version)
     return {finding.property for finding in report.findings}

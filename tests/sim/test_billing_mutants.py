@@ -8,7 +8,6 @@ import pytest
 
 from planted import Edit
 from python_runtime import INSTALL_S
-from sizes import sampled
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
 SHARING = "test_shared_calls.py", "test_a_shared_call_equals_the_same_call_alone"
@@ -29,7 +28,7 @@ MUTANTS = {
 }
 
 
-@pytest.mark.parametrize("name", sampled(MUTANTS))
+@pytest.mark.parametrize("name", MUTANTS)
 def test_the_mutant_is_killed(name):
     (edit, module, test), tests = MUTANTS[name], Path(__file__).parents[1]
     (path,) = tests.rglob(module)

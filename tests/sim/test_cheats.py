@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from edgora.cli import app
 from edgora.lab.cheats.cases import Cases
-from edgora.lab.cheats.draws import Branch
+from edgora.lab.cheats.draws import ROTATIONS, Branch
 from edgora.lab.cheats.margins import UNPAID_WORK, granted
 from edgora.lab.cheats.outcomes import Outcome
 from edgora.lab.cheats.properties import violations
@@ -21,11 +21,11 @@ from edgora.lab.cheats.trial import trials_of
 from edgora.wire.versions import NEWEST_VERSION
 from planted import check_places, hunt_all
 from sim.cheat_mutants import MUTANTS, broken_by
-from sizes import sampled, sized
+from sizes import sized
 
 pytestmark = pytest.mark.slow
 FORMER_HOLES = "honest/audit:made-up", "validator/run:made-up,audit-input:rubbish-result-key"
-FEW_CASES = *FORMER_HOLES, "honest/audit:copied", "honest-shared/neighbour:near-deadline"
+FEW_CASES = *FORMER_HOLES, "honest/audit:copied"
 
 
 def case_of(text: str):
@@ -52,7 +52,22 @@ def test_the_quick_search_finds_nothing(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("name", sized(["an auditor ignores the user's signature on a call"], MUTANTS))
+@pytest.mark.parametrize("plan", quick_plans(0, NEWEST_VERSION), ids=lambda plan: plan.scene)
+def test_each_cheat_of_the_quick_search_breaks_nothing_when_it_is_audited(plan: Plan) -> None:
+    """In the first draw of auditors that lets it happen. Only a gain needs all draws, as the search above has them."""
+    scene = SCENES[plan.scene]
+    with trials_of(scene, plan.seed, plan.version) as trials:
+        outcome_of = trials.run if scene.is_shared else Cases(trials).outcome  # a neighbour needs no chosen witness
+        for case in plan.cases:
+            for rotation in range(ROTATIONS):
+                outcome = outcome_of(case, Branch((True,) * scene.tasks, rotation))
+                assert list(violations(scene, case, outcome)) == [], case
+                if outcome.deviated_at == dict(case).keys():
+                    break
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("name", sized(list(MUTANTS)[:5], MUTANTS))
 def test_the_quick_search_finds_a_planted_regression(name: str) -> None:
     assert MUTANTS[name].broken in hunt_all([name], broken_by, str, jobs=1)[name]
 
@@ -63,7 +78,7 @@ def test_every_regression_can_still_be_planted() -> None:
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("case", sampled(["executor:stopped,ledger:still", "call:wrong,draw:late"]))
+@pytest.mark.parametrize("case", [*sized([], ["executor:stopped,ledger:still"]), "call:wrong,draw:late"])
 def test_draws_are_arranged_though_the_witness_changes_or_is_late(case: str) -> None:
     report, outcomes = replay("honest-channel", case_of(case), 0, NEWEST_VERSION)
     assert not report.findings
@@ -165,7 +180,7 @@ def test_pauses_forks_and_implied_outcomes_change_nobodys_money() -> None:
     with trials_of(SCENES["validator-forwards"], 0, NEWEST_VERSION) as trials:
         cases = Cases(trials)
         branches = [Branch((audited,), rotation) for audited in (False, True) for rotation in sized((0, 3), range(4))]
-        for case in map(case_of, sampled(("input:never", "audited-executor:rebooted,audit-input:slow"))):
+        for case in map(case_of, (*sized([], ["input:never"]), "audited-executor:rebooted,audit-input:slow")):
             told = [cases.outcome(case, branch) for branch in branches]
             assert len(set(map(id, told))) < len(branches)  # some are implied
             tried = [trials.run(case, branch, pauses=False) for branch in branches]

@@ -10,9 +10,12 @@ from sizes import sized
 
 pytestmark = pytest.mark.slow
 HANG = SeriesCase("hang", 2, has_policy=True)
+WAYS = dict.fromkeys(case.way for case in SERIES_CASES)
+EACH_WAY = [SeriesCase(way, 8 if way == "are killed" else 2, turn % 2 == 0) for turn, way in enumerate(WAYS)]
+"""Many sellers cost least to simulate when they are dead."""
 
 
-@pytest.mark.parametrize("case", sized([HANG, SeriesCase("are killed", 2, False)], SERIES_CASES), ids=str)
+@pytest.mark.parametrize("case", sized(EACH_WAY, SERIES_CASES), ids=str)
 def test_each_call_succeeds_in_bounded_time(case):
     assert check_series(case, 0, NEWEST_VERSION) is None
 

@@ -28,7 +28,7 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market import events
 from edgora.wire.market.transactions import Refute, ResultCode, TaskState
 from python_runtime import INSTALL_S, python_offered
-from sizes import sampled, sized
+from sizes import covering
 from virtual import Virtual
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
@@ -285,7 +285,7 @@ def letters(word):
     return sum(len(word) for _ in range(10_000))
 
 
-@pytest.mark.parametrize(("version", "is_resident"), [(4, False), (5, True), *sized([], [(4, True), (5, False)])])
+@pytest.mark.parametrize(("version", "is_resident"), covering([4, 5], [False, True]))
 def test_a_crowded_server_hands_calls_back_and_is_paid_for_the_answers_before_them(version, is_resident):
     @on_platform(version=version, adverts=[ADVERT.model_copy(update={"cores": 0.25})])
     async def use(platform, edge):
@@ -309,7 +309,7 @@ def test_a_crowded_server_hands_calls_back_and_is_paid_for_the_answers_before_th
     use()
 
 
-@pytest.mark.parametrize("version", sampled([4, 5]))
+@pytest.mark.parametrize("version", [4, 5])
 def test_an_idle_channel_gives_way_to_a_task_and_goes_on_afterwards(version):
     @on_platform(version=version, adverts=[ADVERT.model_copy(update={"slots": 2})] * 4)
     async def use(platform, edge):

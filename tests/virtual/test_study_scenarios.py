@@ -62,13 +62,13 @@ def test_naming_a_policy_leaves_no_slot_idle_however_far_apart_rounds_may_be() -
     assert named == pytest.approx(own, abs=0.03)
 
 
-@pytest.mark.parametrize("scenario", ["rush", *sized([], ["commute", "baas"])])
+@pytest.mark.parametrize("scenario", ["rush", "commute", "baas"])
 def test_deadline_is_at_least_as_good_as_the_manuals_policy(scenario: str, edf: str) -> None:
     assert mean("missed_share", scenario, "policy=deadline") <= mean("missed_share", scenario, edf)
     assert mean("utility", scenario, "policy=deadline") >= mean("utility", scenario, edf)
 
 
-@pytest.mark.parametrize(("cloud", "failed", "seconds"), [*sized([], [(0, 0.133, 2.8)]), (1, 0.092, 2.3)])
+@pytest.mark.parametrize(("cloud", "failed", "seconds"), [(0, 0.133, 2.8), (1, 0.092, 2.3)])
 def test_edgecloudsims_published_points_return(cloud: int, failed: float, seconds: float) -> None:
     run = ("edgecloudsim", "fleet.ues=200", f"device.policy.cloud={cloud}")
     missed, queue_ms, compute_ms = (

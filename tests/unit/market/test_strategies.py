@@ -5,11 +5,10 @@ import pytest
 from edgora.lab.protocol_sim.market.strategies import STRATEGIES, UNSEARCHED, compare_strategies
 from edgora.lab.protocol_sim.market.time_strategies import TIME_STRATEGIES, compare_time_strategies
 from edgora.wire.versions import NEWEST_VERSION
-from sizes import sampled
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("version", "strategies"), [(3, sampled(STRATEGIES, 3)), (4, UNSEARCHED)])
+@pytest.mark.parametrize(("version", "strategies"), [(3, STRATEGIES), (4, UNSEARCHED)])
 def test_lying_earns_less_than_honest_work(version, strategies):
     # Fines fall as audits rise, so a lie is worth the same on average. But a short run then depends less on luck.
     honest, *lies = compare_strategies(tasks=70, audit_bps=2_000, version=version, strategies=strategies)

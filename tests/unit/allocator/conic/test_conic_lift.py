@@ -6,7 +6,7 @@ import pytest
 
 from edgora.allocator.conic.lift import Lift
 from edgora.allocator.conic.program import ConvexProgram
-from sizes import sampled
+from sizes import sized
 
 
 def relaxed(n, m, kind, tight, weight, cost, room, low=0.3, high=0.9):
@@ -25,7 +25,7 @@ def case(n, m, seed):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("tight", [0, 1, 2])
-@pytest.mark.parametrize(("n", "m"), sampled([(4, 2), (6, 2), (5, 3)], 3))
+@pytest.mark.parametrize(("n", "m"), [*sized([], [(4, 2), (6, 2)]), (5, 3)])
 def test_blocks_are_the_full_lift(n, m, tight):
     weight, cost, room = case(n, m, seed=n)
     full, _ = relaxed(n, m, "full", tight, weight, cost, room)

@@ -8,7 +8,7 @@ import pytest
 
 from edgora.allocator.registry import problem, solve
 from edgora.allocator.tcr.instance import draw
-from sizes import sampled, sized
+from sizes import sized
 
 TCR = problem("tcr")
 
@@ -77,7 +77,7 @@ def test_rucaa_is_seeded_by_instance_and_solver():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("profile", sampled(["delegate", "chain", "paper"], 3))
+@pytest.mark.parametrize("profile", ["delegate", "chain", "paper"])
 def test_aauco_and_gucro_never_end_below_gucaa(profile):
     """Both start at GUCAA's decision or its association and keep the best."""
     e = draw(1, {"N": 6, "M": 2, "profile": profile})

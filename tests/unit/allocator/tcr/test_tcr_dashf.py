@@ -13,7 +13,7 @@ from edgora.allocator.tcr.association import Association, Coefficients, PairReso
 from edgora.allocator.tcr.instance import draw, make_instance
 from edgora.allocator.tcr.powers import Powers
 from edgora.wire.errors import Refused
-from sizes import sampled, sized
+from sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -53,7 +53,7 @@ def test_an_outer_value_can_fall_and_the_best_round_is_kept():
     assert found.objective == pytest.approx(max(values), rel=1e-9)
 
 
-@pytest.mark.parametrize("profile", sampled(["delegate", "chain", "paper"]))
+@pytest.mark.parametrize("profile", ["delegate", "chain", "paper"])
 def test_nothing_falls_within_a_part_2(profile):
     """Surrogate and V - yC rise solve by solve, and V - yC is never below the surrogate."""
     rounds = solve("tcr", "dashf", instance(8, 2, 3, profile=profile)).info["rounds"]
@@ -96,7 +96,7 @@ def test_part_2_of_gucaas_association_as_measured():
 
 
 @pytest.mark.parametrize(
-    "profile", ["delegate", *(pytest.param(p, marks=pytest.mark.slow) for p in sized(["paper"], ["chain", "paper"]))]
+    "profile", ["delegate", *(pytest.param(p, marks=pytest.mark.slow) for p in ["chain", "paper"])]
 )
 def test_part_2_is_stationary_where_it_ends(profile):
     """No small feasible change of any one resource raises V - yC once part 2 has converged."""

@@ -22,7 +22,7 @@ from edgora.allocator.tcr.resources import optimise_resources, solve_subproblems
 from edgora.allocator.tcr.solution import decision as of_solution
 from edgora.allocator.tcr.terms import PHI
 from edgora.wire.errors import Refused
-from sizes import sampled, sized
+from sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -186,7 +186,7 @@ def test_priced_equals_enumeration_on_a_small_instance() -> None:
     assert objective("priced", e) >= (1 - 1e-3) * objective("exact", e)
 
 
-@pytest.mark.parametrize("profile", sampled(["paper", "delegate", "chain"], 3))
+@pytest.mark.parametrize("profile", ["paper", "delegate", "chain"])
 def test_priced_is_never_below_the_papers_methods(profile: str) -> None:
     e = draw(2, {"N": 4, "M": 2, "profile": profile})
     ours = objective("priced", e)
@@ -413,7 +413,7 @@ def test_pair_bounds_hold_for_every_point_and_are_close() -> None:
                 assert worth <= later[n] + 1e-9
 
 
-@pytest.mark.parametrize(("profile", "optimum"), sampled([("delegate", 1.3648369), ("chain", 1.1403355)]))
+@pytest.mark.parametrize(("profile", "optimum"), [("delegate", 1.3648369), ("chain", 1.1403355)])
 def test_bounds_hold_and_are_close(profile: str, optimum: float) -> None:
     e = draw(0, {"N": 6, "M": 2, "profile": profile})
     bound = registry.solve("tcr", "priced", e, settings={"bound": 1}).bound

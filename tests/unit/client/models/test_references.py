@@ -19,7 +19,7 @@ from edgora.client.models.hub import Repository
 from edgora.client.models.ready import Ready
 from edgora.client.models.results import Outputs
 from edgora.client.models.sources import locate, ready_folder
-from sizes import sampled
+from sizes import sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -77,8 +77,10 @@ def test_classify_agrees_with_transformers():
     ready = Ready("classify", "classify", {})
     processor = ConvNextImageProcessorPil.from_pretrained(saved("classify"))
     network = ResNetForImageClassification.from_pretrained(saved("classify"))
-    for photo, seen in sampled(
-        ((PHOTOS / "cat.jpg", "cat"), (PHOTOS / "espresso.jpg", "espresso"), (HOPPER, "uniform"))
+    for photo, seen in (
+        (PHOTOS / "cat.jpg", "cat"),
+        *sized([], [(PHOTOS / "espresso.jpg", "espresso")]),
+        (HOPPER, "uniform"),
     ):
         inputs = processor(Image.open(photo), return_tensors="pt")
         with torch.no_grad():

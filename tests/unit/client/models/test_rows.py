@@ -6,7 +6,6 @@ from onnx import helper
 
 from edgora.client.models.graphs import ModelFile
 from edgora.client.models.sources import locate
-from sizes import sampled
 from small_models import FLOAT, model_of, reference, save, weights
 
 pytestmark = pytest.mark.usefixtures("own_cache")
@@ -38,20 +37,18 @@ def test_rows_are_joined_exactly_where_onnxruntime_gives_the_same(tmp_path, axis
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize(
     "name",
-    sampled(
-        [
-            "LogisticRegression",
-            "RandomForestClassifier",
-            "GradientBoostingClassifier",
-            "DecisionTreeClassifier",
-            "MLPClassifier",
-            "GaussianNB",
-            "Ridge",
-            "SVR",
-            "MLPRegressor",
-            "KMeans",
-        ]
-    ),
+    [
+        "LogisticRegression",
+        "RandomForestClassifier",
+        "GradientBoostingClassifier",
+        "DecisionTreeClassifier",
+        "MLPClassifier",
+        "GaussianNB",
+        "Ridge",
+        "SVR",
+        "MLPRegressor",
+        "KMeans",
+    ],
 )
 def test_scikit_learns_default_exports_open_and_take_batches(tmp_path, name):
     from skl2onnx import to_onnx

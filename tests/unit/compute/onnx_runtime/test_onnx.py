@@ -25,7 +25,6 @@ from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.operators import EXPANDED, IR_VERSION, LACKED_TYPES, LAST_OPSET, OPERATORS, OPSETS
 from edgora.wire.tasks.runtimes import ONNX
 from onnx_runtime import INSTALL_S, onnx_offered
-from sizes import sampled
 from small_models import FLOAT, INT64, model_of, weights
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
@@ -272,7 +271,7 @@ def test_the_runtime_lacks_the_types_that_clients_refuse():
     sandbox = Sandbox()
     said = {
         (operator, dtype): run(alone(operator, dtype), {}, sandbox=sandbox).log.stderr
-        for operator, dtypes in sampled(LACKED_TYPES.items(), 5)
+        for operator, dtypes in LACKED_TYPES.items()
         for dtype in dtypes
     }
     assert {pair: words for pair, words in said.items() if b"Could not find an implementation" not in words} == {}

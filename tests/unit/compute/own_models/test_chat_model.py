@@ -39,7 +39,7 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.generation import BEGIN_FUEL, FunctionCall, LongChatCall, LongMessage
 from edgora.wire.tasks.module import module_digest
-from sizes import sampled, sized
+from sizes import sized
 from spoken import SMALL_MODELS, WEATHER
 
 pytestmark = [pytest.mark.slow, pytest.mark.linux("seccomp"), pytest.mark.timeout(900)]
@@ -129,7 +129,7 @@ def test_any_text_has_the_tokens_of_the_models_own_tokenizer(server):
 
 
 @pytest.mark.parametrize(
-    ("temperature", "top_p", "seed"), sampled([(0, 1, 0), (0.3, 1, 1), (1.5, 1, 2**31 - 1), (1, 0.6, 3)])
+    ("temperature", "top_p", "seed"), [(0.3, 1, 1), (1, 0.6, 3), *sized([], [(0, 1, 0), (1.5, 1, 2**31 - 1)])]
 )
 def test_a_seed_gives_the_answer_of_the_library_alone(server, variant, temperature, top_p, seed):
     messages = turns("Write a long story about a dragon.")
@@ -243,7 +243,7 @@ def test_no_schema_ends_the_worker(server):
     wide += {"anyOf": [{"const": n} for n in range(4_000)]}, {"required": [f"{n:x}" for n in range(9_000)]}
     wide += ({"pattern": "a?" * 30_000}, {"minItems": 10**8}, {"maxItems": 10**18}, {"multipleOf": 1e-300})
     heavy += (json.dumps(schema, separators=(",", ":")) for schema in wide)
-    for schema in sampled((*heavy, chain(23, 29)), 3):
+    for schema in (*heavy, chain(23, 29))[:: sized(3, 1)]:
         assert code_of(schema) in {ResultCode.OK, ResultCode.TRAP}, schema[:60]
 
 

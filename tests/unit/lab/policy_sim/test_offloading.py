@@ -71,8 +71,8 @@ def erlang_wait(servers: int, load: float) -> float:
     [
         pytest.param(1, 1e9, 0.6 / (2 * 0.4), id="M/D/1"),
         pytest.param(1, {"model": "exponential", "mean": 1e9}, 0.6 / 0.4, id="M/M/1"),
-        pytest.param(4, {"model": "exponential", "mean": 1e9}, erlang_wait(4, 0.6), id="M/M/4"),
-    ][: sized(1, None)],
+        *sized([], [pytest.param(4, {"model": "exponential", "mean": 1e9}, erlang_wait(4, 0.6), id="M/M/4")]),
+    ],
 )
 def test_ideal_waits_are_those_of_queueing_theory(servers: int, fuel: Any, wait_s: float) -> None:
     tables = {

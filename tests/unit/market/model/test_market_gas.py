@@ -16,7 +16,7 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import BatchFrozen, SettlerPaid, TaskSettled
 from edgora.wire.market.gas import PricedParams, max_settlement_fee, min_task_pay, task_gas
 from edgora.wire.market.transactions import Code, ResultCode, TaskState
-from sizes import sampled
+from sizes import sized
 from unit.market.cores import Cores
 from unit.market.test_market_machine import step
 from unit.market.world import TEST_PARAMS, World
@@ -168,7 +168,9 @@ def test_ten_users_cost_each_less_than_one(world):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("seed", "liars"), sampled([(1, frozenset()), (2, frozenset()), (3, frozenset({2}))]))
+@pytest.mark.parametrize(
+    ("seed", "liars"), [*((seed, frozenset()) for seed in sized([1], [1, 2])), (3, frozenset({2}))]
+)
 def test_no_validator_loses_money_on_a_costly_chain(seed, liars):
     """Under load, whoever settles gets more than the gas costs. Only fines may cost more. All invariants are checked, too."""
     params = replace(PRICED, gas_price=10_000, audit_bps=5_000, batch_ms=3_000, margin_ms=20_000, credit0=2 * 10**9)
