@@ -4,7 +4,7 @@ import asyncio
 import errno
 import itertools
 import random
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 from types import SimpleNamespace
@@ -37,6 +37,7 @@ MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
 DATA = random.Random(1).randbytes(4 * MIB + 100)
 FILE = SealedBytes(DATA, KEY)
 ID = FILE.manifest.id
+OPENED: list[Files] = []
 
 
 class Node:
@@ -50,6 +51,7 @@ class Node:
     def restart(self) -> None:
         me: Any = self
         self.files = Files(ChunkFiles(self.folder), self._quota, me, me)
+        OPENED.append(self.files)
 
     def now_ms(self) -> int:
         return self.time_ms
@@ -83,6 +85,13 @@ class Node:
     def read(self, key: bytes = KEY) -> bytes:
         (reader,) = HeldFiles(self.files.disk, [FILE.manifest]).readers([key])
         return reader.read(0, reader.size)
+
+
+@pytest.fixture(autouse=True)
+def _files_closed() -> Iterator[None]:
+    yield
+    while OPENED:
+        OPENED.pop().close()
 
 
 @pytest.fixture
