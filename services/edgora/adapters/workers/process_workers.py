@@ -43,10 +43,11 @@ class ProcessWorkers:
                     worker.send_task(task, item)
                 for ready in wait(list(busy)):
                     assert isinstance(ready, Connection)
-                    worker, item, attempt = busy.pop(ready)
+                    worker, item, attempt = busy[ready]  # it stays there if its task has raised, and so is stopped
                     try:
                         result: Result = worker.receive_result()
                     except _WorkerDied:
+                        del busy[ready]
                         exit_status = worker.stop()
                         if attempt < MAX_ATTEMPTS:
                             waiting.appendleft((item, attempt + 1))
@@ -54,6 +55,7 @@ class ProcessWorkers:
                             detail = f"the worker died on all {MAX_ATTEMPTS} attempts; last exit status {exit_status}"
                             yield item, PieceLost(detail)
                     else:
+                        del busy[ready]
                         idle.append(worker)
                         yield item, result
         finally:
