@@ -16,6 +16,7 @@ from edgora.allocator.formats.files import read_instance, read_json, read_settin
 from edgora.allocator.live import LiveRound
 from edgora.allocator.registry import PolicyError
 from edgora.allocator.solvers import Found, Search, SolverOptions, plan_and_bound, read_table_answer, solver_of
+from edgora.decoding import prepared
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.numpy_values import from_numpy
 
@@ -102,7 +103,9 @@ class BaseProblem(ABC, Generic[SettingsT, InstanceT, PlanT]):
     def draw(self, seed: int, settings: Settings) -> InstanceT:
         instance = self.generate(seed, read_settings(settings, self.settings_type, f"{self.name} settings"))
         try:  # so that `solve` can read what `draw` writes
-            return msgspec.convert(msgspec.to_builtins(instance, enc_hook=_plain), self.instance_type, str_keys=True)
+            return msgspec.convert(
+                msgspec.to_builtins(instance, enc_hook=_plain), prepared(self.instance_type), str_keys=True
+            )
         except (msgspec.ValidationError, TypeError) as error:
             fix = f"return a {self.instance_type.__name__} whose fields are numbers, texts and lists"
             raise PolicyError(f"{self.name}'s generate() gave no instance: {error}", fix=fix) from None
@@ -186,7 +189,7 @@ class BaseProblem(ABC, Generic[SettingsT, InstanceT, PlanT]):
 
     def _typed(self, plan: object) -> PlanT:
         try:
-            return msgspec.convert(msgspec.to_builtins(plan, enc_hook=_plain), self.plan_type, str_keys=True)
+            return msgspec.convert(msgspec.to_builtins(plan, enc_hook=_plain), prepared(self.plan_type), str_keys=True)
         except (msgspec.ValidationError, TypeError) as error:
             raise Refused(f"this is no plan of {self.name}: {error}", field="plan") from None
 

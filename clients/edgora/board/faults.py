@@ -22,6 +22,7 @@ from starlette.routing import Route
 
 from edgora.board.problems import answer_problem
 from edgora.board.settings import proxy_origins
+from edgora.decoding import prepared
 from edgora.own_hosts import OwnHosts, OwnHostsMiddleware
 from edgora.ports.faults import FaultList, FaultOrder, Faults
 from edgora.wire.errors import EdgoraError, Forbidden, Refused, TooLarge
@@ -31,7 +32,7 @@ __all__ = ["HEADER", "fault_routes", "fault_service", "require_same_origin"]
 HEADER = "X-Edgora-Board"
 """The header that every POST must set to 1. The board's page sets it, and scripts must set it too."""
 _MAX_ORDER_OCTETS = 1_024
-_order_decoder = msgspec.json.Decoder(FaultOrder)
+_order_decoder = msgspec.json.Decoder(prepared(FaultOrder))
 
 
 def fault_routes(faults: Faults) -> list[Route]:

@@ -58,6 +58,7 @@ from edgora.client.shell import Shell, copy_signature, loop_ms, node_urls, reque
 from edgora.client.tasks import flow
 from edgora.client.tasks.evidence import evidence
 from edgora.client.tasks.locks import unless_open
+from edgora.decoding import prepared
 from edgora.outbound.clients import async_http_client
 from edgora.outbound.websocket import Socket
 from edgora.timeouts import within
@@ -383,7 +384,7 @@ class _EventStream:
                 else:
                     async for message in source:
                         if message.data:
-                            await self._queue.put(msgspec.json.decode(message.data, type=rest.Event))
+                            await self._queue.put(msgspec.json.decode(message.data, type=prepared(rest.Event)))
         except (*FAILURES, msgspec.DecodeError) as error:
             reason = unreachable(error).reason
         await self._queue.put(Unreachable(reason))

@@ -78,6 +78,7 @@ from edgora.client.shell import KEEPALIVE_S, MAX_IDLE, Shell, copy_signature, no
 from edgora.client.tasks import flow
 from edgora.client.tasks.evidence import evidence
 from edgora.client.tasks.locks import unless_open
+from edgora.decoding import prepared
 from edgora.outbound.clients import async_http_client, http_client
 from edgora.outbound.websocket import Socket
 from edgora.wire import rest
@@ -444,7 +445,7 @@ def _read_events(
                 return
             for message in source:
                 if message.data:
-                    yield msgspec.json.decode(message.data, type=rest.Event)
+                    yield msgspec.json.decode(message.data, type=prepared(rest.Event))
         yield Unreachable("the event stream has ended")
     except httpx2.ReadTimeout:
         yield None

@@ -34,6 +34,7 @@ from edgora.allocator.fleet.plan_messages import (
 from edgora.allocator.fleet.radio_plan import fallback_plan
 from edgora.city.city import City
 from edgora.client.split import splittable
+from edgora.decoding import prepared
 from edgora.outbound.clients import async_http_client, describe
 from edgora.ue.plan import Arrival, Fleet
 from edgora.ue.workload import DrawnTask, air_bits, draw_task, job_task
@@ -85,7 +86,7 @@ class PlanService:
             ) as http:
                 reply = await http.post(self._url, content=msgspec.json.encode(request), headers=token_headers())
             if reply.status_code == 200:
-                return msgspec.json.decode(reply.content, type=RadioPlan)
+                return msgspec.json.decode(reply.content, type=prepared(RadioPlan))
             problem = msgspec.json.decode(reply.content, type=dict[str, object])
         except (httpx2.HTTPError, msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Unavailable(f"the allocator at {self._url} gave no plan: {describe(error, self._url)}") from None

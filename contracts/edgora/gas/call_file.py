@@ -12,6 +12,7 @@ from eth_abi.abi import encode, is_encodable
 from eth_utils.abi import collapse_if_tuple
 
 from edgora.crypto.sign import SigningKey
+from edgora.decoding import prepared
 from edgora.gas.functions import functions_of
 from edgora.gas.rows import MEANINGS
 from edgora.gas.testbed import validator_key
@@ -67,7 +68,7 @@ def read_calls(path: Path) -> OwnCalls:
     """Read and check the file. Raises Refused."""
     tables = parse_toml(read_file(path, SMALL_FILE_BYTES, "--calls"), str(path), "--calls")
     try:
-        file = msgspec.convert(tables, _File)
+        file = msgspec.convert(tables, prepared(_File))
     except msgspec.ValidationError as error:
         fix = f"write a [[call]] for each call; its keys are {', '.join(_Entry.__struct_fields__)}"
         raise Refused(f"{path}: {error}", field="--calls", fix=fix) from None

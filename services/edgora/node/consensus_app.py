@@ -24,6 +24,7 @@ from edgora.adapters.links.tls_links import tls_links
 from edgora.adapters.links.transport import Identity
 from edgora.adapters.system_clock import SystemClock
 from edgora.crypto.links import LinkKey
+from edgora.decoding import prepared
 from edgora.ledger.storage.wal import SEGMENT_OCTETS
 from edgora.market.machine import Market
 from edgora.node.consensus.assembly import ConsensusNode
@@ -96,7 +97,9 @@ class ConsensusConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 def read_config(path: Path) -> ConsensusConfig:
     """Read the configuration file and resolve its paths. Raises Refused, naming the invalid setting."""
     try:
-        config = msgspec.convert(parse_toml(read_file(path, "config"), str(path), "config"), type=ConsensusConfig)
+        config = msgspec.convert(
+            parse_toml(read_file(path, "config"), str(path), "config"), type=prepared(ConsensusConfig)
+        )
     except msgspec.ValidationError as error:
         raise Refused(f"{path}: {error}", field="config") from None
     path_settings = ("genesis_file", "signer_key_file", "link_key_file", "data_dir", "socket", "lie_file")

@@ -4,6 +4,7 @@ from http import HTTPStatus
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.wire.errors import (
     BadSignature,
     Conflict,
@@ -82,7 +83,7 @@ def error_from_response(status: int, body: bytes, what: str) -> EdgoraError:
     If the body is not a problem document, as for HEAD requests and proxy errors, the status decides the error class.
     """
     try:
-        return error_from_problem(msgspec.json.decode(body, type=Problem))
+        return error_from_problem(msgspec.json.decode(body, type=prepared(Problem)))
     except (msgspec.DecodeError, UnicodeDecodeError):
         detail, fix = f"{what}: HTTP {status}", None
         if status == NotFound.status:

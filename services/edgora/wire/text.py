@@ -13,6 +13,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -126,7 +127,7 @@ def parse_json(data: bytes, kind: type[T], what: str, field: str, expected: str 
         raise Refused(f"{what} is empty", field=field, fix="is it the right file?")
     check_json_depth(text, what, field)
     try:
-        return msgspec.json.decode(text, type=kind)
+        return msgspec.json.decode(text, type=prepared(kind))
     except msgspec.DecodeError as error:
         is_curly = not isinstance(error, msgspec.ValidationError) and _CURLY_QUOTES.search(text)
         fix = 'use straight quotes: "' if is_curly else None

@@ -13,6 +13,7 @@ from fastapi import APIRouter, Response
 
 from edgora.allocator.allocd.rest.bodies import json_response
 from edgora.allocator.allocd.rest.document import responses
+from edgora.decoding import prepared
 from edgora.node.api.routes.lists import known_query
 from edgora.node.api.routes.papers import PaperName
 from edgora.node.api.routes.parameters import Cursor, Hash, OptionalLimit
@@ -41,8 +42,8 @@ def node_router(nodes: Sequence[str]) -> APIRouter:
                 try:
                     reply = await http.get(f"{url.rstrip('/')}/v1{path}", params=given)
                     if reply.status_code == 200:  # decoded, so that nothing but this type is passed on
-                        return json_response(msgspec.json.decode(reply.content, type=kind))
-                    problem = msgspec.json.decode(reply.content, type=rest.Problem)
+                        return json_response(msgspec.json.decode(reply.content, type=prepared(kind)))
+                    problem = msgspec.json.decode(reply.content, type=prepared(rest.Problem))
                 except (httpx2.HTTPError, msgspec.DecodeError, UnicodeDecodeError) as error:
                     cause = describe(error, url)
                     continue

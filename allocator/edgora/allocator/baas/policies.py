@@ -36,6 +36,7 @@ from edgora.allocator.baas.view import View
 from edgora.allocator.formats.arrays import CountOrZero, Floats, Floats32, Ints, NotNegative, Share
 from edgora.allocator.learn.network import Arrays, Perceptron, read
 from edgora.allocator.solvers import SolverOptions
+from edgora.decoding import prepared
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -177,7 +178,7 @@ def require_full_obs(algo: str, params: Params) -> None:
 
 def _trained_params(header: Mapping[str, Any]) -> Params | None:
     """Return the params of the training that wrote a policy file, or None if the header records no training."""
-    return msgspec.convert(split(header["run"]["settings"])[0], Params) if "run" in header else None
+    return msgspec.convert(split(header["run"]["settings"])[0], prepared(Params)) if "run" in header else None
 
 
 # ---- pair ------------------------------------------------------------------------------------------------------------

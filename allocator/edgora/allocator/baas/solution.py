@@ -18,6 +18,7 @@ from edgora.allocator.claims import check_claims, checked_bound, dump
 from edgora.allocator.formats.arrays import LARGEST, FieldRule, Floats, Ints, StrictStruct, checked_array, get_field
 from edgora.allocator.formats.files import read_json
 from edgora.allocator.solvers import Found
+from edgora.decoding import prepared
 from edgora.wire.errors import Refused
 
 __all__ = ["Plan", "Score", "Solution", "build", "dump", "load", "play", "read_plan", "score"]
@@ -127,7 +128,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
     bound, info = checked_bound(found, objective, _TOLERANCE)
     fields = {"objective": objective, "bound": bound, **_slot_fields(instance, found.plan, slot_results), "info": info}
     header = {"problem": "baas", "version": 1, "solver": solver, "seed": seed, "wall_s": wall_s, "cpu_s": cpu_s}
-    return msgspec.convert({**header, **fields}, Solution)
+    return msgspec.convert({**header, **fields}, prepared(Solution))
 
 
 def load(data: bytes, instance: Instance) -> Solution:

@@ -30,6 +30,7 @@ from edgora.allocator.experiment.own_modules import imported_files
 from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.registry import versions
 from edgora.allocator.reproduce.item import describe_machine
+from edgora.decoding import prepared
 from edgora.ports.workers import IN_PROCESS, PieceLost, Workers
 from edgora.wire.errors import EdgoraError, Refused
 
@@ -277,7 +278,7 @@ class _PieceStore:
         self.pieces: dict[str, Piece] = {}
         for line in lines:
             with suppress(msgspec.DecodeError):
-                piece = msgspec.json.decode(line, type=Piece)
+                piece = msgspec.json.decode(line, type=prepared(Piece))
                 self.pieces[piece.key] = piece
 
     def add(self, piece: Piece) -> None:

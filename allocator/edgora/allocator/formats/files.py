@@ -19,6 +19,7 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import LARGEST, SMALLEST, FieldRule, Floats, Ints, Seed, Settings, checked_array
 from edgora.allocator.formats.spreadsheets import parquet_to_csv, read_csv
+from edgora.decoding import prepared
 from edgora.fsync import sync
 from edgora.wire.encoding.exact_json import MAX_EXACT
 from edgora.wire.errors import Refused
@@ -68,7 +69,7 @@ def read_json(data: bytes, kind: type[T], what: str) -> T:
         raise Refused(f"{what} is not a JSON document: the file is empty", field="$", fix="is it the right file?")
     check_json_depth(text, what, "$")
     try:
-        return msgspec.json.decode(text, type=kind)
+        return msgspec.json.decode(text, type=prepared(kind))
     except msgspec.ValidationError as error:
         if (unquoted := unquote_integers(data)) != data:
             return read_json(unquoted, kind, what)
@@ -90,7 +91,7 @@ def read_instance(data: bytes, kind: type[T], what: str, sizes: Mapping[str, str
     for name, list_name in (sizes or {}).items():
         document["params"].setdefault(name, len(document.get(list_name, ())))
     try:
-        return msgspec.convert(document, type=kind)
+        return msgspec.convert(document, type=prepared(kind))
     except msgspec.ValidationError as error:
         raise _refusal(str(error), what) from None
 
@@ -98,7 +99,7 @@ def read_instance(data: bytes, kind: type[T], what: str, sizes: Mapping[str, str
 def read_settings(settings: Settings, kind: type[T], what: str) -> T:
     """Convert `--set key=value` pairs to `kind`. Raises Refused naming a key that is unknown or has a bad value."""
     try:
-        return msgspec.convert(from_numpy(dict(settings)), type=kind)
+        return msgspec.convert(from_numpy(dict(settings)), type=prepared(kind))
     except msgspec.ValidationError as error:
         keys = ", ".join(field.encode_name for field in msgspec.structs.fields(kind)) or "none"  # type: ignore[arg-type]  # kind is a Struct here
         raise _refusal(str(error), what, f"; keys it takes: {keys}") from None

@@ -16,6 +16,7 @@ import msgspec
 from edgora.allocator.formats.arrays import Settings, StrictStruct
 from edgora.allocator.formats.files import write_atomically
 from edgora.allocator.learn.problem import Learning, Note, Progress, Statistic, Stopped, Trained, Trial
+from edgora.decoding import prepared
 from edgora.wire.errors import Refused
 
 __all__ = ["ModelCard", "PolicyResult", "read_card", "train_with_card"]
@@ -83,7 +84,7 @@ def read_card(policy: Path) -> ModelCard:
     except OSError as error:
         raise Refused(f"policy {policy} cannot be read: {error}", field="policy") from None
     try:
-        card = msgspec.json.decode(path.read_bytes(), type=ModelCard)
+        card = msgspec.json.decode(path.read_bytes(), type=prepared(ModelCard))
     except FileNotFoundError:
         raise Refused(f"policy {policy} has no card {path.name} beside it", field="policy", fix=fix) from None
     except (OSError, msgspec.DecodeError) as error:

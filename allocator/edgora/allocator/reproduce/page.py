@@ -13,6 +13,7 @@ import msgspec
 from edgora.allocator.learn.problem import Statistic
 from edgora.allocator.reproduce.item import Document, all_items
 from edgora.allocator.reproduce.live import LiveFigure, format_number
+from edgora.decoding import prepared
 
 __all__ = ["main", "page"]
 
@@ -68,8 +69,8 @@ def page(results: Path) -> str:
         if not path.exists():
             missing.append(item)
             continue
-        result = msgspec.json.decode(path.read_bytes(), type=Document)
-        live = msgspec.json.decode(live_path.read_bytes(), type=LiveFigure) if live_path.exists() else None
+        result = msgspec.json.decode(path.read_bytes(), type=prepared(Document))
+        live = msgspec.json.decode(live_path.read_bytes(), type=prepared(LiveFigure)) if live_path.exists() else None
         # A result of an earlier release has neither claim nor verdict.
         cells = (f"[{item}](#{_anchor(result)})", result.claim or result.title, result.verdict or "not judged")
         index.append(f"| {' | '.join(cells)} | {result.survives or 'we tried no other'} |")

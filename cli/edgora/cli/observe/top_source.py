@@ -16,6 +16,7 @@ import msgspec
 from edgora.cli.observe.top_model import UNDER_WAY, Picture, StatusProbe
 from edgora.cli.options import TIMEOUT_S, nodes_or_local
 from edgora.client.tools import node_urls
+from edgora.decoding import prepared
 from edgora.outbound.clients import async_http_client, failure_name
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotANode, Refused, Unavailable
@@ -110,7 +111,7 @@ class NodePoller:
             cure = f"; {refusal.fix}" if refusal.fix else ""
             raise Unavailable(f"answers HTTP {reply.status_code}: {refusal.detail}{cure}")
         try:
-            return msgspec.json.decode(reply.content, type=kind)
+            return msgspec.json.decode(reply.content, type=prepared(kind))
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise Unavailable(f"gives an unexpected response to {path} ({error})") from None
 

@@ -9,6 +9,7 @@ import typer
 
 from edgora.cli.options import Json, RunFolder
 from edgora.cli.output import CommandResult, announce_server, build_table, cli_command
+from edgora.decoding import prepared
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -51,7 +52,7 @@ def break_(
         states = asyncio.run(client.nodes())
     else:
         try:
-            order = msgspec.convert({"node": node, "act": act, "lie": lie}, FaultOrder)
+            order = msgspec.convert({"node": node, "act": act, "lie": lie}, prepared(FaultOrder))
         except msgspec.ValidationError as error:
             sentence, _, path = str(error).partition(" - at ")  # msgspec writes: SENTENCE - at `$.FIELD`
             field = path.strip("`$.") or None

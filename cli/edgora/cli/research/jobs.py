@@ -18,6 +18,7 @@ from edgora.cli.options import Json
 from edgora.cli.output import CommandResult, announce_server, build_table, cli_command, progress
 from edgora.cli.research.allocate import ProblemName, Seed, Settings, settings_of
 from edgora.cli.research.learning import LearnableProblem, seed_range
+from edgora.decoding import prepared
 from edgora.user_files import read_file
 from edgora.wire.errors import EdgoraError, NoRoute, Refused, Unavailable
 from edgora.wire.problems import error_from_response, or_no_route
@@ -295,7 +296,7 @@ def _stream_request(
 def _request(allocator: str, method: str, path: str, body: Document | None = None) -> Document:
     with _stream_request(allocator, method, path, json=body) as reply:
         content = reply.read()
-        return msgspec.json.decode(content, type=Document) if content else {}
+        return msgspec.json.decode(content, type=prepared(Document)) if content else {}
 
 
 def _response_error(allocator: str, status: int, content: bytes) -> EdgoraError:
@@ -365,7 +366,7 @@ def _stream_events(allocator: str, job: str, last_event_id: int) -> Iterator[Doc
     with _stream_request(allocator, "GET", path, timeout_s=_STREAM_TIMEOUT_S, endless=True, headers=headers) as reply:
         for message in httpx2.EventSource(reply):  # it limits each event
             if message.data:
-                yield msgspec.json.decode(message.data, type=Document)
+                yield msgspec.json.decode(message.data, type=prepared(Document))
 
 
 def _format_event(event: Document) -> str:

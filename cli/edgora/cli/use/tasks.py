@@ -47,6 +47,7 @@ from edgora.client.tools import (
     to_kernel_output,
     unhex,
 )
+from edgora.decoding import prepared
 from edgora.kernels import load, names
 from edgora.kernels.images import Raster
 from edgora.wire import rest
@@ -260,7 +261,7 @@ def _tickets_and_tiles(
 
 
 def _tile_place(fields: dict[str, Any]) -> TilePosition:
-    return msgspec.json.decode(fields["tile"], type=TilePosition)
+    return msgspec.json.decode(fields["tile"], type=prepared(TilePosition))
 
 
 @cli_command()

@@ -17,6 +17,7 @@ from edgora.client.tasks.snippets import find_snippets
 from edgora.client.tasks.ticket import Ticket
 from edgora.crypto.channels import MessageSeal
 from edgora.crypto.sign import SigningKey, recover
+from edgora.decoding import prepared
 from edgora.outbound.websocket import Socket
 from edgora.wire.encoding.codec import decode, decode_with, encode
 from edgora.wire.errors import Unavailable, WireError
@@ -50,7 +51,7 @@ _POLL_MS = BEAT_MS // 2
 _SILENT_POLLS = 6
 """After so many polls without a byte from a server that owes an answer, the client checks its own link."""
 _BURST_BYTES = 2**16
-_FROM_SERVER = msgspec.msgpack.Decoder(Piece | AnswerMessage | PackClosed)
+_FROM_SERVER = msgspec.msgpack.Decoder(prepared(Piece | AnswerMessage | PackClosed))
 
 
 class PackTerms(NamedTuple):

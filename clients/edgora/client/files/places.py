@@ -11,6 +11,7 @@ import msgspec
 
 from edgora.client.files.databases import JOURNAL_SUFFIXES, MAGIC
 from edgora.client.files.outputs import OURS, Outputs, Report, enclosing, some
+from edgora.decoding import prepared
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.inputs import TEMP_FOLDER
 
@@ -91,7 +92,7 @@ class Places:
             else:
                 asked[name] = content
         try:
-            report = msgspec.json.decode(written.get(_REPORT, b"{}"), type=Report)
+            report = msgspec.json.decode(written.get(_REPORT, b"{}"), type=prepared(Report))
             self.outputs.save(asked, report, unasked, user, has_raised=has_raised)
         except (msgspec.DecodeError, UnicodeError):
             raise Refused(f"the server's report on the files of {user} cannot be read", field="outputs") from None

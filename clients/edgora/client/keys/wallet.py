@@ -10,6 +10,7 @@ import msgspec
 
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
+from edgora.decoding import prepared
 from edgora.fsync import sync
 from edgora.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire.encoding.eip712 import Domain
@@ -104,7 +105,7 @@ class Wallet:
         """Load the keys from a file. Raises Refused if other users have access to it, or if it is not a wallet."""
         text = decode_text(read_secret_file(path), f"key file {path}", "key")
         try:
-            file = msgspec.json.decode(text, type=_KeyFile)
+            file = msgspec.json.decode(text, type=prepared(_KeyFile))
             wallet = cls(
                 SigningKey(bytes.fromhex(file.signing_key)), SealingKey.from_pem(file.sealing_key_pem.encode())
             )

@@ -23,6 +23,7 @@ from edgora.client.proofs import Check, ProofDocument, check_document, document_
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tiles import TilePosition
+from edgora.decoding import prepared
 from edgora.user_files import open_text
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
@@ -202,7 +203,7 @@ def _check_answers(part: Part, output: ChannelOutput) -> None:
 def _decode(line: str, kind: type[T], number: int) -> T:
     check_json_depth(line, f"line {number} of the proof", "proof")
     try:
-        return msgspec.json.decode(line, type=kind)
+        return msgspec.json.decode(line, type=prepared(kind))
     except msgspec.DecodeError as error:
         raise Refused(f"not the proof of a map: line {number}: {error}", field="proof") from None
 

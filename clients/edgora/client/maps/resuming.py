@@ -35,6 +35,7 @@ from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.records import Entries, Indexed, Record, all_with, newest_with, open_maps
 from edgora.client.tasks.stored.handover import RESULTS_KEPT_MS, is_held, results_folder
 from edgora.client.tasks.ticket import Ticket, ticket_of
+from edgora.decoding import prepared
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -176,7 +177,7 @@ class ResultFolder:
     def read(self, ticket: Ticket) -> Delivery | None:
         """Return None for a result that is missing, or that a crash has left incomplete."""
         with suppress(OSError, msgspec.DecodeError), (self._folder / ticket.task.hex()).open("rb") as file:
-            delivery = replace(msgspec.json.decode(file.readline(), type=Delivery), output=file.read())
+            delivery = replace(msgspec.json.decode(file.readline(), type=prepared(Delivery)), output=file.read())
             if salted_digest(ticket.salt, delivery.code, delivery.output) == delivery.certified.result_digest:
                 return delivery
         return None

@@ -17,6 +17,7 @@ from typing import Annotated, Any, Final, Literal, NamedTuple
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.user_files import read_text
 from edgora.wire.errors import Refused
 
@@ -110,7 +111,7 @@ def read_card(folder: Path) -> Card:
     """Raises Refused."""
     text = read_text(folder / CARD, "model")
     try:
-        card = msgspec.json.decode(text, type=Card)
+        card = msgspec.json.decode(text, type=prepared(Card))
     except msgspec.DecodeError as error:
         raise Refused(f"{folder / CARD}: {error}", field="model") from None
     for key in ("max_tokens",) if card.task == "embed" else ("picture", "labels"):

@@ -18,6 +18,7 @@ from huggingface_hub import constants, errors
 from huggingface_hub.utils.tqdm import tqdm
 
 from edgora.client.models.cards import DEFAULTS, cache_folder
+from edgora.decoding import prepared
 from edgora.outbound.clients import describe, http_client
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
@@ -39,10 +40,12 @@ def is_hub_name(source: str | os.PathLike[str]) -> bool:
 
 def _bar_class(progress: bool | Callable[[int, int], None]) -> type[tqdm]:
     class Bar(tqdm):
+        monitor_interval = 0  # or tqdm starts a thread for each class, which never ends
+
         def __init__(self, *args: Any, **options: Any) -> None:
             self._done, self._due = options.get("initial", 0), options.get("total") or 0
             is_shown = progress is True and self._due > _SHOWN_BYTES
-            super().__init__(*args, **options | {"disable": not is_shown})  # type: ignore[no-untyped-call]  # untyped
+            super().__init__(*args, **options | {"disable": not is_shown, "miniters": 1})  # type: ignore[no-untyped-call]  # untyped
 
         def update(self, n: float | None = 1) -> None:
             super().update(n)
@@ -96,7 +99,7 @@ class Repository:
         """Without a network, a revision means what it last meant with one. A commit never changes, so it is asked once."""
         noted = None
         with suppress(OSError, msgspec.DecodeError):
-            noted = msgspec.json.decode(self._note_path(self._revision).read_bytes(), type=_Listing)
+            noted = msgspec.json.decode(self._note_path(self._revision).read_bytes(), type=prepared(_Listing))
         if noted is not None and noted.commit == self._revision:
             return noted
         try:

@@ -20,6 +20,7 @@ from edgora.client.keys.trust import LaterEpoch, Trust, hex0x, unhex
 from edgora.client.network.link import LARGE_REPLY_BYTES, Link
 from edgora.client.network.refusals import Unreadable, error_of
 from edgora.client.network.steps import Flow, Http, LinkDown, Now, Pause, Race, Reply, Tell, Unreachable
+from edgora.decoding import prepared
 from edgora.wire import errors, rest
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.urls import NOT_A_NODE_FIX, shown_url
@@ -383,7 +384,7 @@ def get(nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow
 def decode_reply(reply: Reply, kind: type[R]) -> R:
     """Decode a JSON reply as `kind`. Raises Unavailable if that fails, as it may with a node of another version."""
     try:
-        return msgspec.json.decode(reply.body, type=kind)
+        return msgspec.json.decode(reply.body, type=prepared(kind))
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Unreadable(f"the node's answer is not a {kind.__name__}: {error}") from None
 

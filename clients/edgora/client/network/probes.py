@@ -12,6 +12,7 @@ import msgspec
 
 from edgora.client.network.link import Link, Transfer
 from edgora.client.network.steps import Http, Reply, Unreachable
+from edgora.decoding import prepared
 from edgora.wire.problems import proxy_refusal
 from edgora.wire.rest.files import LinkProbe
 
@@ -108,5 +109,5 @@ class LinkCheck:
 
 def _received_bytes(reply: Reply) -> int | None:
     with suppress(msgspec.DecodeError, UnicodeDecodeError):
-        return msgspec.json.decode(reply.body, type=LinkProbe).received
+        return msgspec.json.decode(reply.body, type=prepared(LinkProbe)).received
     return None

@@ -18,6 +18,7 @@ from edgora.client.network.nodes import connect
 from edgora.client.network.steps import Flow, OpenLock, ReadJournal, Tell, UnixTime, WriteJournal
 from edgora.client.raising import contextmanager
 from edgora.client.tasks.records import all_with
+from edgora.decoding import prepared
 from edgora.wire import rest
 from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.market.times import payable_by_ms
@@ -80,7 +81,7 @@ def interrupted_lock(session: Session, order: Order, agreed: Quote | None) -> Fl
         trust, _ = session.known()
         if fields["genesis_id"] != hex0x(trust.id):
             continue
-        offer = offer_of(msgspec.json.decode(fields["offer"], type=rest.OfferBody))
+        offer = offer_of(msgspec.json.decode(fields["offer"], type=prepared(rest.OfferBody)))
         lag_ms, left_ms = yield from _lag_and_time_left(session, offer)
         if left_ms < lag_ms + offer.desired_ms + _SIGNING_MS:
             why = "its deadline is too near"

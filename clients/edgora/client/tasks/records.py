@@ -7,6 +7,8 @@ from typing import Any, Literal, Required, TypeAlias, TypedDict, cast
 
 import msgspec
 
+from edgora.decoding import prepared
+
 __all__ = [
     "FINAL_STAGES",
     "RETENTION_MS",
@@ -189,6 +191,6 @@ class _Signed(msgspec.Struct):
 
 def _signed(record: Record) -> _Signed | None:
     try:
-        return msgspec.json.decode(record["submission"], type=_Signed)
+        return msgspec.json.decode(record["submission"], type=prepared(_Signed))
     except (KeyError, TypeError, msgspec.DecodeError):
         return None

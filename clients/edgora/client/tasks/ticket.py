@@ -6,6 +6,7 @@ from typing import Any
 import msgspec
 
 from edgora.client.keys.trust import hex0x, offer_of, unhex
+from edgora.decoding import prepared
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import Offer
@@ -40,14 +41,14 @@ class Ticket:
 
     @property
     def submission(self) -> rest.TaskSubmission:
-        return msgspec.json.decode(self.body, type=rest.TaskSubmission)
+        return msgspec.json.decode(self.body, type=prepared(rest.TaskSubmission))
 
 
 def ticket_of(task: bytes, fields: dict[str, Any]) -> Ticket:
     """Rebuild a ticket from its journal entry. Raises Refused if the task was never signed."""
     if "submission" not in fields:
         raise Refused(f"task {hex0x(task)} was never signed; submit it again", field="task")
-    submission = msgspec.json.decode(fields["submission"], type=rest.TaskSubmission)
+    submission = msgspec.json.decode(fields["submission"], type=prepared(rest.TaskSubmission))
     secret = fields.get("secret")
     return Ticket(
         task=OfferId(task),

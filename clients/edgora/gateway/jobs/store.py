@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, TypeVar
 import msgspec
 
 from edgora.adapters.disk.sqlite_files import open_database
+from edgora.decoding import prepared
 from edgora.gateway.catalogue import Upload
 from edgora.gateway.jobs.job import JobRecord
 from edgora.gateway.spool import Folder, Spool
@@ -141,7 +142,7 @@ class Store:
         with self._reading():
             for (record,) in self._database.execute(query):
                 damaged.clear()
-                found.append((msgspec.json.decode(record, type=kind, dec_hook=decoded), not damaged))
+                found.append((msgspec.json.decode(record, type=prepared(kind), dec_hook=decoded), not damaged))
         return found
 
     @contextmanager

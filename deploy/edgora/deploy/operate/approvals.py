@@ -11,6 +11,7 @@ import httpx2
 import msgspec
 
 from edgora.crypto.sign import SigningKey
+from edgora.decoding import prepared
 from edgora.deploy.setup.run_folder import read_deployer_key, read_endpoint
 from edgora.node.host.process import read_signing_key
 from edgora.node.view.outbox import VALID_BLOCKS, lane_of
@@ -50,7 +51,7 @@ def request_json(http: httpx2.Client, url: str, response_type: type[R], tx: byte
             raise not_a_node
         raise error_from_response(response.status_code, response.content, url)
     try:
-        return msgspec.json.decode(response.content, type=response_type)
+        return msgspec.json.decode(response.content, type=prepared(response_type))
     except msgspec.DecodeError:
         raise not_a_node from None
 

@@ -23,6 +23,7 @@ from edgora.adapters.net.loopback import describe_listener, is_port_free
 from edgora.compute.generations import NEWEST, PORTABLE_FIX, generation_of, id_in, target_of
 from edgora.compute.meter import calibrated_speed, ordinary_speed
 from edgora.compute.runtimes.classic.engine import ENGINE
+from edgora.decoding import prepared
 from edgora.deploy.operate.native_classes import shortfalls
 from edgora.deploy.operate.votes import OPEN_NOTICE
 from edgora.fsync import sync
@@ -229,7 +230,7 @@ async def _check_tolerance(http: httpx2.AsyncClient, statuses: Mapping[str, rest
     if found.unconfirmed:
         with suppress(httpx2.HTTPError, msgspec.DecodeError):  # earlier releases lack the route
             reply = await http.get(f"{next(iter(statuses))}/v1/tolerance")
-            found = msgspec.json.decode(reply.content, type=rest.Tolerance)
+            found = msgspec.json.decode(reply.content, type=prepared(rest.Tolerance))
     numbers = {"spare": found.spare}
     if found.spare > len(found.unconfirmed):
         return Finding("failures", "ok", found.sentence, numbers=numbers)
@@ -246,8 +247,8 @@ async def _check_node(http: httpx2.AsyncClient, url: str, statuses: dict[str, re
         if not reply.is_success:
             refusal = error_from_response(reply.status_code, reply.content, "GET /v1/info")
             return [Finding(f"node {url}", "bad", refusal.detail, refusal.fix or "check the URL, or look into its log")]
-        info = msgspec.json.decode(reply.content, type=rest.Info)
-        status = msgspec.json.decode((await http.get(f"{url}/v1/status")).content, type=rest.Status)
+        info = msgspec.json.decode(reply.content, type=prepared(rest.Info))
+        status = msgspec.json.decode((await http.get(f"{url}/v1/status")).content, type=prepared(rest.Status))
     except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError) as error:
         reason = describe(error)
         return [
@@ -271,7 +272,9 @@ async def _check_openness(http: httpx2.AsyncClient, url: str) -> Finding:
     fix = "to choose the sellers, a quorum runs `edgora consortium sellers --remove anybody --home HOME`"
     try:
         reply = await http.get(f"{url}/v1/consortium")
-        decided = None if reply.status_code == 404 else msgspec.json.decode(reply.content, type=rest.Consortium)
+        decided = (
+            None if reply.status_code == 404 else msgspec.json.decode(reply.content, type=prepared(rest.Consortium))
+        )
     except (httpx2.HTTPError, msgspec.DecodeError) as error:
         return Finding("sellers", "warn", f"{url} does not say who may sell: {describe(error)}", "ask again")
     if decided is None or not decided.can_vote:
@@ -284,8 +287,10 @@ async def _check_openness(http: httpx2.AsyncClient, url: str) -> Finding:
 async def _check_servers(http: httpx2.AsyncClient, url: str, asked: set[int]) -> list[Finding]:
     """Check the ledger's list of servers. Those in `asked` have said themselves whether they sell."""
     try:
-        info = msgspec.json.decode((await http.get(f"{url}/v1/info")).content, type=rest.Info)
-        servers = msgspec.json.decode((await http.get(f"{url}/v1/servers")).content, type=rest.ServerList).items
+        info = msgspec.json.decode((await http.get(f"{url}/v1/info")).content, type=prepared(rest.Info))
+        servers = msgspec.json.decode(
+            (await http.get(f"{url}/v1/servers")).content, type=prepared(rest.ServerList)
+        ).items
     except (httpx2.HTTPError, msgspec.DecodeError) as error:
         return [Finding("classes", "warn", f"{url} does not list its servers: {describe(error)}", "ask again")]
     findings = [] if is_for_development(info.chain_id, info.consortium_id) else [await _check_openness(http, url)]
@@ -307,7 +312,7 @@ async def find_validators(founders: Sequence[tuple[str, str]], own_url: str = ""
     async with async_http_client(timeout=3.0) as http:
 
         async def get(url: str, kind: type[T]) -> T:
-            return msgspec.json.decode((await http.get(url)).content, type=kind)
+            return msgspec.json.decode((await http.get(url)).content, type=prepared(kind))
 
         for url in filter(None, dict.fromkeys([own_url, *(url for url, _ in founders)])):
             try:

@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.deploy.scenario.model import Scenario
 from edgora.deploy.scenario.parsing import SAME_KEYS, parse
 from edgora.kernels import names as bundled_kernels
@@ -110,7 +111,7 @@ def read_scenario(folder: Path) -> Scenario:
     path = folder / "scenario.json"
     tables = parse_json(read_file(path, SMALL_FILE_BYTES, "folder"), dict[str, Any], str(path), "folder")
     tables.setdefault("paced", not tables.get("servers"))  # before there was this key, the built-in city was paced
-    return msgspec.convert(tables, Scenario)
+    return msgspec.convert(tables, prepared(Scenario))
 
 
 def load(path: Path | None, settings: Sequence[str] | Mapping[str, object] = ()) -> Scenario:

@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.deploy.scenario.model import Scenario
 from edgora.deploy.scenario.quantities import plain_numbers
 from edgora.deploy.scenario.tables import MAX_IDEAL_SERVERS, MAX_NODES, MAX_U64, MIN_NODES, NEW_CONTRACT, Server
@@ -46,7 +47,7 @@ def parse(tables: Mapping[str, Any]) -> Scenario:
         nodes = max(MIN_NODES, min(sellers, MAX_NODES) if is_listed else sellers)
         tables = {**tables, "consortium": {**tables.get("consortium", {}), "nodes": nodes}}
     try:
-        scenario = msgspec.convert(tables, Scenario)
+        scenario = msgspec.convert(tables, prepared(Scenario))
     except msgspec.ValidationError as error:
         raise _refusal(error, tables) from None
     scenario.check_sellers()

@@ -10,6 +10,7 @@ import msgspec
 from edgora.allocator.formats.spreadsheets import with_decimal_point
 from edgora.city.tracks.points import PlaceRow
 from edgora.city.tracks.reading import PlaceTable
+from edgora.decoding import prepared
 from edgora.deploy.scenario.quantities import plain_numbers
 from edgora.deploy.scenario.tables import Server
 from edgora.wire.errors import Refused
@@ -88,7 +89,7 @@ class StationColumns:
             raise Refused(where, fix=f"{fix}, {otherwise}")
         try:
             value = _TRUTH.get(text.casefold(), text) if _TYPES[key] is bool else plain_numbers(given, key, key)
-            return msgspec.convert(value, _TYPES[key])
+            return msgspec.convert(value, prepared(_TYPES[key]))
         except Refused as error:
             raise Refused(f"{where}, which is no quantity of its kind", fix=error.fix) from None
         except msgspec.ValidationError as error:

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from edgora.adapters.chain.chain_deploy import read_deployment
 from edgora.contracts import expected_code, regions
 from edgora.contracts.sources import stale_contracts
+from edgora.decoding import prepared
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.scenario.effects import unused_keys
 from edgora.deploy.scenario.preference import founders_preference, is_founded_with_votes, preference_of
@@ -81,7 +82,7 @@ def with_settings(stored: Scenario, settings: Sequence[str]) -> Scenario:
     values, defaults = flat_settings(given), flat_settings(Scenario())
     named = {setting.partition("=")[0] for setting in settings}
     named |= {key for key, value in values.items() if value != defaults.get(key)}
-    return msgspec.convert(_merged(msgspec.to_builtins(stored), msgspec.to_builtins(given), named), Scenario)
+    return msgspec.convert(_merged(msgspec.to_builtins(stored), msgspec.to_builtins(given), named), prepared(Scenario))
 
 
 def _merged(old: Any, new: Any, keys: Collection[str]) -> Any:

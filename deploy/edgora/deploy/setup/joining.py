@@ -19,6 +19,7 @@ from edgora.adapters.net.dial import connect
 from edgora.adapters.net.loopback import free_port
 from edgora.crypto.links import anchor_pem
 from edgora.crypto.sign import SigningKey
+from edgora.decoding import prepared
 from edgora.deploy.setup.addresses import LOOPBACK_LISTEN, check_link_address
 from edgora.deploy.setup.run_folder import read_genesis
 from edgora.node.host.settings import read_settings
@@ -80,7 +81,7 @@ def _member(listed: rest.Validator) -> Member:
     address, link_key = bytes.fromhex(listed.address[2:]), bytes.fromhex(listed.link_key[2:])
     check_link_address(listed.endpoint)
     anchor_pem(link_key)  # refuses anything but a link key
-    return msgspec.convert((address, listed.server, link_key, listed.endpoint), Member)
+    return msgspec.convert((address, listed.server, link_key, listed.endpoint), prepared(Member))
 
 
 async def check_entry(answer: rest.Joining) -> None:

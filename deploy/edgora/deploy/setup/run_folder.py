@@ -26,6 +26,7 @@ from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
+from edgora.decoding import prepared
 from edgora.deploy.scenario import NEW_CONTRACT, Scenario
 from edgora.deploy.scenario.files import read_scenario
 from edgora.deploy.setup.addresses import check_publishable
@@ -355,7 +356,7 @@ def read_deployer_key(homes: Path, genesis: Genesis) -> SigningKey:
 def read_endpoint(home: Path) -> Endpoint:
     """Read the URLs of the node in `home`. They are the ones in its certified key document."""
     try:
-        return msgspec.json.decode(read_text(home / "endpoint.json", "home"), type=Endpoint)
+        return msgspec.json.decode(read_text(home / "endpoint.json", "home"), type=prepared(Endpoint))
     except (Refused, msgspec.DecodeError, RecursionError) as error:
         fix = denial_fix(home / "endpoint.json") or "run `edgora genesis` first"
         raise Refused(f"{home} is not a node's folder: {error}", field="home", fix=fix) from None

@@ -20,6 +20,7 @@ from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.child_group import default_group
 from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.adapters.net.loopback import free_port
+from edgora.decoding import prepared
 from edgora.deploy.launch.fork_server import ForkServer, start_fork_server
 from edgora.deploy.launch.link_relays import LinkRelays
 from edgora.deploy.launch.processes import Services, ensure_local_setup, start_services
@@ -168,7 +169,7 @@ class NodeProcesses:
             except httpx2.HTTPError:
                 continue
             if reply.is_success:
-                statuses.append(msgspec.json.decode(reply.content, type=rest.Status))
+                statuses.append(msgspec.json.decode(reply.content, type=prepared(rest.Status)))
         return statuses
 
 

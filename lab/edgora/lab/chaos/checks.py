@@ -15,6 +15,7 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.client import AsyncClient, Wallet
 from edgora.client.kernels import order_for_kernel
+from edgora.decoding import prepared
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
 from edgora.deploy.reports.money import Money, reconcile_money
 from edgora.lab.benchmarks.nodes import NodeProcesses
@@ -201,7 +202,7 @@ async def find_evidence(urls: Mapping[int, str]) -> Iterable[str]:
             except httpx2.HTTPError as error:
                 losses.add(f"node {node} does not say whether it holds evidence: {str(error) or type(error).__name__}")
                 continue
-            evidence = msgspec.json.decode(reply.content, type=rest.EvidenceList)
+            evidence = msgspec.json.decode(reply.content, type=prepared(rest.EvidenceList))
             losses |= {
                 f"node {node} holds evidence of {item.offence} by validator {item.accused}" for item in evidence.held
             }

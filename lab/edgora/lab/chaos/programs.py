@@ -22,6 +22,7 @@ from edgora.client import AsyncClient, Wallet
 from edgora.client.network.steps import Tell
 from edgora.client.programs.program import Program
 from edgora.compute.runtimes.classic.engine import assemble
+from edgora.decoding import prepared
 from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
@@ -150,7 +151,7 @@ class ProgramLoad:
                 for task, node in [(task, node) for task in self._newest_task.values() for node in nodes]:
                     with suppress(httpx2.HTTPError):
                         reply = (await http.get(f"{self._urls[node]}/v1/tasks/{task}/progress")).raise_for_status()
-                        progress = msgspec.json.decode(reply.content, type=rest.TaskProgress)
+                        progress = msgspec.json.decode(reply.content, type=prepared(rest.TaskProgress))
                         if progress.server == node and progress.stage == "running" and progress.fuel:
                             return node
                 await asyncio.sleep(_POLL_S)

@@ -18,6 +18,7 @@ from typing import TypeVar
 import msgspec
 
 from edgora.adapters.bus.memory_bus import MemoryBus
+from edgora.decoding import prepared
 from edgora.ports.bus import Bus, Delivery
 from edgora.wire.errors import Unavailable
 
@@ -53,7 +54,7 @@ class _Ack(msgspec.Struct, tag=True):
 
 
 _Call = _Publish | _Take | _Ack
-_CALLS: msgspec.msgpack.Decoder[_Call] = msgspec.msgpack.Decoder(_Call)
+_CALLS: msgspec.msgpack.Decoder[_Call] = msgspec.msgpack.Decoder(prepared(_Call))
 _ANSWERS = msgspec.msgpack.Decoder(list[tuple[str, bytes]])
 """Each call is answered by the ids and data of its deliveries. Only `take` has any."""
 

@@ -15,6 +15,7 @@ from edgora.adapters.chain.json_rpc import NonceTaken
 from edgora.contracts import ContractParameters, expected_code, initcode, released
 from edgora.contracts.sources import require_fresh
 from edgora.crypto.sign import SigningKey
+from edgora.decoding import prepared
 from edgora.ports.chain import Chain
 from edgora.user_files import read_text
 from edgora.wire.chain.settlement import market_address
@@ -176,6 +177,6 @@ def read_deployment(path: Path) -> Deployment:
     if not path.exists():
         raise NotFound(f"no deployment file {path}", fix="run the deploy command first")
     try:
-        return msgspec.json.decode(read_text(path, "folder"), type=Deployment)
+        return msgspec.json.decode(read_text(path, "folder"), type=prepared(Deployment))
     except (msgspec.DecodeError, RecursionError) as error:
         raise WireError(f"{path}: {error}") from None

@@ -24,6 +24,7 @@ from edgora.adapters.chain.transactions import TxFields, decode_transaction, max
 from edgora.adapters.chain.tx_sender import MAX_NODE_LAG_S, TxSender, eth_call_params
 from edgora.adapters.disk.durable import write_file
 from edgora.crypto.sign import SigningKey
+from edgora.decoding import prepared
 from edgora.ports.chain import FeeAboveCap
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.encoding.hashing import keccak
@@ -354,7 +355,7 @@ def _aside_paths(path: Path) -> list[Path]:
 
 def _read_saved(path: Path) -> _SavedTx | None:
     try:
-        return msgspec.json.decode(path.read_bytes(), type=_SavedTx)
+        return msgspec.json.decode(path.read_bytes(), type=prepared(_SavedTx))
     except FileNotFoundError:
         return None
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

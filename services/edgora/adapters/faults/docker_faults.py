@@ -20,6 +20,7 @@ import docker
 import msgspec
 from docker.errors import APIError, DockerException
 
+from edgora.decoding import prepared
 from edgora.ports.clock import Clock
 from edgora.ports.faults import Act, FaultOrder, Lie, NodeFault, State, allowed_order
 from edgora.wire.errors import Unavailable
@@ -126,7 +127,9 @@ class DockerFaults:
         """Return the fault state and the container of every node of the project, by node index."""
         labels = [f"{_PROJECT_LABEL}={self._project}", f"{_ONE_OFF_LABEL}=False"]
         containers = await self._call(
-            lambda engine: msgspec.convert(engine.containers(all=True, filters={"label": labels}), list[_Container])
+            lambda engine: msgspec.convert(
+                engine.containers(all=True, filters={"label": labels}), prepared(list[_Container])
+            )
         )
         network = await self._network()
         nodes: dict[int, tuple[NodeFault, _Container]] = {}
@@ -154,7 +157,7 @@ class DockerFaults:
         """Return the project's default network, which the nodes share."""
         labels = [f"{_PROJECT_LABEL}={self._project}", f"{_NETWORK_LABEL}=default"]
         networks = await self._call(
-            lambda engine: msgspec.convert(engine.networks(filters={"label": labels}), list[_Network])
+            lambda engine: msgspec.convert(engine.networks(filters={"label": labels}), prepared(list[_Network]))
         )
         if not networks:
             raise Unavailable(f"the engine knows no network of the project {self._project}")

@@ -6,6 +6,7 @@ import httpx2
 import msgspec
 
 from edgora.adapters.net.dial import url_origin
+from edgora.decoding import prepared
 from edgora.outbound.clients import async_http_client, describe
 from edgora.ports.faults import FaultList, FaultOrder, NodeFault
 from edgora.wire.errors import Refused, Unavailable
@@ -52,8 +53,8 @@ class HttpFaults:
                 ) from None
         try:
             if reply.status_code == 200:
-                return msgspec.json.decode(reply.content, type=kind)
-            problem = msgspec.json.decode(reply.content, type=Problem)
+                return msgspec.json.decode(reply.content, type=prepared(kind))
+            problem = msgspec.json.decode(reply.content, type=prepared(Problem))
         except (msgspec.DecodeError, UnicodeDecodeError):
             raise Unavailable(f"{self._url} answers with HTTP {reply.status_code}, and not as a board does") from None
         if problem.code == "http_404":  # no such route: this board cannot cause faults

@@ -13,6 +13,7 @@ from functools import partial
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.node.chain.facts import BLOCK_S, BLOCKS_PER_QUERY, LOGS_DISAGREE, LOGS_FIX, ChainFacts
 from edgora.node.chain.late_facts import LateFacts
 from edgora.node.chain.rollback import kept_block
@@ -67,7 +68,7 @@ class ChainReview:
 
     def _stored_tally(self, end: int) -> Tally:
         with suppress(msgspec.DecodeError):  # there is none, or it is damaged and gets rebuilt
-            tally = msgspec.json.decode(self._journal.get(_TALLY_KEY) or b"", type=Tally)
+            tally = msgspec.json.decode(self._journal.get(_TALLY_KEY) or b"", type=prepared(Tally))
             if self._empty.block <= tally.block <= end:
                 return tally
         return self._empty

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.ports.chain import AccountView, FoundFact, TotalsView
 from edgora.wire.chain import facts
 from edgora.wire.chain.settlement import lock_key
@@ -42,7 +43,7 @@ class Tally(msgspec.Struct):
 
     def plus(self, found: Iterable[FoundFact], block: int) -> "Tally":
         """Return the tally after the facts of the following blocks, up to `block`."""
-        tally = msgspec.json.decode(msgspec.json.encode(self), type=Tally)
+        tally = msgspec.json.decode(msgspec.json.encode(self), type=prepared(Tally))
         tally.block = block
         for item in found:
             tally.add(item.fact.fact)

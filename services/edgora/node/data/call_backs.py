@@ -5,6 +5,7 @@ import math
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.node.data.directory import Directory
 from edgora.ports.files import PeerApi
 from edgora.wire.errors import EdgoraError, Unavailable
@@ -39,6 +40,8 @@ class CallBacks:
         self._called_s[server] = now_s
         try:
             body = await self._http.get(document.endpoint, "/v1/info", _MAX_INFO_BYTES, _TIMEOUT_S)
-            return msgspec.json.decode(body, type=_Identity) == _Identity(f"0x{self._genesis_id.hex()}", server)
+            return msgspec.json.decode(body, type=prepared(_Identity)) == _Identity(
+                f"0x{self._genesis_id.hex()}", server
+            )
         except (EdgoraError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             return False

@@ -15,6 +15,7 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.node.data.files import Files, KeptFile
 from edgora.ports.clock import Clock
 from edgora.ports.files import NotThere, PeerApi
@@ -176,7 +177,7 @@ class Downloads:
         """Fetch a task's sealed log, or None if the server says that it has none. Raises Unavailable."""
         try:
             body = await self._get(server, f"/v1/tasks/0x{offer_id.hex()}/log", _MAX_LOG_BYTES, timeout_s)
-            return msgspec.json.decode(body, type=JweEnvelope)
+            return msgspec.json.decode(body, type=prepared(JweEnvelope))
         except NotThere:
             return None
         except (Conflict, msgspec.DecodeError, UnicodeDecodeError, RecursionError):

@@ -16,6 +16,7 @@ import msgspec
 
 from edgora.crypto.results import is_reference
 from edgora.crypto.seal import Envelope
+from edgora.decoding import prepared
 from edgora.node.data.records import ResultRecord
 from edgora.ports.consensus import Consensus
 from edgora.wire.encoding.codec import decode, decode_with, encode
@@ -39,8 +40,8 @@ _ALONE_S, _ALONE_BYTES_PER_S = 1.0, 8 * 2**20
 """How long one server alone is asked for something."""
 _ASK_FAILED_S = 6.0
 """It is longer than a call may take, so a fetch fails if all are silent. Over HTTP it may go on until its deadline."""
-_request_decoder: msgspec.msgpack.Decoder[peer.Request] = msgspec.msgpack.Decoder(peer.Request)
-_answer_decoder: msgspec.msgpack.Decoder[peer.Answer] = msgspec.msgpack.Decoder(peer.Answer)
+_request_decoder: msgspec.msgpack.Decoder[peer.Request] = msgspec.msgpack.Decoder(prepared(peer.Request))
+_answer_decoder: msgspec.msgpack.Decoder[peer.Answer] = msgspec.msgpack.Decoder(prepared(peer.Answer))
 
 
 def decode_request(data: bytes) -> peer.Request:

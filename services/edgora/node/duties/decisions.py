@@ -11,6 +11,7 @@ from itertools import count
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.node.duties.duty import consume
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.member import Member
@@ -26,7 +27,7 @@ MAX_DECISIONS = 200
 """The decisions that are kept of each paper."""
 MAX_TASKS = 8_192
 """The tasks for which a fleet's word is kept."""
-_decoder = msgspec.json.Decoder(rest.Decision)
+_decoder = msgspec.json.Decoder(prepared(rest.Decision))
 
 
 class DecisionLog:

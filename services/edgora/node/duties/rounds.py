@@ -14,6 +14,7 @@ import logging
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.market.duties import proposal_for
 from edgora.market.reasons import skipped_sentence
 from edgora.node.duties.duty import consume
@@ -44,7 +45,7 @@ MAX_POLICIES = 16
 """The maximum number of policies per round in `Rounds.skipped`."""
 EVERY_POLICY = "*"
 """The policy name in `Rounds.skipped` for a round that no policy got to see."""
-_answer_decoder: msgspec.msgpack.Decoder[Answer] = msgspec.msgpack.Decoder(Answer)
+_answer_decoder: msgspec.msgpack.Decoder[Answer] = msgspec.msgpack.Decoder(prepared(Answer))
 
 
 class Rounds:

@@ -22,6 +22,7 @@ from typing import IO, BinaryIO
 import msgspec
 
 from edgora.adapters.disk.wal_files import DataDirectory
+from edgora.decoding import prepared
 from edgora.fsync import sync
 from edgora.node.host.owners import as_owner_of
 from edgora.wire.errors import Refused
@@ -146,7 +147,7 @@ def _extract(archive: Path | BinaryIO, home: Path) -> _Manifest:
                 raise Refused("the archive is not a backup of a node", field="archive")
             source = tar.extractfile(manifest_entry)
             assert source is not None
-            manifest = msgspec.json.decode(source.read(), type=_Manifest)
+            manifest = msgspec.json.decode(source.read(), type=prepared(_Manifest))
             for member in tar:
                 if member.isfile() and member.name in manifest.files:
                     content = tar.extractfile(member)

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.user_files import read_text
 from edgora.wire.encoding.codec import U64
 from edgora.wire.errors import Refused
@@ -27,7 +28,7 @@ class Moves(msgspec.Struct, frozen=True):
 def read_moves(home: Path) -> Moves:
     path = home / MOVES_FILE
     try:
-        return msgspec.json.decode(read_text(path, "home"), type=Moves) if path.exists() else Moves()
+        return msgspec.json.decode(read_text(path, "home"), type=prepared(Moves)) if path.exists() else Moves()
     except msgspec.DecodeError as error:
         fix = "restore it, or delete it and run `edgora keys move` again"
         raise Refused(f"{path} is damaged: {error}", field="home", fix=fix) from None

@@ -5,6 +5,7 @@ import math
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.node.data.directory import Directory
 from edgora.node.serving.health import Health
 from edgora.ports.files import PeerApi
@@ -50,7 +51,7 @@ class RollCall:
             return None
         try:
             body = await self._http.get(document.endpoint, "/v1/status", _MAX_STATUS_BYTES, _TIMEOUT_S)
-            status = msgspec.json.decode(body, type=rest.Status)
+            status = msgspec.json.decode(body, type=prepared(rest.Status))
         except (EdgoraError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             return None
         return status if status.server == server else None

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.market.machine import Market
 from edgora.market.model.costs import price_of
 from edgora.market.model.records import Task
@@ -136,7 +137,7 @@ class Archive:
         self.chain_txs = RecordsByKey[bytes, ChainTxRecord](store, RecordKind.CHAIN_TXS, ChainTxRecord, number, 0)
         saved = store.summary()
         try:
-            summary = _EMPTY_SUMMARY if saved is None else msgspec.msgpack.decode(saved, type=_Summary)
+            summary = _EMPTY_SUMMARY if saved is None else msgspec.msgpack.decode(saved, type=prepared(_Summary))
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise store.report_damage(f"its summary cannot be read: {error}") from error
         self.height, self.last_event, self.opened = summary.height, summary.last_event, summary.tasks_opened
@@ -284,7 +285,7 @@ class Archive:
             if task is not None:
                 task.tx_hash = receipt.tx_hash
         elif tx.kind == Kind.RESULT_HASH:
-            filing = msgspec.msgpack.decode(tx.payload, type=ResultHash)
+            filing = msgspec.msgpack.decode(tx.payload, type=prepared(ResultHash))
             task = self.tasks.get(filing.offer_id)
             if task is not None and filing.cipher_digest is not None:  # only the executor files it, not an auditor
                 task.result_tx = receipt.tx_hash
@@ -292,7 +293,7 @@ class Archive:
                 task.confirming_txs.append(receipt.tx_hash)
                 task.confirmed_height = receipt.height
         elif tx.kind == Kind.SETTLEMENT:
-            named = msgspec.msgpack.decode(tx.payload, type=SettlementPayload)
+            named = msgspec.msgpack.decode(tx.payload, type=prepared(SettlementPayload))
             batch = self.batches.get(named.batch_id)
             if batch is not None and batch.withdrawn is not None and batch.frozen.batch_hash != named.batch_hash:
                 batch = batch.withdrawn  # in the very block that certified it

@@ -8,6 +8,7 @@ from typing import Annotated, Any, TypeVar
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.wire.errors import WireError
 
 __all__ = [
@@ -110,7 +111,7 @@ def _decode_either(kind: type, fields: object) -> object:
         raise NotImplementedError
     is_long = isinstance(fields, list) and len(fields) > len(kind.short.__struct_fields__)
     return msgspec.convert(
-        fields, kind.long if is_long else kind.short, builtin_types=(bytes,), dec_hook=_decode_either
+        fields, prepared(kind.long if is_long else kind.short), builtin_types=(bytes,), dec_hook=_decode_either
     )
 
 
@@ -118,7 +119,7 @@ def decoder(kind: Any) -> msgspec.msgpack.Decoder[Any]:
     """Return a decoder for `kind`. Unlike `decode`, it does not insist on the canonical form."""
     found = _decoders.get(kind)
     if found is None:
-        found = _decoders[kind] = msgspec.msgpack.Decoder(kind, dec_hook=_decode_either)
+        found = _decoders[kind] = msgspec.msgpack.Decoder(prepared(kind), dec_hook=_decode_either)
     return found
 
 

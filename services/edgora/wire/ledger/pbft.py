@@ -15,6 +15,7 @@ from typing import Annotated, ClassVar
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U64, decode_with, encode
 from edgora.wire.encoding.eip712 import Domain, Typed
 from edgora.wire.encoding.hashing import keccak
@@ -445,7 +446,7 @@ def traffic_class(message: Message) -> TrafficClass:
 
 # ---- encoding --------------------------------------------------------------------------------------------------------
 
-_message_decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
+_message_decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(prepared(Message))
 encode_message = encode
 
 
@@ -543,7 +544,7 @@ WalRecord = (
 )
 
 
-_record_decoder: msgspec.msgpack.Decoder[WalRecord] = msgspec.msgpack.Decoder(WalRecord)
+_record_decoder: msgspec.msgpack.Decoder[WalRecord] = msgspec.msgpack.Decoder(prepared(WalRecord))
 encode_record = encode
 
 

@@ -8,6 +8,7 @@ from typing import TypeVar
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.wire.encoding.codec import B20, B32, U16, U48, U96
 from edgora.wire.errors import WireError
 from edgora.wire.market.transactions import Advert
@@ -95,6 +96,6 @@ class AccountTotals(msgspec.Struct, frozen=True, array_like=True):
 def read_record(value: bytes, kind: type[R]) -> R:
     """Decode the leading fields of a proven record. Raises WireError."""
     try:
-        return msgspec.msgpack.decode(value, type=kind)
+        return msgspec.msgpack.decode(value, type=prepared(kind))
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise WireError(f"{kind.__name__}: {error}") from None

@@ -7,6 +7,7 @@ from typing import Annotated, Any, Final, Literal, Self
 import msgspec
 from msgspec import Meta
 
+from edgora.decoding import prepared
 from edgora.wire.encoding.codec import U32, WireStruct, encode
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import GENERATING_RUNTIME
@@ -264,7 +265,7 @@ class GeneratingClass:
         named, terms = GENERATING_RUNTIME.fullmatch(runtime), _ENGINE.fullmatch(engine or "")
         if named is None or terms is None or named[2] != terms[1]:
             return None
-        skill, tariff = msgspec.convert(named[3], Skill), TokenTariff(*map(int, terms.groups()[2:]))
+        skill, tariff = msgspec.convert(named[3], prepared(Skill)), TokenTariff(*map(int, terms.groups()[2:]))
         return cls(bytes.fromhex(named[1]), bytes.fromhex(named[2]), skill, terms[2], tariff)
 
     @property

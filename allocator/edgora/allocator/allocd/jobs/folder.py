@@ -26,6 +26,7 @@ import msgspec
 from edgora.adapters.disk.durable import sync_directory
 from edgora.allocator.allocd.jobs.requests import JOB_ID_PATTERN, File, Job, JobEvent
 from edgora.allocator.formats.files import write_atomically, write_json
+from edgora.decoding import prepared
 from edgora.wire.errors import Broken, NotFound, Refused, Unavailable
 
 __all__ = ["Folder", "exclusive", "folders"]
@@ -61,7 +62,7 @@ class Folder:
     def load(self) -> Job:
         """Read the job's record, with the last event id and the progress taken from the event log. Raises Broken."""
         try:
-            job = msgspec.json.decode((self.path / "job.json").read_bytes(), type=Job)
+            job = msgspec.json.decode((self.path / "job.json").read_bytes(), type=prepared(Job))
             events = self._repaired_events()
         except (OSError, msgspec.DecodeError) as error:
             raise Broken(f"job {self.id} has no record that can be read: {error}") from None
@@ -94,7 +95,9 @@ class Folder:
         except FileNotFoundError:
             return [], 0
         complete = data[: data.rfind(b"\n") + 1]
-        return [msgspec.json.decode(line, type=JobEvent) for line in complete.splitlines()], offset + len(complete)
+        return [msgspec.json.decode(line, type=prepared(JobEvent)) for line in complete.splitlines()], offset + len(
+            complete
+        )
 
     def newest_state(self) -> str | None:
         """Return the state in the latest state event, or None if there is none."""

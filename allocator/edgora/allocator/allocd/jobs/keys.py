@@ -13,6 +13,7 @@ import msgspec
 
 from edgora.adapters.net.idempotency_key import KEY_HEADER, KeyReused
 from edgora.allocator.formats.files import write_atomically
+from edgora.decoding import prepared
 from edgora.wire.errors import Refused
 
 __all__ = ["KEY_FIELD", "JobDeleted", "JobKeys", "RequestKey"]
@@ -59,7 +60,7 @@ class JobKeys:
         """Read all keys. The folders of aborted submissions must be gone by now."""
         for path in (*self._deleted.glob("*.json"), *self._root.glob("*/key.json")):
             try:
-                stored = msgspec.json.decode(path.read_bytes(), type=_StoredKey)
+                stored = msgspec.json.decode(path.read_bytes(), type=prepared(_StoredKey))
             except (OSError, msgspec.DecodeError) as error:
                 _log.warning("%s cannot be read, so a repeat of its request starts a new job: %s", path, error)
             else:

@@ -41,6 +41,7 @@ from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.formats.files import write_atomically, write_json
 from edgora.allocator.learn.card import train_with_card
 from edgora.allocator.learn.problem import Learning, Note, Progress, Stopped, ignore_progress
+from edgora.decoding import prepared
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
 __all__ = [
@@ -230,7 +231,7 @@ def _execute_job(folder: Path, memory_mb: int) -> JobOutcome:
         send_to_parent(Step(done=progress.done, total=progress.total, figures=figures))
 
     with exclusive(folder / "lock", wait=True):
-        job = msgspec.json.decode((folder / "job.json").read_bytes(), type=Job)
+        job = msgspec.json.decode((folder / "job.json").read_bytes(), type=prepared(Job))
         memory_mb += _load_library(job.request)
         match job.request:
             case TrainJob():

@@ -9,6 +9,7 @@ import numpy as np
 from edgora.client.models.cards import Picture
 from edgora.client.models.convert.graph import Config
 from edgora.client.models.convert.saved import Saved
+from edgora.decoding import prepared
 
 __all__ = ["PictureSettings", "classifier_settings", "detector_settings", "labels_of"]
 
@@ -123,7 +124,7 @@ def _picture(saved: Saved, file: str, resample: object, **fit: Any) -> Picture:
         raise saved.not_understood(file, "resample", resample)
     if fit.get("crop", 0) > fit["shorter"]:  # the libraries pad it with black
         raise saved.not_understood(file, "a crop beyond the scaled photo", fit["crop"])
-    return msgspec.convert({**fit, "resample": _FILTERS[resample]}, Picture)
+    return msgspec.convert({**fit, "resample": _FILTERS[resample]}, prepared(Picture))
 
 
 def _normalising(given: Config) -> Config:

@@ -8,6 +8,7 @@ import msgspec
 from edgora.client.models.cards import TOKENIZER, Card
 from edgora.client.models.convert.graph import Config
 from edgora.client.models.convert.saved import Saved
+from edgora.decoding import prepared
 from edgora.wire.errors import Refused
 
 __all__ = ["MODULES", "TextSettings", "network_of", "text_settings", "tokenizer_of"]
@@ -83,7 +84,7 @@ def text_settings(saved: Saved, network: Saved, config: Config) -> TextSettings:
         "include_prompt": pooling.get("include_prompt", True),
     }
     return TextSettings(
-        msgspec.convert(card, Card),
+        msgspec.convert(card, prepared(Card)),
         tokenizer_of(network, lowers=own.get("do_lower_case", False)),
         pooling.get("embedding_dimension") or pooling["word_embedding_dimension"],
         takes_first=mode == "cls",

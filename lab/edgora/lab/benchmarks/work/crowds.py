@@ -18,6 +18,7 @@ import distributed
 import msgspec
 from rich.console import Console
 
+from edgora.decoding import prepared
 from edgora.lab.benchmarks.work import crowds_run
 from edgora.lab.benchmarks.work.channels import on_ray
 from edgora.lab.benchmarks.work.crowds_run import DELAY_MS, CrowdSizes, trivial_in
@@ -86,7 +87,7 @@ def _on_edgora(python: str, sizes: CrowdSizes) -> dict[str, _Figure]:
     ended = subprocess.run(words, capture_output=True, check=False)
     if ended.returncode:
         raise Broken(f"the run under {python} failed: {ended.stderr[-2_000:].decode(errors='replace')}")
-    return msgspec.json.decode(ended.stdout, type=dict[str, _Figure])
+    return msgspec.json.decode(ended.stdout, type=prepared(dict[str, _Figure]))
 
 
 def _on_dask(folder: Path, sizes: CrowdSizes) -> dict[str, _Figure]:

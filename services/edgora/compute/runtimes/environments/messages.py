@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from edgora.compute.runtimes.children import system
+from edgora.decoding import prepared
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import Environment
 
@@ -95,7 +96,7 @@ def report(channel: socket.socket, message: Report) -> None:
 
 def receive(channel: socket.socket, kind: Any) -> Any:
     """Raises OSError, or msgspec.DecodeError, also if the other side has left."""
-    return msgspec.msgpack.decode(channel.recv(MAX_MESSAGE_BYTES), type=kind)
+    return msgspec.msgpack.decode(channel.recv(MAX_MESSAGE_BYTES), type=prepared(kind))
 
 
 def memory_file() -> io.FileIO:

@@ -41,6 +41,7 @@ from edgora.compute.runtimes.environments.messages import (
     size_of,
 )
 from edgora.compute.stop import Stop, Stopped
+from edgora.decoding import prepared
 from edgora.wire.errors import Refused, Unavailable, WireError
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import FUEL_PER_MS, REPEATABLE
@@ -232,7 +233,7 @@ class _NativeProcess:
             end.code, end.reason = ResultCode.TRAP, "it wrote to a descriptor that is not its own"
         if end.exit_status is None:
             return b""
-        written = msgspec.msgpack.decode(content_of(self._files.tree, 2**30), type=tuple[OutputFile, ...])
+        written = msgspec.msgpack.decode(content_of(self._files.tree, 2**30), type=prepared(tuple[OutputFile, ...]))
         output = _packed(self._files.stdout, limits.output_octets, ProgramOutput(b"", end.exit_status, written))
         if any("\\" in file.path for file in written):
             end.code, end.reason, end.exit_status = (

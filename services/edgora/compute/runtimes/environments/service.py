@@ -24,6 +24,7 @@ from edgora.compute.runtimes.environments.runtime import try_out
 from edgora.compute.runtimes.environments.scratch import ScratchSpace
 from edgora.compute.runtimes.environments.warm import Warm, require_confinement
 from edgora.compute.stop import Stop
+from edgora.decoding import prepared
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 
@@ -85,7 +86,9 @@ class Service:
             message, numbers, _, _ = socket.recv_fds(node, MAX_MESSAGE_BYTES, len(Files._fields))
             files = [stack.enter_context(io.FileIO(number, "r+")) for number in numbers]
             try:
-                child = Child(stack, warm, self._space, msgspec.msgpack.decode(message, type=Start), Files(*files))
+                child = Child(
+                    stack, warm, self._space, msgspec.msgpack.decode(message, type=prepared(Start)), Files(*files)
+                )
                 while (end := child.answer(receive(node, Call), node)).awaits_call:
                     send(node, end)
             except OSError as error:  # its text may have a name from the task

@@ -13,6 +13,7 @@ from typing import Final
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.wire.errors import NotFound, Refused
 from edgora.wire.market.terms import MAX_RUNTIMES
 from edgora.wire.tasks.classes import ModelClass, Tariff
@@ -89,7 +90,11 @@ AnyCard = Card | GeneratingCard
 def read_card(home: Path) -> AnyCard:
     """Raises OSError or msgspec.DecodeError."""
     stated = msgspec.json.decode((home / CARD_FILE).read_bytes(), type=dict)
-    return msgspec.convert(stated, GeneratingCard) if "skill" in stated else msgspec.convert(stated, Card)
+    return (
+        msgspec.convert(stated, prepared(GeneratingCard))
+        if "skill" in stated
+        else msgspec.convert(stated, prepared(Card))
+    )
 
 
 class ModelFolder:

@@ -5,6 +5,7 @@ from typing import Final, Literal, TypeVar
 import msgspec
 
 from edgora.compute.runtimes.children.channel import Channel
+from edgora.decoding import prepared
 
 __all__ = ["CACHE_S", "Answer", "GenerationRequest", "Ready", "Request", "receive", "send"]
 
@@ -63,4 +64,4 @@ def send(channel: Channel, head: msgspec.Struct, block: bytes = b"") -> None:
 
 def receive(channel: Channel, kind: type[T], most_bytes: int | None = None) -> tuple[T, bytes]:
     """Raises OSError or msgspec.DecodeError."""
-    return msgspec.msgpack.decode(channel.receive(_MAX_HEAD_BYTES), type=kind), channel.receive(most_bytes)
+    return msgspec.msgpack.decode(channel.receive(_MAX_HEAD_BYTES), type=prepared(kind)), channel.receive(most_bytes)

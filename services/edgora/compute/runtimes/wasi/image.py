@@ -14,6 +14,7 @@ from typing import Final, Self
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.wire.tasks.runtimes import PAGE
 
 __all__ = ["Image"]
@@ -58,7 +59,7 @@ class Image(msgspec.Struct, frozen=True):
     def read(cls, file: int) -> Self:
         end = os.fstat(file).st_size - _LENGTH_BYTES
         length = int.from_bytes(os.pread(file, _LENGTH_BYTES, end), "little")
-        return msgspec.msgpack.decode(os.pread(file, length, end - length), type=cls)
+        return msgspec.msgpack.decode(os.pread(file, length, end - length), type=prepared(cls))
 
     def map(self, file: int, address: int) -> None:
         """Put the image into a memory of its size that is all zeros. Raises MemoryError."""

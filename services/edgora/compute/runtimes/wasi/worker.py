@@ -34,6 +34,7 @@ from edgora.compute.runtimes.wasi.execution import execute
 from edgora.compute.runtimes.wasi.file_system import BLOCK_BYTES
 from edgora.compute.runtimes.wasi.resident import ResidentRun
 from edgora.compute.stop import Stop, Stopped
+from edgora.decoding import prepared
 from edgora.wire.errors import Unavailable
 
 __all__ = ["Entry", "has_idle_worker", "open_in_worker", "run_in_worker"]
@@ -97,8 +98,8 @@ class _Done(msgspec.Struct, tag=True):
     result: RunResult
 
 
-_FROM_WORKER: Final = msgspec.msgpack.Decoder(_Read | _Report | _Piece | _Answer | _Done)
-_CALL: Final = msgspec.msgpack.Decoder(_Call)
+_FROM_WORKER: Final = msgspec.msgpack.Decoder(prepared(_Read | _Report | _Piece | _Answer | _Done))
+_CALL: Final = msgspec.msgpack.Decoder(prepared(_Call))
 
 
 def _send(channel: Channel, message: msgspec.Struct) -> None:
@@ -304,7 +305,7 @@ _load_cached: Final = lru_cache(maxsize=8)(load)
 
 
 def _run_job(channel: Channel, cancelled: threading.Event) -> None:
-    job = msgspec.msgpack.decode(channel.receive(), type=_RunRequest)
+    job = msgspec.msgpack.decode(channel.receive(), type=prepared(_RunRequest))
     next_report_s, is_long = 0.0, False
 
     def watch(fuel: int, cpu_ms: int) -> bool:

@@ -4,6 +4,7 @@ import msgspec
 from fastapi import APIRouter, Response
 
 from edgora import kernels
+from edgora.decoding import prepared
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.bulk import WASM_CONTENT, WASM_MEDIA_TYPE
 from edgora.node.api.routes.lazy import lazy_router
@@ -47,4 +48,4 @@ def _described(name: str) -> rest.Kernel:
         "module": f"/v1/kernels/{name}/module",
         "arguments": [msgspec.to_builtins(argument) | {"size": argument.size} for argument in manifest.arguments],
     }
-    return msgspec.convert(fields, rest.Kernel)
+    return msgspec.convert(fields, prepared(rest.Kernel))

@@ -10,6 +10,7 @@ from typing import TypeVar
 import msgspec
 
 from edgora.adapters.background import BackgroundTasks, PendingRequests
+from edgora.decoding import prepared
 from edgora.node.consensus.link.frames import Answer, Asked, Message, Question, Serve, Stored, read_frame, write_frame
 from edgora.wire.errors import EdgoraError, Unavailable
 
@@ -41,7 +42,7 @@ class Connection:
         reply = await self._pending.request(lambda request_id: self.send(Asked(request_id, question)))
         if reply.refusal is not None:
             raise Unavailable(reply.refusal)
-        return msgspec.msgpack.decode(reply.answer, type=answer_type)
+        return msgspec.msgpack.decode(reply.answer, type=prepared(answer_type))
 
     async def read_messages(self, reader: asyncio.StreamReader) -> AsyncIterator[Serve | Stored]:
         """Read until the connection ends. Handle requests and answers, and yield the one-way messages."""

@@ -9,6 +9,7 @@ import asyncio
 
 import msgspec
 
+from edgora.decoding import prepared
 from edgora.ports.store import PastBlock
 from edgora.wire.encoding.codec import B32, U16, U32, U64
 from edgora.wire.errors import WireError
@@ -99,7 +100,7 @@ class Stored(msgspec.Struct, frozen=True, array_like=True, tag=6):
 Message = Asked | Answer | Serve | Stored
 
 _encoder = msgspec.msgpack.Encoder()
-_decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
+_decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(prepared(Message))
 
 
 async def read_frame(reader: asyncio.StreamReader) -> Message:
