@@ -13,6 +13,7 @@ import pytest
 from edgora.adapters.chain import anvil_chain
 from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.wire.errors import EdgoraError
 from sizes import sized
 
 pytestmark = pytest.mark.skipif(find_anvil() is None, reason="no anvil")
@@ -114,6 +115,19 @@ async def test_a_busy_chain_ends_and_comes_back_without_its_old_blocks(
             while anvil.exit_status() is None:
                 await asyncio.sleep(0.1)
             assert anvil.exit_status() == 0
+
+
+async def test_a_chain_is_still_saved_after_a_call_has_reverted_with_zero_bytes(tmp_path: Path) -> None:
+    state = tmp_path / "state.json"
+    with await asyncio.to_thread(start_anvil, state=state) as anvil:
+        chain = RpcChain(anvil.url, bytes(20))
+        for method in ("eth_call", "eth_estimateGas"):
+            with pytest.raises(EdgoraError, match="revert"):
+                await chain.rpc(method, {"data": "0x60246000fd"})
+        for money in (MONEY, MONEY + 1):  # a save from before the revert could cover the first
+            await chain.rpc("anvil_setBalance", "0x" + address(1).hex(), hex(money))
+            await saved(state, hex(money))
+        await chain.close()
 
 
 async def test_a_chain_that_is_stopped_has_its_last_state_in_the_file(tmp_path: Path) -> None:

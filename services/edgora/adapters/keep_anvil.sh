@@ -88,7 +88,8 @@ trim() {
 }
 
 changes() { # of anvil's log: a line for each block, and for each call that sets state without one
-  grep --line-buffered -E 'Block Number:|^(anvil|evm|hardhat)_'
+  # The data of a reverted call may have zero bytes. Without -a, grep would print nothing after them.
+  grep -a --line-buffered -E 'Block Number:|^(anvil|evm|hardhat)_'
 }
 
 # Reads `changes` until anvil has ended. A save is in the log, too, and covers all lines before its own.
