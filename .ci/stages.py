@@ -64,8 +64,13 @@ class Stage:
         # A shell's background job and Python itself ignore these, which the tests' processes would inherit.
         signals = (signal.SIGINT, signal.SIGQUIT, signal.SIGPIPE, signal.SIGXFSZ)
         self.pid = os.posix_spawnp(
-            command[0], command, environment, file_actions=streams, setpgroup=0, setsigdef=signals
+            command[0], command, environment, file_actions=streams, setsid=True, setsigdef=signals
         )
+        # Linux shares the processors among sessions first. So a sandbox, which has a low priority, does not starve
+        # beside another stage, but a nice stage needs a nice session too.
+        if self.is_nice:
+            with suppress(OSError):
+                Path(f"/proc/{self.pid}/autogroup").write_text("19", "ascii")
         self.state, self.began = "running", time.monotonic()
 
     def poll(self) -> None:
