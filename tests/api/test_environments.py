@@ -25,7 +25,6 @@ from edgora.wire.market.transactions import OfferFlag
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from python_runtime import python_offered
 from science import MARKS, science_served
-from sizes import sized
 from virtual import Virtual
 
 pytestmark = MARKS
@@ -70,7 +69,7 @@ def search(table):
 def test_a_grid_search_over_a_data_frame_gives_what_it_gives_at_home(edge):
     table = datasets.load_wine(as_frame=True).frame
     rows, home = table.drop(columns="target"), search(table)
-    for verify in sized([True], [False, True]):
+    for verify in (False, True):
         there = edge.call(search, table, verify=verify)
         assert there.best_params_ == home.best_params_
         np.testing.assert_allclose(there.cv_results_["mean_test_score"], home.cv_results_["mean_test_score"], 1e-9)

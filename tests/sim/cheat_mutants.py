@@ -87,7 +87,7 @@ def broken_by(name: str) -> set[str]:
     share_route_fields()
     scene, case = parse_case(MUTANTS[name].case)
     assert any(plan.scene == scene and case in plan.cases for plan in quick_plans(0, NEWEST_VERSION))
-    if MUTANTS[name].broken == "pay" and sized(True, False):  # one draw shows it
+    if MUTANTS[name].broken != "gain" and sized(True, False):  # only a gain is an average over all draws
         with trials_of(SCENES[scene], 0, MUTANTS[name].version) as trials:
             outcome = trials.run(case, Branch((True,) * trials.scene.tasks, rotation=0))
         return {broken for broken, _ in violations(trials.scene, case, outcome)}

@@ -67,7 +67,7 @@ def test_each_cheat_of_the_quick_search_breaks_nothing_when_it_is_audited(plan: 
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("name", sized(list(MUTANTS)[:5], MUTANTS))
+@pytest.mark.parametrize("name", MUTANTS)
 def test_the_quick_search_finds_a_planted_regression(name: str) -> None:
     assert MUTANTS[name].broken in hunt_all([name], broken_by, str, jobs=1)[name]
 
@@ -78,7 +78,7 @@ def test_every_regression_can_still_be_planted() -> None:
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("case", [*sized([], ["executor:stopped,ledger:still"]), "call:wrong,draw:late"])
+@pytest.mark.parametrize("case", ["executor:stopped,ledger:still", "call:wrong,draw:late"])
 def test_draws_are_arranged_though_the_witness_changes_or_is_late(case: str) -> None:
     report, outcomes = replay("honest-channel", case_of(case), 0, NEWEST_VERSION)
     assert not report.findings
@@ -141,15 +141,13 @@ def test_native_code_gets_nobody_fined_and_a_verified_result_is_right() -> None:
         "native-honest-verified": ("function:random", "function:two-faced", "audit:made-up", "hold:never"),
         "native-stranger-executes-verified": ("executor:rebooted,seal:wrong",),
     }
-    assert not search(
-        [Plan(scene, list(map(case_of, sized(texts[:1], texts)))) for scene, texts in cases.items()]
-    ).findings
+    assert not search([Plan(scene, list(map(case_of, texts))) for scene, texts in cases.items()]).findings
 
 
 @pytest.mark.timeout(300)
 def test_a_channel_that_a_contradiction_ends_still_gets_its_server_fined() -> None:
     cases = "program:slow,signed:otherwise", "executor:stopped,signed:otherwise", "calls:forged,delivery:never"
-    assert not search([Plan("validator-channel", list(map(case_of, sized(cases[:1], cases))))]).findings
+    assert not search([Plan("validator-channel", list(map(case_of, cases)))]).findings
 
 
 @pytest.mark.timeout(300)
@@ -180,7 +178,7 @@ def test_pauses_forks_and_implied_outcomes_change_nobodys_money() -> None:
     with trials_of(SCENES["validator-forwards"], 0, NEWEST_VERSION) as trials:
         cases = Cases(trials)
         branches = [Branch((audited,), rotation) for audited in (False, True) for rotation in sized((0, 3), range(4))]
-        for case in map(case_of, (*sized([], ["input:never"]), "audited-executor:rebooted,audit-input:slow")):
+        for case in map(case_of, ("input:never", "audited-executor:rebooted,audit-input:slow")):
             told = [cases.outcome(case, branch) for branch in branches]
             assert len(set(map(id, told))) < len(branches)  # some are implied
             tried = [trials.run(case, branch, pauses=False) for branch in branches]

@@ -67,7 +67,7 @@ def test_the_page_has_every_problem() -> None:
     assert [PROBLEMS[name] for name, _ in ROWS] == ["mta", "tcr", "dpe", "baas", "privacy"]
 
 
-@pytest.mark.parametrize(("name", "settings"), sized(ROWS[3:4], ROWS))  # the next test has the first
+@pytest.mark.parametrize(("name", "settings"), sized(ROWS[1:], ROWS))  # the next test has the first
 def test_ppo_learns_and_solves(folder: Path, name: str, settings: str) -> None:
     program = PROGRAM
     if name == "BaaSFlat":  # one problem with masks, as the page says

@@ -27,7 +27,6 @@ from edgora.allocator.privacy.mining import MINERS, PrivacyMiner
 from edgora.allocator.privacy.trained import load
 from edgora.cli import app
 from edgora.wire.errors import Refused
-from sizes import sized
 
 # `make test-slow` installs torch and runs this file.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -196,7 +195,7 @@ def metrics(algo: str, policy: str) -> Any:
     return registry.evaluate(problem_of(algo), policy, range(2), settings=SIZES[algo]).metrics
 
 
-@pytest.mark.parametrize("algo", sized(PAPERS[1:], PAPERS))
+@pytest.mark.parametrize("algo", PAPERS)
 def test_a_copy_decides_alike_in_torch_and_in_numpy(algo: str, script: Any, tmp_path: Path) -> None:
     copy(algo)
     script(algo, "--device", "cpu")
@@ -230,7 +229,7 @@ def test_a_copy_with_dropout_resumes_after_ctrl_c(script: Any, monkeypatch: pyte
     assert Path("parts/policy.npz").read_bytes() == Path("whole/policy.npz").read_bytes()
 
 
-@pytest.mark.parametrize("algo", sized(PAPERS[1:], PAPERS))
+@pytest.mark.parametrize("algo", PAPERS)
 def test_a_copy_of_a_released_script_still_opens_its_run(algo: str, monkeypatch, capsys) -> None:
     folders = ["contracts", "services", "allocator", "clients"]
     archive = ["git", "-C", Path(__file__).parents[3], "archive", "adb6d4e1", *(f"{name}/edgora" for name in folders)]

@@ -128,9 +128,7 @@ def test_any_text_has_the_tokens_of_the_models_own_tokenizer(server):
     compare()
 
 
-@pytest.mark.parametrize(
-    ("temperature", "top_p", "seed"), [(0.3, 1, 1), (1, 0.6, 3), *sized([], [(0, 1, 0), (1.5, 1, 2**31 - 1)])]
-)
+@pytest.mark.parametrize(("temperature", "top_p", "seed"), [(0, 1, 0), (0.3, 1, 1), (1.5, 1, 2**31 - 1), (1, 0.6, 3)])
 def test_a_seed_gives_the_answer_of_the_library_alone(server, variant, temperature, top_p, seed):
     messages = turns("Write a long story about a dragon.")
     call = call_of(messages, 20, temperature, top_p, seed)
@@ -243,7 +241,7 @@ def test_no_schema_ends_the_worker(server):
     wide += {"anyOf": [{"const": n} for n in range(4_000)]}, {"required": [f"{n:x}" for n in range(9_000)]}
     wide += ({"pattern": "a?" * 30_000}, {"minItems": 10**8}, {"maxItems": 10**18}, {"multipleOf": 1e-300})
     heavy += (json.dumps(schema, separators=(",", ":")) for schema in wide)
-    for schema in (*heavy, chain(23, 29))[:: sized(3, 1)]:
+    for schema in (*heavy, chain(23, 29)):
         assert code_of(schema) in {ResultCode.OK, ResultCode.TRAP}, schema[:60]
 
 
