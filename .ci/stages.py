@@ -1,7 +1,8 @@
 """Runs targets of make as the stages of CI, and reports on them. The table of stages comes on standard input.
 
-A row is `STAGE [vital] [nice] [after STAGE...]`. Nothing runs after a `vital` stage that has failed, and a `nice` one
-takes only the processor time that others leave. tests/events.py writes the events of tests that are read here.
+A row is `STAGE [vital] [nice] [shown] [after STAGE...]`. Nothing runs after a `vital` stage that has failed, a `nice`
+one leaves the processors to others, and the log of a `shown` one is printed even if it passes.
+tests/events.py writes the events of tests that are read here.
 This runs before anything is installed, so it uses only the standard library.
 """
 
@@ -20,6 +21,7 @@ from pathlib import Path
 
 REPORTS = Path("run/ci")
 _POLL_S = 0.2
+_NICENESS = "10"
 _GRACE_S = 45.0
 """How long an interrupted stage may take to write its JUnit file, and to stop what it has started."""
 _SHOWN_LINES = 120
@@ -34,6 +36,7 @@ class Stage:
     after: list[str]
     is_vital: bool
     is_nice: bool
+    is_shown: bool
     state: str = "waiting"
     """Later "running", and then "passed", "FAILED" or "not run"."""
     pid: int = 0
@@ -54,7 +57,7 @@ class Stage:
         return self.state not in {"waiting", "running"}
 
     def start(self) -> None:
-        command = [*(["nice", "-n", "19"] if self.is_nice else []), "make", self.name]
+        command = [*(["nice", "-n", _NICENESS] if self.is_nice else []), "make", self.name]
         environment = {**os.environ, "TEST_REPORTS": str(REPORTS.resolve() / self.name)}
         streams = [
             (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
@@ -70,7 +73,7 @@ class Stage:
         # beside another stage, but a nice stage needs a nice session too.
         if self.is_nice:
             with suppress(OSError):
-                Path(f"/proc/{self.pid}/autogroup").write_text("19", "ascii")
+                Path(f"/proc/{self.pid}/autogroup").write_text(_NICENESS, "ascii")
         self.state, self.began = "running", time.monotonic()
 
     def poll(self) -> None:
@@ -112,9 +115,9 @@ def read_table(text: str) -> dict[str, Stage]:
         head, _, after = line.partition("#")[0].partition(" after ")
         if head.strip():
             name, *options = head.split()
-            if unknown := (set(options) - {"vital", "nice"}) | (set(after.split()) - set(stages)):
+            if unknown := (set(options) - {"vital", "nice", "shown"}) | (set(after.split()) - set(stages)):
                 sys.exit(f"the row of {name} has {', '.join(sorted(unknown))}, which is no option or earlier stage")
-            stages[name] = Stage(name, after.split(), "vital" in options, "nice" in options)
+            stages[name] = Stage(name, after.split(), "vital" in options, "nice" in options, "shown" in options)
     return stages
 
 
@@ -188,6 +191,8 @@ class Run:
                 self._fail(f"{stage.name}: {test}", text)
             if stage.has_ended:
                 self._say(f"{stage.name} {stage.state} after {stage.wall_s:.0f} s")
+            if stage.state == "passed" and stage.is_shown:
+                print(_last_lines(stage.log.read_text("utf-8", "replace")), flush=True)
             if stage.state == "FAILED" and "failed" not in stage.outcomes.values():
                 self._fail(f"{stage.name}, whose whole log is {stage.log}", stage.log.read_text("utf-8", "replace"))
 

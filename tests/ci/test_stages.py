@@ -73,6 +73,10 @@ def test_an_unknown_word_is_refused_by_name(ci, tmp_path, arguments):
     assert ("frist" in said, status, (tmp_path / "order").exists()) == (True, 1, False)
 
 
+def test_only_a_shown_stage_prints_its_log_when_it_passes(ci):
+    assert re.findall(r"echo (\w+)", ended(ci("first\nsecond shown"))[0]) == ["second"]
+
+
 def test_a_run_fails_at_its_limit(ci):
     said, status = ended(ci("endless\nfirst after endless", minutes=0.02))
     assert "by the limit of 0.02 minutes. Still running:\n    endless\n" in said

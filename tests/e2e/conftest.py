@@ -33,6 +33,7 @@ def stack(engine: None, request: pytest.FixtureRequest) -> Iterator[Stack]:
     try:
         stack.build()
         stack.clock = UnstalledClock()
+        request.addfinalizer(stack.clock.stop)  # noqa: PT021 - it exists only after the build
         stack.compose("up", "--detach")
         good = True
         yield stack

@@ -12,11 +12,11 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
-import httpx2
 import numpy as np
 import pytest
 import wasmtime
 
+import web
 from e2e.stack import (
     CONTAINER_TIMEOUT,
     NODES,
@@ -97,7 +97,7 @@ async def test_the_fleet_ends_its_tasks(stack: Stack) -> None:
         assert f"http://127.0.0.1:{port}" in words
     assert re.search(r"1\. Sealed .* RSA .*\n.*2\. Ordered .* PBFT(.*\n){5}.*7\. Paid +the contract", words), words
     assert "staged" in words
-    assert (await eventually(lambda: httpx2.get(f"{stack.urls[1]}/v1/batches/1", timeout=60).json()["gas_fee"])) == "0"
+    assert (await eventually(lambda: web.get(f"{stack.urls[1]}/v1/batches/1").json()["gas_fee"])) == "0"
 
 
 async def test_the_papers_own_algorithms_decide_and_the_city_lives_on(stack: Stack) -> None:
@@ -105,7 +105,7 @@ async def test_the_papers_own_algorithms_decide_and_the_city_lives_on(stack: Sta
     await stack.fleet_done()
     own = {"mta": "qlearning-explore", "tcr": "tcr:dashf", "dpe": "dpe:daur", "baas": "baas:ddqn", "privacy": "DRLO"}
     allocator = f"http://127.0.0.1:{stack.allocator_port}"
-    async with httpx2.AsyncClient(timeout=60) as http:
+    async with web.async_client() as http:
 
         async def items(url: str) -> list[dict]:
             return (await http.get(url)).json()["items"]
@@ -185,7 +185,7 @@ def test_every_container_is_hardened(stack: Stack) -> None:
 def test_the_chains_port_refuses_web_pages(stack: Stack) -> None:
     question = {"jsonrpc": "2.0", "id": 1, "method": "eth_chainId", "params": []}
     statuses = [
-        httpx2.post(f"http://127.0.0.1:{stack.chain_port}", json=question, headers=headers, timeout=60).status_code
+        web.post(f"http://127.0.0.1:{stack.chain_port}", json=question, headers=headers).status_code
         for headers in ({}, {"Host": "other-site.invalid"}, {"Origin": "http://other-site.invalid"})
     ]
     assert statuses == [200, 403, 403]
@@ -262,7 +262,7 @@ def test_the_allocator_solves_and_every_service_admits_a_developers_page(stack: 
 
 def test_a_node_in_a_container_serves_its_reference(stack: Stack) -> None:
     for path in ("/", "/docs", "/docs/swagger-ui-bundle.js"):
-        assert httpx2.get(stack.urls[0] + path, timeout=60).status_code == 200, path
+        assert web.get(stack.urls[0] + path).status_code == 200, path
 
 
 async def test_nodes_divide_the_host_and_run_a_program_with_a_file_in_a_worker(stack: Stack, tmp_path: Path) -> None:
@@ -282,7 +282,7 @@ async def test_nodes_divide_the_host_and_run_a_program_with_a_file_in_a_worker(s
 
 async def test_the_board_names_the_nodes_as_this_host_reaches_them_and_they_answer_its_page(stack: Stack) -> None:
     origin = stack.board_url
-    async with httpx2.AsyncClient(timeout=60) as browser:
+    async with web.async_client() as browser:
 
         async def learned() -> bool:
             told = (await browser.get(f"{origin}/board.json")).json()
@@ -307,7 +307,7 @@ async def test_the_board_names_the_nodes_as_this_host_reaches_them_and_they_answ
 
 async def test_a_training_job_reports_torch(stack: Stack) -> None:
     order = {"kind": "train", "problem": "baas", "algo": "ddqn", "settings": {"slots": 400}}
-    async with httpx2.AsyncClient(base_url=f"http://127.0.0.1:{stack.allocator_port}", timeout=300) as allocator:
+    async with web.async_client(base_url=f"http://127.0.0.1:{stack.allocator_port}") as allocator:
         job = (await allocator.post("/jobs", json=order)).json()
         await allocator.get(f"/jobs/{job['id']}/events")  # the stream ends with the job
         job = (await allocator.get(f"/jobs/{job['id']}")).json()

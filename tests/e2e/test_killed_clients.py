@@ -130,7 +130,9 @@ async def test_every_item_is_delivered_once_and_nothing_is_paid_twice(nodes, tmp
 
         second = await start(sys.executable, "program.py")
         second.stdin.close()
-        *squares, cost = map(int, (await second.communicate())[0].split())
+        printed, _ = await second.communicate()
+        assert second.returncode == 0
+        *squares, cost = map(int, printed.split())
         assert squares == [n * n for n in range(ITEMS)]
 
         entries = journal.tasks()

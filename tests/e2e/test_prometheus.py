@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-import httpx2
 import pytest
 
+import web
 from e2e.stack import CONTAINER_TIMEOUT, ROOT, Stack, run_container
 from sizes import sized
 from waiting import eventually
@@ -69,7 +69,7 @@ def test_their_tests_notice_a_wrong_rule(engine: None, tmp_path: Path, was: str,
 async def test_it_watches_the_platform(stack: Stack) -> None:
     """Every node and allocator is scraped, every rule is loaded, what they record is there, and nothing fires."""
     await stack.all_well()
-    async with httpx2.AsyncClient(base_url=f"http://127.0.0.1:{stack.prometheus_port}/api/v1", timeout=60) as http:
+    async with web.async_client(base_url=f"http://127.0.0.1:{stack.prometheus_port}/api/v1") as http:
 
         async def value(query: str) -> list[float]:
             found = (await http.get("/query", params={"query": query})).json()["data"]["result"]

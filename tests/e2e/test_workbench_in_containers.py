@@ -7,10 +7,10 @@ import time
 from dataclasses import replace
 from typing import NamedTuple
 
-import httpx2
 import pytest
 import tomlkit
 
+import web
 from e2e.stack import CONTAINER_TIMEOUT, NODES, ONE_SHOTS, PLATFORM, ROOT, Stack, docker_client
 from e2e.test_containers import settles
 from edgora import Program
@@ -108,10 +108,10 @@ async def test_sellers_come_and_go_servers_move_and_rest_an_edit_takes_effect_an
     stopped_ms, papers = time.time() * 1000, set()
     while len(papers) < 5:  # on a busy machine, a plan or a proposal may come too late
         assert f"{TASKS} of {TASKS} tasks settled" in stack.typed(again)
-        listed = httpx2.get(f"{stack.board_url}/nodes/1/v1/papers", timeout=60).json()["items"]
+        listed = web.get(f"{stack.board_url}/nodes/1/v1/papers").json()["items"]
         papers |= {paper["name"] for paper in listed if paper["newest"]["time_ms"] > stopped_ms}
     gateway = f"http://127.0.0.1:{stack.gateway_port}"
-    assert httpx2.get(f"{gateway}/readyz", timeout=60).is_success
+    assert web.get(f"{gateway}/readyz").is_success
 
     edited = re.sub(r"(?m)^policy = .*", 'policy = "example:Soonest"', scenario.read_text(), count=1)
     scenario.write_text(edited.replace("round_ms = 400", "round_ms = 500"))
@@ -122,8 +122,8 @@ async def test_sellers_come_and_go_servers_move_and_rest_an_edit_takes_effect_an
     )
 
     def own_policy_has_decided():
-        answer = httpx2.post(f"{gateway}/v1/run/matmul", json={"a": [[2]], "b": [[3]]}, timeout=300)
-        why = httpx2.get(f"{stack.urls[1]}/v1/tasks/{answer.headers['Edgora-Task']}/why", timeout=60)
+        answer = web.post(f"{gateway}/v1/run/matmul", json={"a": [[2]], "b": [[3]]})
+        why = web.get(f"{stack.urls[1]}/v1/tasks/{answer.headers['Edgora-Task']}/why")
         return "example:Soonest chose" in why.text
 
     await eventually(own_policy_has_decided, 2.0)

@@ -26,13 +26,14 @@ from edgora.deploy.setup.run_folder import NodeKeys, write_genesis, write_home
 from edgora.kernels.images import photo
 from embedded import Embedded, sealing_key
 from integration.test_manual import assert_shown
-from sizes import sized
 
 PAGE = Path(__file__).parents[2] / "docs/money.md"
 OWNER = SigningKey.derived("an operator's own wallet")
 
 
-@pytest.fixture(params=["anvil", *(sized([], ["hardhat"]) if HARDHAT.exists() else [])])
+@pytest.fixture(
+    params=["anvil", pytest.param("hardhat", marks=pytest.mark.skipif(not HARDHAT.exists(), reason="no Hardhat"))]
+)
 def platform(request: pytest.FixtureRequest) -> Iterator[Embedded]:
     if request.param == "anvil":
         with Embedded() as running:

@@ -46,6 +46,7 @@ def home_of(user: int, home: Path) -> Path:
     return home
 
 
+@pytest.mark.slow  # CI runs the quick tests without root
 @needs_root
 def test_founders_sign_what_an_administrator_has_made_and_keep_their_files(shared: Path) -> None:
     homes = [home_of(NODE + i, shared / f"home{i}") for i in range(4)]
