@@ -25,7 +25,11 @@ from edgora.wire.tasks.environments import FUEL_PER_MS, SCIENCE
 from python_runtime import FOLDER, INSTALL_S
 from unit.client.functions.native import Held, content
 
-MARKS = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S), pytest.mark.skipif(bool(lack()), reason=lack())]
+MARKS = [
+    pytest.mark.tools("the environment science"),
+    pytest.mark.timeout(INSTALL_S),
+    pytest.mark.skipif(bool(lack()), reason=lack()),
+]
 
 
 class Served:

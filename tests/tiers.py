@@ -1,4 +1,7 @@
-"""Every test has the marker of exactly one tier: that of its folder. Only those that start Ray are always `realtime`."""
+"""Every test has the marker of exactly one tier: that of its folder. Only those that start Ray are always `realtime`.
+
+A module is `slow` as a whole only if it is marked `tools`. Otherwise `make test` would lose its quick tests too.
+"""
 
 import re
 from pathlib import Path
@@ -11,7 +14,8 @@ _OF_FOLDER = {
     **dict.fromkeys(("integration", "e2e", "browser", "helm"), "realtime"),
 }
 _TESTS = Path(__file__).parent
-_ALL_SLOW = re.compile(rb"^pytestmark = .*\bpytest\.mark\.slow\b", re.MULTILINE)
+_NEEDS_TOOLS = re.compile(rb"^pytestmark = (.*\bpytest\.mark\.tools\b|MARKS$)", re.MULTILINE)
+"""MARKS are those of science.py."""
 
 
 def _tier_of(path: Path) -> str:
@@ -26,13 +30,23 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
         return True
     if {"realtime", "not ray"} <= set(terms) and collection_path.is_file() and _tier_of(collection_path) != "realtime":
         return True
-    if "not slow" in terms and collection_path.suffix == ".py" and _ALL_SLOW.search(collection_path.read_bytes()):
+    if "not slow" in terms and collection_path.suffix == ".py" and _NEEDS_TOOLS.search(collection_path.read_bytes()):
         return True
     return None
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     item.add_marker("realtime" if item.get_closest_marker("ray") else _tier_of(item.path))
+    if item.get_closest_marker("tools"):
+        item.add_marker("slow")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector):
+    report = yield
+    if isinstance(collector, pytest.Module) and collector.get_closest_marker("slow"):
+        report.outcome, report.longrepr = "failed", "the whole module is marked slow: mark its slow tests instead"
+    return report
 
 
 def pytest_report_collectionfinish(config: pytest.Config, items: list[pytest.Item]) -> list[str]:

@@ -14,8 +14,6 @@ import pytest
 from api.test_api_storage import module
 from edgora.wire.encoding.hashing import keccak
 
-pytestmark = pytest.mark.slow
-
 MIB = 2**20
 TESTS = Path(__file__).parent.parent
 
@@ -67,6 +65,7 @@ def transactions(sender: str) -> Iterator[tuple[str, bytes]]:
         yield "POST /v1/tx", json.dumps(tx | {"signature": "0x" + "11" * 65}).encode()
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="the cap on memory is Linux's")
 async def test_a_user_is_served_while_strangers_flood_a_node_of_little_memory() -> None:
     node = await asyncio.create_subprocess_exec(

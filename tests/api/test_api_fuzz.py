@@ -13,8 +13,6 @@ from edgora.lab.platform_sim.idle_time import IdleTimeLoop
 from edgora.wire.encoding.hashing import keccak
 from openapi_checks import Service, fuzz, generated_client
 
-pytestmark = pytest.mark.slow
-
 STREAMS = "/v1/events"
 """Never ends by itself; tests/api/test_api_stream.py has it."""
 
@@ -35,6 +33,7 @@ async def _with_a_task() -> Platform:
     return platform
 
 
+@pytest.mark.slow
 def test_a_generated_client_uploads_a_module_and_reads_tasks(node: Service, tmp_path: Path) -> None:
     wasm = kernels.load("spin").wasm + b"\0\4\3own"  # a custom section makes it a new module
     digest = f"0x{keccak(wasm).hex()}"
@@ -47,5 +46,6 @@ def test_a_generated_client_uploads_a_module_and_reads_tasks(node: Service, tmp_
         assert api.call("GET", "/v1/tasks/{id}", id=digest).parsed.code == "not_found"
 
 
+@pytest.mark.slow
 def test_nothing_undocumented_happens(node: Service) -> None:
     assert fuzz(node, skip=[STREAMS]) >= 30

@@ -22,7 +22,7 @@ from edgora.wire.tasks.packs import PackedRun, PackInput, PackOutput, is_pack
 from embedded import wallet
 from sizes import covering, sampled, sized
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio]
+pytestmark = pytest.mark.asyncio
 OUTAGES = ("silence", "blackhole", "reset", "login")
 FUEL = 10**7
 
@@ -86,6 +86,7 @@ def sources(platform):
     return [event.offer.source for event in platform.events(events.TaskOpened)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bits_s", sampled([2e6, 64e3]))
 async def test_what_moves_is_not_repeated_when_the_link_has_become_slow(bits_s):
     async with phone(link := DeviceLink(0.15)) as (platform, user):
@@ -102,6 +103,7 @@ async def test_what_moves_is_not_repeated_when_the_link_has_become_slow(bits_s):
         assert set(sources(platform)) == {0}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", OUTAGES)
 async def test_an_upload_goes_on_where_it_stopped(how):
     told = []
@@ -114,6 +116,7 @@ async def test_an_upload_goes_on_where_it_stopped(how):
         assert (paid_runs(platform), user.session.nodes) == (1, platform.urls[:1])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", OUTAGES)
 async def test_calls_at_every_stage_a_map_and_a_channel_survive_five_minutes_offline(how):
     async def call(number):
@@ -140,6 +143,7 @@ async def test_calls_at_every_stage_a_map_and_a_channel_survive_five_minutes_off
         assert (paid_runs(platform), set(sources(platform))) == (19 + 2 * len(stages), {0})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(sized(1, 60)))
 async def test_on_any_link_all_results_are_right_and_paid_once(seed):
     async def outages():
@@ -169,6 +173,7 @@ async def test_on_any_link_all_results_are_right_and_paid_once(seed):
         assert set(sources(platform)) == {0} or any(how == "blackhole" and seconds < 4 for seconds, how in cuts)
 
 
+@pytest.mark.slow
 async def test_a_short_gap_costs_a_channel_no_more_than_its_length():
     async with phone(link := usual_link()) as (_, user), user.channel(program()) as near:
         await near(b"")
@@ -191,6 +196,7 @@ class OneTrickles(DeviceLink):
         return await slow(self._network).handle_async_request(request)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("stdin", "bits_s"), [(noise(200_000), 8e3), (b"200000", 80e3)], ids=["upload", "download"])
 async def test_a_server_that_only_trickles_is_left(stdin, bits_s):
     async with phone(link := OneTrickles(0.05, 1e7, 1e7)) as (_, user):
@@ -223,6 +229,7 @@ async def test_a_server_whose_answer_never_ends_is_left(path):
         assert (await asyncio.wait_for(user.run(program(b"200000")), 15)).stdout == noise(200_000)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", OUTAGES)
 async def test_an_open_channel_does_not_keep_a_client_from_closing(how, caplog):
     async with phone(link := usual_link()) as (_, user):
@@ -262,6 +269,7 @@ async def test_a_call_waits_for_the_link_for_minutes():
         assert ((await user.run(program())).stdout, paid_runs(platform)) == (b"ok", 1)
 
 
+@pytest.mark.slow
 async def test_a_query_a_new_client_and_a_given_patience_do_not_wait_for_the_link():
     async with phone(link := usual_link()) as (platform, user):
         link.cut(2_000, "reset")
@@ -274,6 +282,7 @@ async def test_a_query_a_new_client_and_a_given_patience_do_not_wait_for_the_lin
             await asyncio.wait_for(user.run(program()), 800)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["run", "map", "wait_for"])
 async def test_a_timeout_comes_on_time_and_the_task_is_cancelled_once_the_link_is_back(kind):
     async with phone(link := usual_link()) as (platform, user):
@@ -318,6 +327,7 @@ async def test_closing_waits_two_seconds_and_names_what_it_could_not_cancel(capl
         assert f"could not cancel 0x{platform.events(events.TaskOpened)[-1].offer_id.hex()}" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("nodes", "gain_s", "nearest"), [(4, 0.2, 2), (2, 0.2, 0), (4, 0.04, 0)])
 async def test_the_client_moves_only_to_a_given_node_that_is_clearly_nearer(nodes, gain_s, nearest):
     link = DeviceLink(0.21, farther_s={"node2.test": -gain_s})
@@ -330,6 +340,7 @@ async def test_the_client_moves_only_to_a_given_node_that_is_clearly_nearer(node
         assert (sources(platform)[0], (await user.run(program())).ticket.offer.source) == (0, nearest)
 
 
+@pytest.mark.slow
 async def test_the_search_for_a_nearer_node_ends_quietly_if_only_the_given_http_client_is_closed():
     errors = []
     async with phone(DeviceLink(0.21, farther_s={"node2.test": -0.2})) as (_, user):

@@ -24,7 +24,7 @@ from edgora.wire.market.gas import PricedParams
 from edgora.wire.market.terms import LongAdvert
 from edgora.wire.market.transactions import TaskState
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module")]
+pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
 async def test_registration_follows_the_genesis_order_and_adverts_commit_a_tip(platform: Platform) -> None:
@@ -55,6 +55,7 @@ async def test_on_a_development_chain_too_servers_sell_no_more_speed_than_they_k
     assert [server["advert"]["speed"] for server in listed] == [3_000_000] * 4, "the settings say 100 M"
 
 
+@pytest.mark.slow
 async def test_a_validator_that_votes_twice_gets_no_more_work_and_loses_its_stake() -> None:
     async with Platform() as platform:
         liar, domain, market = platform.signing[2], platform.genesis.ledger_domain(), platform.ledger.market
@@ -80,6 +81,7 @@ async def test_a_validator_that_votes_twice_gets_no_more_work_and_loses_its_stak
         assert market.conviction(liar.address) is not None
 
 
+@pytest.mark.slow
 async def test_batches_are_settled_in_turns_even_if_the_first_is_gone() -> None:
     async with Platform() as platform:
         ue = await platform.funded_ue()
@@ -96,6 +98,7 @@ async def test_batches_are_settled_in_turns_even_if_the_first_is_gone() -> None:
         assert platform.chain.settled[1][1] != 2, "it was validator 2's turn, which is gone: another one pays"
 
 
+@pytest.mark.slow
 async def test_who_is_paid_for_settling_waits_until_gas_costs_no_more() -> None:
     params = PricedParams(**{**asdict(PARAMS), "batch_ms": 600_000}, gas_price=1)
     async with Platform(params=params) as platform:
@@ -123,6 +126,7 @@ async def test_who_is_paid_for_settling_waits_until_gas_costs_no_more() -> None:
         assert sum(int(server["earned"]) for server in servers) == int(told["amount"]) + int(told["settling"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "obstacle",
     [
@@ -164,6 +168,7 @@ async def test_a_certified_batch_that_the_chain_cannot_take_blocks_no_later_one(
             assert platform.ledger.market.account(ue.key.address).spent == chain.dev.accounts[ue.key.address].spent > 0
 
 
+@pytest.mark.slow
 async def test_nodes_show_the_batch_that_the_chain_paid_though_it_was_withdrawn() -> None:
     params = PricedParams(**{**asdict(PARAMS), "batch_ms": 5_000}, gas_price=100_000)
     async with Platform(params=params) as platform:
@@ -189,6 +194,7 @@ async def test_locks_are_refunded_to_their_ue(platform: Platform) -> None:
     assert not platform.chain.dev.locks
 
 
+@pytest.mark.slow
 async def test_a_lock_is_refunded_even_if_the_first_validator_is_gone() -> None:
     async with Platform() as platform:
         ue, offer = await platform.funded_ue(), b"\7" * 32
@@ -224,6 +230,7 @@ async def test_a_chain_that_is_away_is_waited_for() -> None:
         assert answer.status_code == 202, answer.text
 
 
+@pytest.mark.slow
 async def test_readyz_doctor_and_metrics_say_when_the_chain_is_not_seen() -> None:
     async with Platform() as platform:
         platform.chain.down = True

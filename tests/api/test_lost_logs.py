@@ -12,7 +12,6 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.node.chain import review
 from embedded import spin
 
-pytestmark = pytest.mark.slow
 UE, META = b"\x12" * 20, b"\x34" * 32
 
 
@@ -36,6 +35,7 @@ async def lost_logs(platform: PublicPlatform) -> AsyncIterator[None]:
     platform.provider.hides = lambda _, log: first < int(log["blockNumber"], 16) <= last
 
 
+@pytest.mark.slow
 async def test_no_fact_is_lost_though_lists_are_empty_and_final_states_are_pruned() -> None:
     async with public_platform(final_blocks=KEPT_STATES + 2) as platform:
         contract, provider, market = platform.contract, platform.provider, platform.ledger.market
@@ -55,6 +55,7 @@ async def test_no_fact_is_lost_though_lists_are_empty_and_final_states_are_prune
         await platform.within(30, lambda: balance(platform, UE) == 7 and not platform.duty(0, "chain_facts").unseen)
 
 
+@pytest.mark.slow
 async def test_a_restart_brings_lost_facts_under_the_first_rules_and_they_overwrite_no_newer_ones() -> None:
     async with public_platform(version=1) as platform:
         contract, provider, market = platform.contract, platform.provider, platform.ledger.market
@@ -96,6 +97,7 @@ async def test_a_restart_brings_lost_facts_under_the_first_rules_and_they_overwr
         assert (platform.state(task), platform.duty(3, "chain_review").trouble) == ("SETTLED", "")
 
 
+@pytest.mark.slow
 async def test_a_lost_exit_does_not_erase_a_new_one_between_the_restarts() -> None:
     async with public_platform() as platform:
         contract, provider, market = platform.contract, platform.provider, platform.ledger.market
@@ -118,6 +120,7 @@ async def test_a_lost_exit_does_not_erase_a_new_one_between_the_restarts() -> No
         await platform.within(90, lambda: market.account(PAYER.address).exit_at_s == exit_at_s)
 
 
+@pytest.mark.slow
 async def test_an_outage_loses_no_deposit_and_forced_ether_is_no_lasting_trouble(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

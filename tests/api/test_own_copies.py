@@ -13,7 +13,7 @@ from sizes import sized
 from unit.client.functions.native import outcomes, run
 from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 TOTAL, SEEN = 0, []
 
 
@@ -65,6 +65,7 @@ def platform():
         yield running
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sized([0, 3, 4, 6], range(8)))  # each form of function, and both sizes
 def test_packs_of_every_size(seed):
     function, items, right = drawn(seed)
@@ -75,6 +76,7 @@ def test_packs_of_every_size(seed):
         assert [outcome.unwrap() for outcome in batch.read(run(batch.program))] == right[-size:]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sized([13], [8, 11, 13, 14]))
 def test_every_way_to_call(platform, seed):
     function, items, right = drawn(seed)
@@ -119,6 +121,7 @@ def test_variables_begin_anew_for_each_call_of_a_pack():
         assert [outcome.unwrap() for outcome in outcomes(function, [(SEEN,)] * 3)] == [1, 1, 1]
 
 
+@pytest.mark.slow
 def test_a_change_that_the_next_call_would_undo_is_seen_beside_a_large_table():
     table, flags, is_on = bytearray(10**6), [0], 0
 

@@ -20,8 +20,6 @@ from edgora.wire.market.transactions import TaskState
 from embedded import spin
 from virtual import Virtual
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def market():
@@ -39,6 +37,7 @@ def payment_check(document, proof):
     return next(check for check in checks if check.name == "payment")
 
 
+@pytest.mark.slow
 def test_every_node_names_the_transaction_and_a_restart_asks_the_chain_nothing(market):
     chain = market.simulated.chain
     chain.gas = 10**15
@@ -58,6 +57,7 @@ def test_every_node_names_the_transaction_and_a_restart_asks_the_chain_nothing(m
     assert told == {("0x" + mined.tx_hash.hex(), mined.block_number, 50_000, str(50 * 10**18))}
 
 
+@pytest.mark.slow
 async def test_batches_of_an_earlier_release_are_found_and_clients_cannot_flood_a_failing_provider():
     async with Platform() as platform:
         ue, http = await platform.funded_ue(), platform.clients[0]
@@ -83,6 +83,7 @@ async def test_batches_of_an_earlier_release_are_found_and_clients_cannot_flood_
         assert "release without evidence" in (await http.get(f"/v1/tasks/{task}/evidence")).json()["detail"]
 
 
+@pytest.mark.slow
 def test_a_document_proves_only_its_own_payment(market):
     with market.client() as edge:
         (document, evidence), (_, other_evidence) = paid_task(edge), paid_task(edge)

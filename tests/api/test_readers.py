@@ -27,7 +27,7 @@ from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
 from embedded import spin
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio]
+pytestmark = pytest.mark.asyncio
 SELLER, STDERR = 4, b"a warning"
 LARGE = bytes(1_100_000)
 
@@ -95,6 +95,7 @@ def readers(platform):
     return executors | {offer.source for offer in offers(platform)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [6, 7])
 async def test_no_operation_for_members_reaches_a_seller_even_if_the_user_names_it(version):
     async with consortium(version=version) as platform:
@@ -140,6 +141,7 @@ async def test_rules_that_let_anybody_audit_refuse_the_limit_and_unpickle_warns_
         assert SELLER not in readers(platform)
 
 
+@pytest.mark.slow
 async def test_calls_for_members_share_no_file_key_with_others(tmp_path):
     async with consortium() as platform:
         user = user_of(platform, journal=Journal(tmp_path / "journal"))
@@ -151,6 +153,7 @@ async def test_calls_for_members_share_no_file_key_with_others(tmp_path):
         user.journal.close()
 
 
+@pytest.mark.slow
 async def test_a_nodes_word_makes_no_member_and_a_quorums_vote_does():
     def lie(path, body):
         if path == "/v1/servers":
@@ -199,6 +202,7 @@ def release_without_held_logs(honest):
     return answer
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hooks", [{}, dict.fromkeys(range(4), Hooks(answers=release_without_held_logs))])
 async def test_a_user_gets_result_and_stderr_without_a_request_to_the_seller(hooks):
     async with consortium(hooks=hooks, version=6) as platform:
@@ -232,6 +236,7 @@ async def test_a_forged_log_is_not_believed_and_a_lost_one_is_reported(caplog):
             assert ("stderr of task" in caplog.text) == is_withheld
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [6, 7])
 async def test_more_hanging_sellers_than_members_fail_no_call_map_or_channel(version):
     async with consortium(sellers=5, version=version) as platform:

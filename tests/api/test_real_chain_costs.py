@@ -10,9 +10,8 @@ from edgora.deploy.setup.chain_terms import ChainMeasure, fitted_settings
 from edgora.node.chain.facts import IDLE_READ_MS
 from embedded import spin
 
-pytestmark = pytest.mark.slow
 
-
+@pytest.mark.slow
 async def test_an_idle_node_asks_little_and_still_sees_a_deposit_and_a_fee_spike() -> None:
     async with public_platform() as platform:
         provider, user, period_s = platform.provider, platform.user(), IDLE_READ_MS // 1000 + 20
@@ -32,6 +31,7 @@ async def test_an_idle_node_asks_little_and_still_sees_a_deposit_and_a_fee_spike
         await platform.within(30, lambda: platform.state(task) == "SETTLED")
 
 
+@pytest.mark.slow
 async def test_with_derived_terms_a_default_task_is_taken_and_repays_its_gas() -> None:
     settings = fitted_settings(load(None), ChainMeasure(2 * 10**9, finality_s=768))
     async with public_platform(*settings, "market.batch_ms=2000") as platform:

@@ -32,7 +32,7 @@ from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import TaskInput
 from sizes import sized
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio]
+pytestmark = pytest.mark.asyncio
 ORDER = Order(
     module=WASM, plaintext=TaskInput(b"", b"hello" * 200).pack(), fuel_limit=10**7, output_octets=4_096, memory_pages=16
 )
@@ -113,6 +113,7 @@ def sparing(**arguments):
     return SimulatedPlatform(**arguments, params=structs.replace(platform.genesis.market, audit_bps=0))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("trick", "version"),
     [*((trick, 3) for trick in (*INPUT_TRICKS, no_module)), *sized([], [(byte_by_byte, 4)]), (no_module, 4)],
@@ -126,6 +127,7 @@ async def test_an_executor_that_keeps_its_auditors_from_running_the_task_is_fine
         assert (await ended(platform, task), fined(platform)) == ("NO_KEY", {0})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trick", INPUT_TRICKS)
 async def test_auditors_go_on_to_an_honest_source(trick):
     platform = sparing(adverts=[CHEAP])
@@ -137,6 +139,7 @@ async def test_auditors_go_on_to_an_honest_source(trick):
         assert [event.executor for event in platform.events(events.ResultFiled)] == [0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trick", INPUT_TRICKS)
 async def test_a_source_makes_no_executor_late_or_wrong(trick):
     platform = SimulatedPlatform(adverts=[DEAR])
@@ -148,6 +151,7 @@ async def test_a_source_makes_no_executor_late_or_wrong(trick):
         assert [server.id for server in platform.ledger.market.servers() if server.late or server.disputed] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("withheld", [peer.GetModule, peer.GetInput | peer.GetInputShared], ids=["module", "input"])
 async def test_a_source_cannot_pass_a_task_to_another_server_by_withholding_it(withheld):
     async def stays_silent(request, answer):
@@ -163,6 +167,7 @@ async def test_a_source_cannot_pass_a_task_to_another_server_by_withholding_it(w
         assert [event.executor for event in platform.events(events.TaskAssigned)] == [2, 2]
 
 
+@pytest.mark.slow
 async def test_a_silent_link_leaves_time_for_another_server_if_the_user_is_away():
     def not_to_2(handler):
         async def answer(caller, data):
@@ -191,6 +196,7 @@ async def test_a_long_poll_ends_when_the_executor_needs_the_input():
         assert (task["state"], task["executor"], task["reason"]["code"]) == ("ASSIGNED", 2, "UNAVAILABLE")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lie", [{"signature": bytes(65)}, {"server": 3}])
 async def test_a_holder_with_a_false_confirmation_is_passed_over(lie):
     async def false_confirmation(_, answer):
@@ -204,6 +210,7 @@ async def test_a_holder_with_a_false_confirmation_is_passed_over(lie):
         assert platform.events(events.TaskReopened) == []
 
 
+@pytest.mark.slow
 async def test_a_cancel_while_the_finished_result_is_copied_does_not_cut_the_pay():
     copying = asyncio.Event()
 
@@ -227,6 +234,7 @@ async def test_a_cancel_while_the_finished_result_is_copied_does_not_cut_the_pay
         assert task.charged_fuel == task.result.filing.fuel_used > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("away_s", "outcome"),
     [*sized([], [(86, (None, set()))]), (GRACE_S, (None, set())), (GRACE_S + 60, ("NO_KEY", {0}))],
@@ -242,6 +250,7 @@ async def test_an_executor_that_is_away_during_an_audit_has_half_an_hour(away_s,
         await platform.until(lambda: platform.ledger.market.is_live(platform.ledger.market.server(0)))
 
 
+@pytest.mark.slow
 async def test_an_executor_is_paid_although_its_auditors_are_busy_for_ten_minutes():
     async with sparing() as platform:
         platform.runners[0].released.set()
@@ -252,6 +261,7 @@ async def test_an_executor_is_paid_although_its_auditors_are_busy_for_ten_minute
         assert (await ended(platform, task), fined(platform)) == (None, set())
 
 
+@pytest.mark.slow
 async def test_auditors_that_stay_busy_do_not_accuse_an_executor_that_came_back_late():
     async with sparing() as platform:
         platform.runners[0].released.set()
@@ -263,6 +273,7 @@ async def test_auditors_that_stay_busy_do_not_accuse_an_executor_that_came_back_
         assert (await ended(platform, task), fined(platform)) == ("AUDIT_OWED", set())
 
 
+@pytest.mark.slow
 async def test_a_standstill_of_the_ledger_makes_nobody_late():
     async with SimulatedPlatform() as platform:
         ticket = await platform.user().submit(replace(ON_0, plaintext=HANGS))
@@ -293,6 +304,7 @@ def doubt_of_javascript(platform, proofs, task, cipher_digest):
     return json.loads(subprocess.check_output(["node", "--input-type=module", "-e", code], input=given.encode()))
 
 
+@pytest.mark.slow
 async def test_cheap_strangers_get_plain_tasks_and_no_verified_ones():
     async with SimulatedPlatform(strangers=2, adverts=[ADVERT] * 4 + [CHEAP] * 2) as platform:
         user, order = platform.user(), replace(ORDER, fuel_limit=10**9)
@@ -302,6 +314,7 @@ async def test_cheap_strangers_get_plain_tasks_and_no_verified_ones():
         assert [server.audits for server in await user.servers()] == [True] * 4 + [False] * 2
 
 
+@pytest.mark.slow
 async def test_the_proof_of_an_admitted_servers_result_holds_offline():
     async with SimulatedPlatform(strangers=1) as platform:
         await admit(platform, 4)
@@ -314,6 +327,7 @@ async def test_the_proof_of_an_admitted_servers_result_holds_offline():
         assert checks["verified"].sentence.startswith("servers 4 and ")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("version", "admitted", "is_verified"), [(3, False, False), (4, True, True)])
 async def test_both_clients_count_a_strangers_confirmation_only_if_it_is_admitted(version, admitted, is_verified):
     paced = ADVERT.model_copy(update={"speed": 10**8})  # a server with cores is drawn before these
@@ -335,6 +349,7 @@ async def test_both_clients_count_a_strangers_confirmation_only_if_it_is_admitte
         assert doubt is None if is_verified else "server 4 filed the same, but was neither" in doubt
 
 
+@pytest.mark.slow
 async def test_validators_verify_a_result_under_the_earlier_rules_too():
     async with SimulatedPlatform(version=3, strangers=1, adverts=[ADVERT] * 4 + [CHEAP]) as platform:
         user, order = platform.user(nearest=4), replace(ORDER, fuel_limit=10**9, verify=True)
@@ -357,6 +372,7 @@ async def test_a_node_that_owes_nothing_stops_as_soon_as_it_has_withdrawn():
         assert began_ms <= server.advert_ms <= platform.clock.now_ms() <= server.advert_ms + 100
 
 
+@pytest.mark.slow
 async def test_a_source_that_leaves_no_time_to_store_the_result_makes_no_server_late(monkeypatch):
     def delay(name, seconds):
         async def first_time_late(*args, **kwargs):
@@ -376,6 +392,7 @@ async def test_a_source_that_leaves_no_time_to_store_the_result_makes_no_server_
         assert not platform.ledger.market.execution.state.standings
 
 
+@pytest.mark.slow
 async def test_a_node_finishes_its_run_and_waits_until_the_result_stands(caplog):
     async with SimulatedPlatform() as platform:
         ticket = await platform.user().submit(replace(ON_0, plaintext=HANGS))
@@ -391,6 +408,7 @@ async def test_a_node_finishes_its_run_and_waits_until_the_result_stands(caplog)
         await platform.until(lambda: platform.ledger.market.is_live(platform.ledger.market.server(0)), 5)
 
 
+@pytest.mark.slow
 async def test_a_node_hands_a_long_run_over_and_nobody_is_blamed():
     async with SimulatedPlatform(adverts=[CHEAP]) as platform:
         user = platform.user()

@@ -18,9 +18,10 @@ ADDED = """
     function tipNode(uint16 id) external payable { _earned[id].balance += uint96(msg.value); }
     function tipFounder() external payable { _earned[0].balance += uint96(msg.value); }
 """
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.timeout(400)
 
 
+@pytest.mark.slow
 def test_an_edit_is_measured_as_the_guide_shows_and_never_deployed_stale(tmp_path: Path) -> None:
     shutil.copytree(ROOT / "contracts", tmp_path / "contracts", ignore=shutil.ignore_patterns("out", "cache"))
     (tmp_path / "node_modules").symlink_to(ROOT / "node_modules")

@@ -22,7 +22,7 @@ from edgora.gas.paper_trading import measure_paper_trading
 from edgora.gas.testbed import EXIT_DELAY_S, check_usable, open_testbed
 from edgora.wire.errors import Refused
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.tools("ganache")
 
 
 @pytest.fixture(scope="module")

@@ -18,8 +18,6 @@ from edgora.gas.rows import MEANINGS
 from edgora.wire.chain.settlement import MAX_GAS, Line, LockLine, Payload, Section, ServerRow, payload_gas
 from edgora.wire.encoding.hashing import keccak
 
-pytestmark = pytest.mark.slow
-
 
 def test_reviewed_table_is_within_its_limits() -> None:
     table = gas_table()
@@ -66,6 +64,7 @@ def test_model_of_the_market_core_fits_the_table(name: str, shape: tuple[int, in
     assert MAX_GAS * 1.035 < 2**24  # EIP-7825
 
 
+@pytest.mark.slow
 def test_anvil_measures_the_reviewed_table(monkeypatch: pytest.MonkeyPatch) -> None:
     if find_anvil() is None:
         pytest.skip("no anvil")

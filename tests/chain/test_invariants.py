@@ -30,8 +30,6 @@ from edgora.wire.chain.settlement import (
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Vote
 
-pytestmark = pytest.mark.slow
-
 UES = [SigningKey.derived(f"machine ue {index}") for index in range(3)]
 SERVERS = [SigningKey.derived(f"validator {index}") for index in range(4)]
 NEWCOMERS = [SigningKey.derived(f"machine newcomer {index}") for index in range(3)]
@@ -272,4 +270,4 @@ ContractMachine.TestCase.settings = settings(
     phases=PHASES,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large, HealthCheck.filter_too_much],
 )
-test_contract_and_model_agree = ContractMachine.TestCase
+test_contract_and_model_agree = pytest.mark.slow(ContractMachine.TestCase)

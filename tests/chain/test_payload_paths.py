@@ -33,8 +33,6 @@ from edgora.wire.chain.settlement import (
 from edgora.wire.encoding.hashing import keccak
 from sizes import sized
 
-pytestmark = pytest.mark.slow
-
 PLAIN = Path(__file__).parents[2] / "contracts" / "test" / "PlainPayload.sol"
 SERVERS = 4
 
@@ -137,6 +135,7 @@ def payloads(draw: st.DrawFn) -> bytes:
     return packed
 
 
+@pytest.mark.slow
 @given(packed=payloads())
 @settings(
     max_examples=250 if HUNTED else sized(30, 80),

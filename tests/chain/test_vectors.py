@@ -20,8 +20,6 @@ from edgora.wire.chain.settlement import (
 )
 from edgora.wire.encoding.hashing import keccak
 
-pytestmark = pytest.mark.slow
-
 EDGE_CAPS = (0, 1, 10**18, 2**64, 2**96 - 1)
 
 
@@ -31,6 +29,7 @@ def worlds(request: pytest.FixtureRequest) -> dict[int, World]:
     return {size: World(validators=size, registered=2 if size == 4 else 0, region=region) for size in SIZES}
 
 
+@pytest.mark.slow
 def test_there_are_enough_vectors_of_both_kinds(worlds: dict[int, World]) -> None:
     consortia = {size: world.quorum for size, world in worlds.items()}
     markets = {size: world.market for size, world in worlds.items()}
@@ -62,6 +61,7 @@ def test_certificates(worlds: dict[int, World]) -> None:
         assert contract_accepts(world, vector) is vector.valid, vector.name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cap", EDGE_CAPS)
 @pytest.mark.parametrize("ahead", [0, 2**40 - 1 - START_S])
 def test_vouchers(worlds: dict[int, World], cap: int, ahead: int) -> None:

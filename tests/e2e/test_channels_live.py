@@ -19,7 +19,7 @@ from integration.test_js_tasks import ROOT, install_package, node
 from python_runtime import INSTALL_S, python_offered
 from waiting import eventually, until_served
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S), pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [pytest.mark.timeout(INSTALL_S), pytest.mark.asyncio(loop_scope="module")]
 PUZZLE = "hashpuzzle"
 
 

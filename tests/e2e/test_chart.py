@@ -16,7 +16,7 @@ from edgora.cli import app
 from edgora.node.host.settings import NodeSettings, read_settings
 from edgora.wire.tasks.runtimes import RUNTIMES
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]  # the first one downloads Helm
+pytestmark = pytest.mark.timeout(300)  # the first one downloads Helm
 
 CHART = Path(__file__).parents[2] / "deploy/helm/edgora"
 HELM = ("--from", "helm-python-sdk==0.2.2", "--with", "kubernetes-validate==1.37.0", "--with", "pyyaml")

@@ -9,7 +9,7 @@ from e2e.stack import CONTAINER_TIMEOUT, Stack
 from spoken import SENTENCE, SMALL_MODELS
 from waiting import eventually
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow, pytest.mark.asyncio, CONTAINER_TIMEOUT]
+pytestmark = [pytest.mark.docker, pytest.mark.asyncio, CONTAINER_TIMEOUT]
 
 
 @pytest.fixture

@@ -19,7 +19,6 @@ from waiting import until_served
 
 pytestmark = [
     pytest.mark.needs("minutes for a second installation and four restarts under load"),
-    pytest.mark.slow,
     pytest.mark.timeout(400),
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]

@@ -22,7 +22,6 @@ from edgora.kernels.images import photo
 
 pytestmark = [
     pytest.mark.needs("minutes for hosts on a lossy network"),
-    pytest.mark.slow,
     pytest.mark.timeout(600),
     pytest.mark.skipif(bool(missing()), reason=missing()),
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),

@@ -22,7 +22,7 @@ from python_runtime import INSTALL_S, python_offered
 from sizes import sized
 from waiting import catch_up
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S), pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [pytest.mark.timeout(INSTALL_S), pytest.mark.asyncio(loop_scope="module")]
 
 CALLS = """
 import asyncio, os, signal, sys

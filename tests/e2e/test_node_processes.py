@@ -31,7 +31,6 @@ from edgora.lab.benchmarks.transactions import NO_RATE_LIMITS
 from waiting import until_served
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.timeout(300),
     pytest.mark.asyncio(loop_scope="module"),
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),

@@ -18,7 +18,6 @@ from edgora.adapters.chain.anvil_chain import find_anvil
 from first_curl import OWN_PAGE, assert_curl_returns_edges, assert_own_page_is_admitted, printed_urls
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.linux("/proc and 127.0.0.2"),
     pytest.mark.timeout(300),
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),

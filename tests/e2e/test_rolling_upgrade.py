@@ -29,11 +29,7 @@ from released.consortia import STORED
 from sizes import sized
 from waiting import until_served
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.timeout(600),
-    pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
-]
+pytestmark = [pytest.mark.timeout(600), pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found")]
 
 RELEASES = tuple(stored.release for stored in STORED)
 FIRST, SECOND = RELEASES[:2]

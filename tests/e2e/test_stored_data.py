@@ -23,11 +23,7 @@ from edgora.wire.versions import NEWEST_VERSION
 from embedded import binary
 from released.consortia import FIFTH, FOURTH, SECOND, SEVENTH, SIXTH, STORED, THIRD, Stored
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.timeout(240),
-    pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
-]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found")]
 
 LIGHT = "--no-allocators"
 """Allocators store nothing."""

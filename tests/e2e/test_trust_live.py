@@ -25,7 +25,6 @@ from edgora.wire.market.transactions import Dispute
 from waiting import until_served
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.timeout(600),
     pytest.mark.asyncio,
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),

@@ -19,7 +19,7 @@ from e2e.bytecode import lend_bytecode
 from edgora.adapters.chain.anvil_chain import find_anvil
 from python_runtime import INSTALL_S
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400 + INSTALL_S)]  # it downloads and installs
+pytestmark = pytest.mark.timeout(400 + INSTALL_S)  # it downloads and installs
 
 ROOT = Path(__file__).parents[2]
 DEMO = (

@@ -20,7 +20,6 @@ from waiting import until
 
 pytestmark = [
     pytest.mark.needs("a cluster of Kubernetes that has our images"),
-    pytest.mark.slow,
     pytest.mark.timeout(1200),
     pytest.mark.skipif(not CONTEXT, reason="`make test-kubernetes CONTEXT=NAME` names the cluster"),
 ]

@@ -16,7 +16,6 @@ from waiting import until
 
 pytestmark = [
     pytest.mark.needs("a control plane of Kubernetes, a download of 700 MB"),
-    pytest.mark.slow,
     pytest.mark.timeout(300),
     pytest.mark.skipif(not PROGRAMS.exists(), reason="`make test-full` installs the control plane"),
 ]

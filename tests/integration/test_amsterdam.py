@@ -15,7 +15,7 @@ from edgora.wire.market.transactions import OfferFlag
 from embedded import Embedded, spin
 
 # `make test-slow` installs Hardhat.
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not HARDHAT.exists(), reason="no Hardhat")]
+pytestmark = pytest.mark.skipif(not HARDHAT.exists(), reason="no Hardhat")
 JS = Path(__file__).parents[2] / "clients/edgora/js/index.js"
 GAS_WEI = 10**9
 """What users pay for a unit. The chain's price has fallen below it once the contract is deployed."""

@@ -22,8 +22,6 @@ from edgora.kernels.images import photo
 from first_curl import assert_curl_returns_edges
 from integration.test_manual import PORT, assert_shown
 
-pytestmark = pytest.mark.slow
-
 PAGE = (Path(__file__).parents[2] / "docs" / "board.md").read_text()
 BIN = Path(sys.executable).parent
 

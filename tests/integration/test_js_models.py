@@ -12,7 +12,7 @@ from integration.test_js_tasks import install_package, node
 from integration.test_manual import blocks
 from onnx_runtime import INSTALL_S, onnx_on_request
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 
 MORE = """
 const again = await ue.quote(classify, pixels);

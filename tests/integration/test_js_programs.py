@@ -10,7 +10,7 @@ from embedded import Embedded, binary
 from integration.test_js_tasks import ROOT, install_package, node
 from integration.test_manual import blocks
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 COPY = """
 (module

@@ -11,8 +11,6 @@ from edgora.lab.demo import run_scenario
 from edgora.lab.policy_sim import run_virtual
 from traders import three_asks
 
-pytestmark = pytest.mark.slow
-
 
 def live(tables):
     return asyncio.run(

@@ -13,7 +13,7 @@ from e2e.internet import Internet, missing
 from edgora.adapters.links.relay import LinkRelay
 from integration import lossy_device
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(missing()), reason=missing())]
+pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
 OUTAGE_S = 6
 
 

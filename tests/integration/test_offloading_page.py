@@ -11,7 +11,7 @@ import pytest
 
 from sizes import sized
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.timeout(400)
 PAGE = (Path(__file__).parents[2] / "docs/city.md").read_text().partition("## The device decides")[2]
 
 

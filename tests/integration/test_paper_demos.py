@@ -17,7 +17,7 @@ from integration.test_manual import FIGURE, assert_shown
 from live_policies import AWAITED_ROUNDS
 from sizes import sized
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 STEADY = ("fleet.patience_ms=900000", "market.file_ms=600000", "market.batch_ms=300", "fleet.ues=3")
 """Deadlines that no busy machine misses, and few devices."""

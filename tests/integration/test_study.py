@@ -18,7 +18,7 @@ from edgora.deploy.reports.run import Report
 from edgora.deploy.scenario import parse
 from edgora.lab.demo import run_scenario
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 
 class FarAway:

@@ -12,7 +12,7 @@ from embedded import Embedded
 from python_runtime import INSTALL_S, python_offered
 from virtual.users import at_home
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -19,8 +19,6 @@ from edgora.compat.names import NAMES
 from released import missing, reference
 from released.signatures import calls_of, commands, difference, routes, sources
 
-pytestmark = pytest.mark.slow
-
 SOURCES = sources()
 each_release = pytest.mark.parametrize("offered", missing.OFFERED.values(), ids=missing.OFFERED)
 
@@ -31,6 +29,7 @@ def run(*arguments):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)  # it imports every module
 def test_every_module_name_member_and_argument_is_there():
     run(missing.__file__)
@@ -62,6 +61,7 @@ def test_an_alias_hides_no_module_of_today():
     assert [module for module in SOURCES if today(module)] == []
 
 
+@pytest.mark.slow
 def test_old_names_are_for_old_programs_alone():
     """The source has one word for one thing. mypy refuses old attributes too, because it cannot see them."""
     used = []
@@ -76,6 +76,7 @@ def test_old_names_are_for_old_programs_alone():
     assert used == []
 
 
+@pytest.mark.slow
 def test_an_old_module_name_hides_no_function():
     program = """
 from edgora.allocator.dpe import reproduction
@@ -144,6 +145,7 @@ assert "edgora.node.consensus_app" not in sys.modules
     subprocess.run([sys.executable, "-c", program], check=True)
 
 
+@pytest.mark.slow
 def test_the_consensus_process_starts_by_its_released_name():
     done = subprocess.run([sys.executable, "-m", "edgora.node.consensus", "-h"], check=True, capture_output=True)
     assert b"--config" in done.stdout

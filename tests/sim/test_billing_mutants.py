@@ -9,7 +9,7 @@ import pytest
 from planted import Edit
 from python_runtime import INSTALL_S
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 SHARING = "test_shared_calls.py", "test_a_shared_call_equals_the_same_call_alone"
 MUTANTS = {
     "a verified call shares an unverified task": (
@@ -28,6 +28,7 @@ MUTANTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MUTANTS)
 def test_the_mutant_is_killed(name):
     (edit, module, test), tests = MUTANTS[name], Path(__file__).parents[1]

@@ -23,7 +23,6 @@ from planted import check_places, hunt_all
 from sim.cheat_mutants import MUTANTS, broken_by
 from sizes import sized
 
-pytestmark = pytest.mark.slow
 FORMER_HOLES = "honest/audit:made-up", "validator/run:made-up,audit-input:rubbish-result-key"
 FEW_CASES = *FORMER_HOLES, "honest/audit:copied"
 
@@ -39,6 +38,7 @@ def telling_part(plan: Plan) -> Plan:
     return plan._replace(cases=plan.cases[-1:] if plan.scene == "validator-verified" else kept)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(1500)
 def test_the_quick_search_finds_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     whole = quick_plans(0, NEWEST_VERSION)
@@ -51,6 +51,7 @@ def test_the_quick_search_finds_nothing(monkeypatch: pytest.MonkeyPatch) -> None
     assert told["trials"] > told["cases"] >= sum(len(plan.cases) for plan in plans)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("plan", quick_plans(0, NEWEST_VERSION), ids=lambda plan: plan.scene)
 def test_each_cheat_of_the_quick_search_breaks_nothing_when_it_is_audited(plan: Plan) -> None:
@@ -66,6 +67,7 @@ def test_each_cheat_of_the_quick_search_breaks_nothing_when_it_is_audited(plan: 
                     break
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("name", MUTANTS)
 def test_the_quick_search_finds_a_planted_regression(name: str) -> None:
@@ -77,6 +79,7 @@ def test_every_regression_can_still_be_planted() -> None:
         check_places([mutant.edit])
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("case", ["executor:stopped,ledger:still", "call:wrong,draw:late"])
 def test_draws_are_arranged_though_the_witness_changes_or_is_late(case: str) -> None:
@@ -85,6 +88,7 @@ def test_draws_are_arranged_though_the_witness_changes_or_is_late(case: str) -> 
     assert {drawn for _, outcome in outcomes for drawn in outcome.by_witness[0]} == {False, True}
 
 
+@pytest.mark.slow
 def test_to_skip_a_sampled_audit_gains_nothing_even_on_a_dear_processor() -> None:
     gains = [
         search([Plan("honest", [case_of("audit:never")], version=version)]).margins[UNPAID_WORK] for version in (4, 5)
@@ -92,6 +96,7 @@ def test_to_skip_a_sampled_audit_gains_nothing_even_on_a_dear_processor() -> Non
     assert gains[0] > gains[1] == 0
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_each_of_two_tasks_is_audited_by_a_draw_of_its_own() -> None:
     """If both were audited or neither, an audited server would gain by giving up the second."""
@@ -100,6 +105,7 @@ def test_each_of_two_tasks_is_audited_by_a_draw_of_its_own() -> None:
     assert (report.findings, both) == ([], Fraction(5, 100) ** 2)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(("version", "broken"), [(5, ["audit"]), (6, [])])
 def test_an_executor_that_keeps_auditors_waiting_pays_its_next_audit_in_full(version: int, broken: list[str]) -> None:
@@ -107,6 +113,7 @@ def test_an_executor_that_keeps_auditors_waiting_pays_its_next_audit_in_full(ver
     assert [finding.property for finding in report.findings] == broken
 
 
+@pytest.mark.slow
 def test_auditors_that_take_any_result_key_let_a_liar_escape(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("edgora.node.data.bulk.misfit", lambda *_: "")
     cases = [case_of(f"run:made-up,audit-input:{way}") for way in ("never", "rubbish-result-key")]
@@ -114,6 +121,7 @@ def test_auditors_that_take_any_result_key_let_a_liar_escape(monkeypatch: pytest
     assert (finding.property, finding.deviations) == ("gain", ("run:made-up", "audit-input:rubbish-result-key"))
 
 
+@pytest.mark.slow
 def test_a_stranger_gets_a_key_if_nobody_checks_who_asks(monkeypatch: pytest.MonkeyPatch) -> None:
     for check in "client.tasks.inputs.may_read", "market.duties.may_fetch_input":
         monkeypatch.setattr(f"edgora.{check}", lambda *_, **__: True)
@@ -122,6 +130,7 @@ def test_a_stranger_gets_a_key_if_nobody_checks_who_asks(monkeypatch: pytest.Mon
     assert [(each.property, *each.deviations) for each in findings] == [("secret", cheat) for cheat in cheats]
 
 
+@pytest.mark.slow
 def test_under_version_3_strangers_fine_an_honest_server() -> None:
     plans = [Plan(scene, [case_of("audit:made-up")], version=3) for scene in ("honest", "honest-apart")]
     found = {(finding.scene, finding.property): finding for finding in search(plans, jobs=2).findings}
@@ -134,6 +143,7 @@ def test_under_version_3_strangers_fine_an_honest_server() -> None:
     assert sum(branch["probability"] for branch in told["branches"]) == pytest.approx(1)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_native_code_gets_nobody_fined_and_a_verified_result_is_right() -> None:
     cases = {
@@ -144,12 +154,14 @@ def test_native_code_gets_nobody_fined_and_a_verified_result_is_right() -> None:
     assert not search([Plan(scene, list(map(case_of, texts))) for scene, texts in cases.items()]).findings
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_channel_that_a_contradiction_ends_still_gets_its_server_fined() -> None:
     cases = "program:slow,signed:otherwise", "executor:stopped,signed:otherwise", "calls:forged,delivery:never"
     assert not search([Plan("validator-channel", list(map(case_of, cases)))]).findings
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_friend_that_lies_in_the_repeat_of_a_pack_is_fined_with_the_liar() -> None:
     report, outcomes = replay("stranger-channel", case_of("executor:rebooted,signed:otherwise"), 0, NEWEST_VERSION)
@@ -157,17 +169,20 @@ def test_a_friend_that_lies_in_the_repeat_of_a_pack_is_fined_with_the_liar() -> 
     assert {frozenset(+outcome.fined) for _, outcome in outcomes} == {frozenset((1, 4))}
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_stranger_cannot_stall_the_repeat_that_would_convict_its_friend() -> None:
     assert not search([Plan("stranger-channel", [case_of("input:slow,signed:otherwise")])]).findings
 
 
+@pytest.mark.slow
 def test_a_fine_that_is_too_low_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("edgora.market.payments.stakes.split_fine", lambda *_, **__: ())
     (finding,) = search([Plan("validator", [case_of("run:made-up"), case_of("run:made-up,result:late")])]).findings
     assert (finding.property, finding.deviations) == ("gain", ("run:made-up",))
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_pauses_forks_and_implied_outcomes_change_nobodys_money() -> None:
     def money(outcome: Outcome):

@@ -8,18 +8,19 @@ from edgora.lab.platform_sim import SimulatedPlatform, run_in_virtual_time
 from edgora.wire.versions import NEWEST_VERSION
 from sizes import sized
 
-pytestmark = pytest.mark.slow
 HANG = SeriesCase("hang", 2, has_policy=True)
 WAYS = dict.fromkeys(case.way for case in SERIES_CASES)
 EACH_WAY = [SeriesCase(way, 8 if way == "are killed" else 2, turn % 2 == 0) for turn, way in enumerate(WAYS)]
 """Many sellers cost least to simulate when they are dead."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", sized(EACH_WAY, SERIES_CASES), ids=str)
 def test_each_call_succeeds_in_bounded_time(case):
     assert check_series(case, 0, NEWEST_VERSION) is None
 
 
+@pytest.mark.slow
 def test_the_check_finds_the_stall_of_version_6():
     assert check_series(HANG, 0, 6).startswith("call 1 ")
 

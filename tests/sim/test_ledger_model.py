@@ -8,12 +8,12 @@ import pytest
 from sim.ledger_loads import draw_case, run_core, run_model
 from sizes import sized
 
-pytestmark = pytest.mark.slow
 CASES = [(validators, load) for validators in (4, 7, 16, 31) for load in ("idle", "busy", "saturated")]
 KNOWN_MISSES = {(7, "busy", 101), (31, "busy", 101)}
 """The manual reports these. Only the full size has them."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sized([100], range(100, 110)))
 @pytest.mark.parametrize(("validators", "load"), sized([(4, "busy"), (7, "saturated"), (31, "idle")], CASES))
 def test_latency_throughput_and_bytes_are_within_a_fifth_of_the_cores(

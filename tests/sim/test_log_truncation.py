@@ -103,6 +103,7 @@ def test_p3_every_prefix_of_the_log_boots_and_repeats_only_what_was_said(world):
     assert heights[-1] == world.machines[0][0].height
 
 
+@pytest.mark.slow
 def test_p3_a_cut_at_any_octet_keeps_exactly_the_whole_records(world):
     _, records = world.machines[0][0].disk.boot()
     last = records[-LAST:]

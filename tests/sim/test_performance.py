@@ -9,8 +9,6 @@ from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.transactions import MarketParams
 from sizes import sized
 
-pytestmark = pytest.mark.slow
-
 PRICES = CpuCosts(
     message=40,
     step=40,
@@ -38,12 +36,14 @@ def watched(
     return simulation.measure(span_ms)
 
 
+@pytest.mark.slow
 def test_a_seed_says_everything() -> None:
     first = watched(seed=3, span_ms=200)
     assert first == watched(seed=3, span_ms=200)
     assert first != watched(seed=4, span_ms=200)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("servers", [4, sized(7, 10)])
 def test_a_block_costs_two_messages_for_each_pair_of_servers(servers: int) -> None:
     seen = watched(servers, phones=4)
@@ -51,6 +51,7 @@ def test_a_block_costs_two_messages_for_each_pair_of_servers(servers: int) -> No
     assert seen.messages / seen.blocks == pytest.approx(2 * servers * (servers - 1), rel=0.25)
 
 
+@pytest.mark.slow
 def test_overloaded_servers_are_busy_and_late() -> None:
     slow = msgspec.structs.replace(PRICES, request=40_000, run=40_000)
     usual, late = watched(), watched(prices=slow, span_ms=1_500)
@@ -59,6 +60,7 @@ def test_overloaded_servers_are_busy_and_late() -> None:
     assert late.busy_us / late.seconds > 1.5 * usual.busy_us / usual.seconds
 
 
+@pytest.mark.slow
 def test_servers_on_one_core_do_no_more_than_it_can() -> None:
     alone, shared = watched(phones=16), watched(phones=16, one_core=True)
     assert shared.busy_us <= 1_010_000 * shared.seconds

@@ -13,8 +13,6 @@ from edgora.lab.protocol_sim.schedules import BEHAVIOURS, FAULT_KINDS, NEMESES, 
 from edgora.lab.protocol_sim.world import World
 from sizes import sampled, sized
 
-pytestmark = pytest.mark.slow
-
 
 def run(generator, numbers, **kind):
     """Outcomes of schedules; the assertion message is the command that repeats the first failure."""
@@ -38,12 +36,14 @@ def covering():
         yield seed
 
 
+@pytest.mark.slow
 def test_long_schedules_keep_every_property():
     outcomes = run("seed", covering())
     assert all(outcome.events >= 1_000 for outcome in outcomes)
     assert all(outcome.blocks >= 20 for outcome in outcomes)
 
 
+@pytest.mark.slow
 def test_found_seeds_stay_found():
     """Seed 209: a Byzantine primary ordered a lane out of order; the client has to fill the number anew.
 
@@ -75,17 +75,20 @@ def test_phase_aware_scenarios_keep_every_property(numbers):
     assert sum(outcome.views for outcome in outcomes) > 2 * len(numbers)  # views really change
 
 
+@pytest.mark.slow
 def test_p12_validators_change_while_everything_goes_wrong():
     """P12."""
     outcomes = run("members", sampled((12, 306)))
     assert all(outcome.blocks >= 20 for outcome in outcomes)
 
 
+@pytest.mark.slow
 def test_the_market_keeps_its_promises_on_a_faulty_ledger():
     outcomes = run("seed", range(3), app="market")
     assert sum(outcome.answered for outcome in outcomes) > 100
 
 
+@pytest.mark.slow
 def test_a_schedule_with_real_signatures():
     run("seed", [1], real_crypto=True)
 
@@ -96,6 +99,7 @@ def test_p10_a_fault_free_run_is_frugal_and_never_changes_its_view():
     assert report.answered > 40
 
 
+@pytest.mark.slow
 def test_p9_a_seed_gives_one_trace_in_every_process():
     """The same schedule, another process, another order of every set and of nothing that matters."""
     script = (
@@ -135,12 +139,14 @@ def test_shrinking_keeps_the_failure_and_drops_the_rest(monkeypatch):
     assert small.drop == small.duplicate == small.burst == 0
 
 
+@pytest.mark.slow
 def test_several_processes_find_the_same():
     jobs = campaign.jobs_of("scenario", range(2))
     found = campaign.campaign(jobs, 2)
     assert {outcome.trace for outcome in found} == {campaign.run_job(job).trace for job in jobs}
 
 
+@pytest.mark.slow
 def test_the_verb_prints_one_document_and_one_command_for_each_failure(monkeypatch):
     from typer.testing import CliRunner
 

@@ -7,7 +7,7 @@ import pytest
 from python_runtime import INSTALL_S
 from virtual.test_channels import on_platform
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 TOTAL, MODEL = 0, None
 
 
@@ -34,6 +34,7 @@ def caches(n):
     return double(n)
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_state_that_is_forgotten_is_named_but_a_cache_is_not(platform, edge, recwarn, capsys):
     latest = {}

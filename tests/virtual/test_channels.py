@@ -31,7 +31,7 @@ from python_runtime import INSTALL_S, python_offered
 from sizes import covering
 from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 CAT = Path(__file__).parents[1] / "photos/cat.jpg"
 
 
@@ -102,6 +102,7 @@ class Point:
 ECHO = Program(b"import sys; data = sys.stdin.read(); print(data[:9]); sys.exit(data == 'fail')", runtime="python")
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_calls_go_to_the_nearest_server_and_are_filed_every_few_seconds(platform, edge, tmp_path):
     async with edge.channel(square) as near:
@@ -126,6 +127,7 @@ async def test_calls_go_to_the_nearest_server_and_are_filed_every_few_seconds(pl
     assert [check.sentence for check in failed_checks(proof)] == ["the answers here are not the certified ones"]
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_a_function_behaves_as_at_home(platform, edge, capsys):
     def work(kind, value):
@@ -154,6 +156,7 @@ async def test_a_function_behaves_as_at_home(platform, edge, capsys):
         assert await near("memory", 150 * 2**20) == 150 * 2**20  # more than a pack has at first
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_a_generator_yields_as_it_goes_and_is_stopped_when_nobody_reads(platform, edge):
     def count(end, is_endless=False):
@@ -175,6 +178,7 @@ async def test_a_generator_yields_as_it_goes_and_is_stopped_when_nobody_reads(pl
     assert verdicts == {(ResultCode.CANCELLED, True), (ResultCode.OK, True)}
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_programs_and_kernels_give_what_their_tasks_give(platform, edge, tmp_path):
     (tmp_path / "greeting").write_text("hello")
@@ -191,6 +195,7 @@ async def test_programs_and_kernels_give_what_their_tasks_give(platform, edge, t
     assert [len(near.tasks) for near in (echo, edges, greet)] == [1, 1, 1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("accident", ["killed", "stopped", "disconnected", "moved"])
 @on_platform()
 async def test_a_channel_goes_on_and_each_call_is_paid_once(platform, edge, accident, tmp_path, monkeypatch):
@@ -226,6 +231,7 @@ async def test_a_channel_goes_on_and_each_call_is_paid_once(platform, edge, acci
     assert (failed_checks(proof), json.loads(proof.read_text().splitlines()[-1])["total"]) == ([], len(words))
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_calls_are_answered_while_the_ledger_stands_still(platform, edge):
     async with edge.channel(square) as near:
@@ -249,6 +255,7 @@ async def test_a_user_who_vanishes_pays_for_what_was_answered(platform, edge):
     assert await paid(platform, edge) == pytest.approx(sum(result.cost for result in results), rel=0.001)
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_an_idle_channel_lets_its_server_go(platform, edge):
     async with edge.channel(ECHO) as near:
@@ -285,6 +292,7 @@ def letters(word):
     return sum(len(word) for _ in range(10_000))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("version", "is_resident"), covering([4, 5], [False, True]))
 def test_a_crowded_server_hands_calls_back_and_is_paid_for_the_answers_before_them(version, is_resident):
     @on_platform(version=version, adverts=[ADVERT.model_copy(update={"cores": 0.25})])
@@ -309,6 +317,7 @@ def test_a_crowded_server_hands_calls_back_and_is_paid_for_the_answers_before_th
     use()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [4, 5])
 def test_an_idle_channel_gives_way_to_a_task_and_goes_on_afterwards(version):
     @on_platform(version=version, adverts=[ADVERT.model_copy(update={"slots": 2})] * 4)
@@ -326,6 +335,7 @@ def test_an_idle_channel_gives_way_to_a_task_and_goes_on_afterwards(version):
     use()
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_the_budget_is_used_and_never_passed(platform, edge):
     budget, results = 12 * (await edge.run(ECHO)).cost, []
@@ -337,6 +347,7 @@ async def test_the_budget_is_used_and_never_passed(platform, edge):
     assert budget / 4 < await paid(platform, edge) - before <= budget
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_a_budget_buys_as_much_from_a_busy_server(platform, edge):
     budget = 60 * (await edge.run(ECHO)).cost
@@ -360,6 +371,7 @@ async def test_a_budget_buys_as_much_from_a_busy_server(platform, edge):
     assert 0 < await answers_within_budget() < 0.9 * when_idle
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_a_map_gets_back_what_a_task_on_a_busy_server_might_have_cost(platform, edge):
     for server in range(4):
@@ -390,6 +402,7 @@ async def test_older_rules_have_no_channels(platform, edge):
         await edge.channel(square)(1)
 
 
+@pytest.mark.slow
 @on_platform(fined=[0])
 async def test_a_sampled_audit_fines_a_liar_and_the_next_call_raises(platform, edge):
     lie(platform, 0)
@@ -401,6 +414,7 @@ async def test_a_sampled_audit_fines_a_liar_and_the_next_call_raises(platform, e
     assert platform.ledger.market.task(near.tasks[0]).cause == TaskState.DISPUTED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["audit()", "audit=True", "never files", "files the right answer"])
 @on_platform(audit_bps=1, fined=[0])
 async def test_a_liar_is_fined_without_a_sampled_audit(platform, edge, way, monkeypatch):
@@ -438,6 +452,7 @@ def first_and_then_none(number):
         pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("forged", ["the run", "the piece"])
 def test_a_pack_that_is_stopped_is_checked_too(forged, monkeypatch):
     @on_platform(audit_bps=0, fined=[0] * (forged == "the run"))
@@ -469,6 +484,7 @@ async def test_a_server_that_only_gives_signs_of_life_is_left(platform, edge):
     assert near.server != 0
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_a_server_answers_only_what_it_has_space_to_file(platform, edge):
     platform.nodes[0]._runs._bulk._storage._account_quotas[StorageArea.CALLS].limit = 2**20
@@ -479,6 +495,7 @@ async def test_a_server_answers_only_what_it_has_space_to_file(platform, edge):
     assert not platform.ledger.market.execution.state.bans
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_an_honest_server_cannot_be_refuted(platform, edge):
     async def verified_pack(word):
@@ -505,6 +522,7 @@ async def test_an_honest_server_cannot_be_refuted(platform, edge):
             await edge._run(post_task_action(edge.session, "refute", Kind.REFUTE, proof, 2))
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_an_audit_of_an_honest_server_costs_only_the_user(platform, edge):
     async with edge.channel(ECHO) as near:
@@ -513,6 +531,7 @@ async def test_an_audit_of_an_honest_server_costs_only_the_user(platform, edge):
     assert await paid(platform, edge) == pytest.approx(3 * first.cost, rel=0.001)
 
 
+@pytest.mark.slow
 def test_the_gateway_answers_through_channels_as_it_does_by_tasks(tmp_path):
     script = tmp_path / "shout.py"
     script.write_text("import sys; print(sys.stdin.read().upper())")

@@ -49,7 +49,7 @@ from edgora.wire.tasks.module import module_digest
 from spoken import BICYCLE, SENTENCE, SMALL_MODELS, WEATHER, blocks, command, encoded, samples_of
 from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.tools("torch, to convert models"), pytest.mark.timeout(900)]
 FRANCE = [{"role": "user", "content": "What is the capital of France?"}]
 STORY = "Write a very long story about a dragon."
 SHORT = {"max_tokens": 12, "temperature": 0}

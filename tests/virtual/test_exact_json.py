@@ -22,8 +22,6 @@ from embedded import hexed, spin
 from virtual import Virtual
 from virtual.test_maps import edgora
 
-pytestmark = pytest.mark.slow
-
 REWRITE = "for (const text of fs.readFileSync(0, 'utf8').split('\\0')) console.log(JSON.stringify(JSON.parse(text)))"
 MATRICES = b'{"a": [[1, 2]], "b": [[3], [4]]}'
 
@@ -71,6 +69,7 @@ def test_an_unclear_setting_is_refused_before_the_command_runs() -> None:
     assert (done.exit_code, "EDGORA_EXACT_JSON is 'off'" in done.output) == (2, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_old_nonces", [False, True])
 def test_proofs_hold_afterwards(
     platform: Virtual, rich: Wallet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_old_nonces: bool
@@ -111,6 +110,7 @@ def test_proofs_hold_afterwards(
     assert_unchanged(*events, json.dumps(shown).encode())
 
 
+@pytest.mark.slow
 def test_a_nodes_answers_and_a_clients_journal_are_unchanged(platform: Virtual) -> None:
     with platform.client(platform.funded(10**18 - 1)) as ue:
         ticket = ue.submit(spin())

@@ -34,7 +34,7 @@ from virtual import Virtual
 from virtual.test_gateway import charged, verify
 from virtual.test_gateway_jobs import address, billed, tasks
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 
 ROOT = Path(__file__).parents[2]
 TOKEN = "a-token-for-this-test"
@@ -89,6 +89,7 @@ def spent(http):
     return int(money["spent_wei"]) + int(money["held_wei"])
 
 
+@pytest.mark.slow
 def test_only_the_owners_script_takes_files_of_this_machine_along(http, owned, monkeypatch):
     assert http.post("/v1/run/own").content == b"of the owner\n"
     monkeypatch.syspath_prepend(owned)
@@ -98,6 +99,7 @@ def test_only_the_owners_script_takes_files_of_this_machine_along(http, owned, m
     assert "No module named 'helper'" in failed.json()["detail"]
 
 
+@pytest.mark.slow
 def test_the_jobs_of_other_protocols_outlive_a_gateway_too(platform, owned, http, tmp_path):
     x = {"name": "x", "shape": [1, 8], "datatype": "FP32", "data": [1] * 8}
     asked = {"/v2/models/dense.onnx/infer": {"inputs": [x]}, "/v1/embeddings": {"input": "red"}}
@@ -113,6 +115,7 @@ def test_the_jobs_of_other_protocols_outlive_a_gateway_too(platform, owned, http
         assert charged(platform, address(second)) == billed(second)
 
 
+@pytest.mark.slow
 def test_an_uploaded_model_cannot_name_files_of_this_machine(http, owned):
     model = onnx.load(owned / "tokens/model.onnx", load_external_data=False)
     weights = owned / "tokens/model.onnx.data"
@@ -127,6 +130,7 @@ def test_an_uploaded_model_cannot_name_files_of_this_machine(http, owned):
         assert http.post("/v1/embeddings", json={"model": name, "input": "red"}).status_code == 404
 
 
+@pytest.mark.slow
 def test_ready_models_take_photos_and_lines(http, platform, tmp_path):
     answer = http.post("/v1/run/classify?top=2", content=picture("blue"))
     assert (answer.json()[0]["label"], len(answer.json()), answer.headers["edgora-runtime"]) == ("blue", 2, "sandbox")
@@ -138,6 +142,7 @@ def test_ready_models_take_photos_and_lines(http, platform, tmp_path):
     assert verify(tmp_path, platform, http.get(f"/v1/jobs/{answer.headers['edgora-job']}/proof").content) == 0
 
 
+@pytest.mark.slow
 def test_bad_input_for_a_model_costs_nothing(http):
     before = spent(http)
     row = [0] * 8
@@ -158,6 +163,7 @@ def test_bad_input_for_a_model_costs_nothing(http):
     assert spent(http) <= before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("binary", [True, False])
 def test_tritons_client_gets_what_onnxruntime_computes(server, binary):
     arrays = small_models.sample(small_models.tokens(), tokens=3)
@@ -174,6 +180,7 @@ def test_tritons_client_gets_what_onnxruntime_computes(server, binary):
         np.testing.assert_allclose(result.as_numpy(name), expected, atol=1e-4)
 
 
+@pytest.mark.slow
 def test_tritons_client_learns_about_models_and_errors(server):
     assert [server.is_server_live(), server.is_server_ready(), server.is_model_ready("dense.onnx")] == [True] * 3
     assert [server.is_model_ready("sobel"), server.is_model_ready("dense.onnx", "2")] == [False] * 2
@@ -184,6 +191,7 @@ def test_tritons_client_learns_about_models_and_errors(server):
         server.infer("dense.onnx", [wrong])
 
 
+@pytest.mark.slow
 def test_openais_client_gets_embeddings_with_the_token_as_its_key(platform, owned):
     with platform.gateway(token=TOKEN) as http, openai.OpenAI(base_url=f"{url_of(http)}/v1", api_key=TOKEN) as client:
         answer = client.embeddings.create(model="embed", input=["green", "red or red"])
@@ -200,6 +208,7 @@ def test_openais_client_gets_embeddings_with_the_token_as_its_key(platform, owne
             client.with_options(api_key="wrong").models.list()
 
 
+@pytest.mark.slow
 def test_the_limit_holds_for_models(platform, owned):
     with platform.gateway(limit=1000) as http:
         for answer in (http.post("/v1/run/classify", content=jpeg()), http.post("/v1/embeddings", json={"input": "a"})):
@@ -207,6 +216,7 @@ def test_the_limit_holds_for_models(platform, owned):
         assert platform.get(f"/v1/tasks?ue={http.get('/v1/budget').json()['address']}").json()["items"] == []
 
 
+@pytest.mark.slow
 def test_the_page_of_the_manual(http, tmp_path, capsys):
     (tmp_path / "count.py").write_text(COUNT)
     (tmp_path / "notes.txt").write_text("one two\nthree\n")
@@ -239,6 +249,7 @@ def test_every_example_is_listed_and_run():
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_an_example(name, platform, http, owned, tmp_path, monkeypatch, capfd):
     (tmp_path / "photo.jpg").write_bytes(jpeg())
@@ -265,6 +276,7 @@ def test_an_example(name, platform, http, owned, tmp_path, monkeypatch, capfd):
         assert_edges(jpeg(), (tmp_path / "edges.png").read_bytes())
 
 
+@pytest.mark.slow
 def test_models_answer_in_a_channel_what_they_answer_as_tasks(http):
     (name, rows), *_ = small_models.sample(small_models.dense()).items()
     tensor = {"name": name, "shape": rows.shape, "datatype": "FP32", "data": rows.ravel().tolist()}
@@ -280,6 +292,7 @@ def test_models_answer_in_a_channel_what_they_answer_as_tasks(http):
         assert task != first == second
 
 
+@pytest.mark.slow
 def test_a_limit_is_obeyed_or_refused_wherever_it_stands(http):
     x = {"name": "x", "shape": [1, 8], "datatype": "FP32", "data": [0] * 8}
     for path, body in (("/v2/models/dense.onnx/infer", {"inputs": [x]}), ("/v1/embeddings", {"input": "red"})):
@@ -307,6 +320,7 @@ def test_a_limit_is_obeyed_or_refused_wherever_it_stands(http):
     assert http.post("/v1/run/embed?max_cost=1wei&max_cost=1ether", content="red").status_code == 400
 
 
+@pytest.mark.slow
 def test_embeddings_take_other_servers_fields_and_tell_what_is_cut(http):
     body = {"model": DEFAULTS["embed"].name, "input": ["red", "blue " * 17], "dimensions": 4}
     answer = http.post("/v1/embeddings", json=body | {"prompt": "green "})
@@ -328,6 +342,7 @@ def test_embeddings_take_other_servers_fields_and_tell_what_is_cut(http):
     assert "no such path" in http.post("/v1/images/generations").json()["error"]["message"]
 
 
+@pytest.mark.slow
 def test_json_is_never_embedded_as_a_text(http):
     assert http.post("/v1/run/embed", content='["red", "blue\\nblue"]').json() == [[0, 1, 0, 0], [0, 0, 0, 2]]
     assert http.post("/v1/run/embed", content="[1] red").json() == [[3, 1, 0, 0]]
@@ -335,6 +350,7 @@ def test_json_is_never_embedded_as_a_text(http):
         assert http.post("/v1/run/embed", content=body).status_code == 400, body
 
 
+@pytest.mark.slow
 def test_null_counts_as_absent_and_half_an_emoji_fails_no_batch(http):
     texts = ["red \ud83d", "\ude00 blue 😀", "red \\ud83d"]
     vectors = http.post("/v1/run/embed", content="red ?\n? blue 😀\nred \\ud83d").json()
@@ -347,6 +363,7 @@ def test_null_counts_as_absent_and_half_an_emoji_fails_no_batch(http):
     assert http.post("/v2/models/embed/infer", json=body).json()["outputs"][0]["data"] == [0, 1, 0, 0]
 
 
+@pytest.mark.slow
 def test_numbers_that_json_lacks_are_told_apart(http, server):
     tensors = ([(name, small_models.FLOAT, ["batch"])] for name in "xy")
     model = small_models.model_of([onnx.helper.make_node("Log", ["x"], ["y"])], *tensors)
@@ -360,6 +377,7 @@ def test_numbers_that_json_lacks_are_told_apart(http, server):
     np.testing.assert_array_equal(answer.as_numpy("y"), [-np.inf, np.nan, 0])
 
 
+@pytest.mark.slow
 def test_tritons_client_gets_a_configuration_and_an_index(server):
     assert server.get_model_config("dense.onnx")["output"] == [{"name": "y", "data_type": "TYPE_FP32", "dims": [-1, 4]}]
     assert {"name": "tokens", "version": "1", "state": "READY"} in server.get_model_repository_index()
@@ -367,6 +385,7 @@ def test_tritons_client_gets_a_configuration_and_an_index(server):
         server.unload_model("dense.onnx")
 
 
+@pytest.mark.slow
 def test_a_model_of_two_files_never_runs_with_the_weights_of_another_upload(http, tmp_path):
     x = np.ones((1, 8), "f")
     for seed, meanwhile in ((1, 404), (2, 409)):
@@ -379,6 +398,7 @@ def test_a_model_of_two_files_never_runs_with_the_weights_of_another_upload(http
         np.testing.assert_allclose(answer["y"], small_models.reference(path, {"x": x})["y"], atol=1e-4)
 
 
+@pytest.mark.slow
 def test_offered_folders_answer_an_app_for_texts_and_photos_with_their_newest_weights(platform, owned, tmp_path):
     mine, dense, app = saved_models.embedder(tmp_path / "mine"), tmp_path / "dense.onnx", "app://notes.example"
     offered = {"mine": mine, "embed": mine, "light": saved_models.classifier(tmp_path / "light")}

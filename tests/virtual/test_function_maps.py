@@ -20,7 +20,7 @@ from python_runtime import INSTALL_S, python_offered
 from virtual import Virtual
 from virtual.users import at_home, in_its_loop
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 MANUAL = re.findall(
     r"^```python\n(.*?)^```$", (Path(__file__).parents[2] / "docs/maps.md").read_text(), re.DOTALL | re.MULTILINE
 )
@@ -54,6 +54,7 @@ def apply_twice(function, number):
     return function(function(number))
 
 
+@pytest.mark.slow
 def test_the_manuals_first_program(edge, capsys) -> None:
     Path("first.py").write_text(MANUAL[0])
     runpy.run_path("first.py", run_name="__main__")
@@ -70,6 +71,7 @@ def test_arguments_exceptions_prints_and_the_proof(edge, capsys) -> None:
     assert CliRunner().invoke(app, ["verify", "proof"]).exit_code == 0
 
 
+@pytest.mark.slow
 def test_an_item_that_ends_its_interpreter_fails_alone(edge) -> None:
     def fragile(number):
         import os
@@ -81,6 +83,7 @@ def test_an_item_that_ends_its_interpreter_fails_alone(edge) -> None:
     assert got == [*range(13), *range(14, 20)]
 
 
+@pytest.mark.slow
 @in_its_loop
 async def test_equal_items_draw_different_numbers(platform) -> None:
     async with AsyncClient() as edge:
@@ -88,6 +91,7 @@ async def test_equal_items_draw_different_numbers(platform) -> None:
     assert len(set(drawn)) == 100
 
 
+@pytest.mark.slow
 def test_the_executor_packs_calls_and_serves_asyncio(edge) -> None:
     async def gathered(pool):
         loop = asyncio.get_running_loop()
@@ -110,6 +114,7 @@ def test_an_executor_without_money_fails_its_futures(edge) -> None:
             pool.submit(abs, 2)
 
 
+@pytest.mark.slow
 def test_the_records_of_a_bag_share_tasks(edge) -> None:
     numbers = dask.bag.from_sequence(range(600), npartitions=2)
     pairs = numbers.map(lambda one, other: (one, other + 1), other=numbers)
@@ -123,6 +128,7 @@ def test_the_records_of_a_bag_share_tasks(edge) -> None:
     assert pool.progress.tasks < pool.progress.done / 8
 
 
+@pytest.mark.slow
 def test_the_first_records_of_a_bag_cost_little_and_ignore_later_failures(edge) -> None:
     bag = dask.bag.from_sequence(range(-2, 999), npartitions=1).map(partial(divide, 2)).map(lambda share: -share)
     with edge.executor() as pool, dask.config.set(scheduler=pool):
@@ -132,6 +138,7 @@ def test_the_first_records_of_a_bag_cost_little_and_ignore_later_failures(edge) 
     assert pool.progress.done < 20
 
 
+@pytest.mark.slow
 def test_a_function_takes_a_lazy_partition_or_a_partial(edge) -> None:
     bag = dask.bag.from_sequence(range(-3, 0), npartitions=1)
     with edge.executor() as pool, dask.config.set(scheduler=pool):
@@ -139,12 +146,14 @@ def test_a_function_takes_a_lazy_partition_or_a_partial(edge) -> None:
             assert lazy.map_partitions(lambda part: [sum(part)]).compute() == [6]
 
 
+@pytest.mark.slow
 def test_dask_shuffles_through_this_machines_disk(edge) -> None:
     letters = dask.dataframe.from_dict({"letter": list("xyxz")}, npartitions=2).letter
     with edge.executor() as pool:
         assert letters.value_counts().compute(scheduler=pool).to_dict() == {"x": 2, "y": 1, "z": 1}
 
 
+@pytest.mark.slow
 def test_dask_has_the_servers_call_the_users_functions(edge) -> None:
     leaves = [dask.delayed(where)(number) for number in range(4)]
     total = dask.delayed(sum)([leaf[1] for leaf in leaves])

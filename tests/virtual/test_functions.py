@@ -26,7 +26,7 @@ from unit.client.functions.test_values import VALUES
 from virtual import Virtual
 from virtual.users import at_home
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 MANUAL = re.findall(
     r"^```python\n(.*?)^```$", (Path(__file__).parents[2] / "docs/functions.md").read_text(), re.DOTALL | re.MULTILINE
 )
@@ -49,6 +49,7 @@ def edgora(*arguments):
     return CliRunner().invoke(app, list(arguments), catch_exceptions=False)
 
 
+@pytest.mark.slow
 def test_the_manuals_program_shares_the_command_lines_journal_and_pins(platform, edge, capsys) -> None:
     Path("first.py").write_text(MANUAL[0])
     runpy.run_path("first.py", run_name="__main__")
@@ -72,6 +73,7 @@ def test_a_pinned_consortium_is_enforced(platform, monkeypatch, tmp_path) -> Non
         edge.call(abs, -1)
 
 
+@pytest.mark.slow
 def test_functions_and_values_cross_to_another_python(edge) -> None:
     cases = {name: case for name, case in vars(specimens).items() if name.startswith("case_")}
     results, values = edge.call(lambda: ({name: case() for name, case in cases.items()}, VALUES))
@@ -79,6 +81,7 @@ def test_functions_and_values_cross_to_another_python(edge) -> None:
     assert repr(values) == repr(VALUES)
 
 
+@pytest.mark.slow
 def test_files_arrays_printing_and_exceptions(edge, tmp_path, capsys) -> None:
     def total(path, counts, *, currency):
         import csv
@@ -97,6 +100,7 @@ def test_files_arrays_printing_and_exceptions(edge, tmp_path, capsys) -> None:
     assert re.search(r'specimens\.py", line \d+, in withdraw\n +raise Overdrawn\("Ann"', str(raised.value.__cause__))
 
 
+@pytest.mark.slow
 def test_a_refusal_costs_nothing_and_a_limit_is_named(edge) -> None:
     before = len(edge.journal.tasks())
     with pytest.raises(Refused, match=r"(?s)uses numpy.*fix: "):
@@ -106,6 +110,7 @@ def test_a_refusal_costs_nothing_and_a_limit_is_named(edge) -> None:
         edge.call(lambda: sum(range(10**9)), max_cost="20 gwei")
 
 
+@pytest.mark.slow
 def test_a_second_call_starts_with_the_limits_that_the_first_needed(edge) -> None:
     def hungry(mebibytes):
         return len(bytearray(mebibytes * 2**20))
@@ -119,6 +124,7 @@ def test_a_second_call_starts_with_the_limits_that_the_first_needed(edge) -> Non
     assert np.diff(counts).tolist() == [2, 1, 1, 1]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("edge")
 def test_a_script_runs_with_its_modules_packages_and_arguments() -> None:
     Path("tools/words").mkdir(parents=True)
@@ -204,6 +210,7 @@ def test_a_frozen_exception_keeps_its_class(platform, way):
     assert way != "map" or raised.value.__notes__ == ["in item 0 of the map"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["call", "map", "channel", "offload"])
 def test_a_frozen_exception_keeps_its_class_under_asyncio(platform, way):
     async def use(keys):

@@ -16,7 +16,6 @@ from virtual.test_gateway import SHOUT, events, wait_until_ordered
 from virtual.test_gateway_jobs import ASYNC, MATMUL, keyed, later, product, requests_held, tasks
 from virtual.test_programs import COPY, command
 
-pytestmark = pytest.mark.slow
 RUN = "/v1/run/shout"
 
 
@@ -46,6 +45,7 @@ def zero(tmp_path, content):
     file.write_bytes(bytes(len(content)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("limit", "per_job"), [("_KEPT_JOBS", 1), ("_KEPT_BYTES", 330_000)])
 def test_fetched_results_go_first_also_after_a_restart(gateway, limit, per_job):
     body = b"x" * 300_000  # it is sent in pieces
@@ -62,6 +62,7 @@ def test_fetched_results_go_first_also_after_a_restart(gateway, limit, per_job):
         assert kept(http) == {"newer"}, "the limit holds for unfetched results too"
 
 
+@pytest.mark.slow
 def test_a_caller_that_hung_up_has_not_fetched_and_neither_has_one_that_left_a_file(gateway, platform):
     with gateway() as http:
         with platform.runs_held(), socket.create_connection(("127.0.0.1", http.base_url.port)) as caller:
@@ -114,6 +115,7 @@ def test_a_damaged_body_does_not_run_until_a_repeat_brings_it_anew(gateway, plat
         assert http.post(RUN, headers=keyed("a"), **body).text == "ABC"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("days", "end"), [(6, "succeeded"), (8, "failed")])
 def test_a_job_that_signed_nothing_runs_within_its_age(gateway, platform, tmp_path, days, end):
     async def copy_as_a_kill_leaves_it():

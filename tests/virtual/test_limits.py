@@ -30,7 +30,7 @@ from sizes import sized
 from virtual import Virtual
 from virtual.test_programs import command, longer_than_a_first_attempt
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 
 Limits = dict[str, Any]
 ROW = {"x": np.ones((1, 8), np.float32)}
@@ -182,6 +182,7 @@ CASES = {
 WAYS = [call, mapped, mapped_with_keywords, run, kernel, model, executor, command_line, over_http]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("case", "way"),
     [  # Each way gets all limits. The other cases take turns.
@@ -211,6 +212,7 @@ def test_the_same_limits_and_faults_have_the_same_outcome(user: User, monkeypatc
         check_all_limits(tasks)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "way",
     [
@@ -231,12 +233,14 @@ def test_an_operation_takes_every_limit_itself(user: User, way) -> None:
     check_all_limits(user.tasks())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", [kernel_with_keywords, model_with_keywords, executor_with_keywords, kernel_over_http])
 def test_the_limit_to_members_holds_without_verify(user: User, way) -> None:
     way(user, {"servers": "members"})
     assert {bool(task.offer.flags & OfferFlag.MEMBERS) for task in user.tasks()} == {True}
 
 
+@pytest.mark.slow
 def test_calls_for_members_share_no_task_with_others_and_a_function_keeps_its_keyword(shared: Virtual) -> None:
     async def use():
         async with shared.async_client() as edge:
@@ -277,6 +281,7 @@ def long_map(user: User, limits: Limits) -> None:
     assert list(user.edge.limited(**limits).map(lambda end: max(range(end)), [6_000_000])) == [5_999_999]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", [long_call, long_map, run, command_line, over_http])
 def test_work_that_needs_a_second_attempt_gets_one_within_its_deadline(user: User, way) -> None:
     (user.home / "say.wasm").write_bytes(longer_than_a_first_attempt(user.edge).module)
@@ -284,6 +289,7 @@ def test_work_that_needs_a_second_attempt_gets_one_within_its_deadline(user: Use
     assert [task.offer.deadline_ms - task.opened_ms <= 30_000 for task in user.tasks()] == [True] * 2
 
 
+@pytest.mark.slow
 def test_operations_go_through_the_methods_of_a_subclass(user: User) -> None:
     called = []
 

@@ -7,16 +7,17 @@ from edgora.allocator.reproduce.verdict import exceeds
 from edgora.lab.experiments.live_learners import LIVE, compare, mining_reward, race_reputation, round_utility
 from sizes import sized
 
-pytestmark = pytest.mark.slow
 SEEDS = range(21, 21 + sized(4, 10))
 
 
+@pytest.mark.slow
 def test_q_learning_nearly_reaches_the_optimum_of_its_rounds() -> None:
     percent = compare(round_utility, SEEDS)
     assert np.mean(percent[LIVE]) > 98
     assert all(exceeds(percent[LIVE], percent[rival]) for rival in ("constant", "random", "greedy", "Table I"))
 
 
+@pytest.mark.slow
 def test_double_dqn_beats_even_grants_and_is_level_with_asking_the_most() -> None:
     reputation = compare(race_reputation, SEEDS)
     assert all(exceeds(reputation[LIVE], reputation[rival]) for rival in ("constant", "random"))

@@ -12,8 +12,6 @@ from edgora.wire.market.transactions import ResultCode
 from embedded import binary, spin
 from virtual import Virtual
 
-pytestmark = pytest.mark.slow
-
 MIB = 2**20
 
 
@@ -78,6 +76,7 @@ def test_a_verified_result_comes_from_two_servers_and_pays_both(platform: Virtua
     assert_nobody_is_blamed(platform)
 
 
+@pytest.mark.slow
 def test_a_small_task_passes_an_endless_one_which_is_then_cancelled(platform: Virtual, ue: Client) -> None:
     with ThreadPoolExecutor(1) as pool, platform.client(ue.session.wallet) as other:
         endless = pool.submit(ue.run, program(ENDLESS, fuel_limit=10**12))
@@ -91,6 +90,7 @@ def test_a_small_task_passes_an_endless_one_which_is_then_cancelled(platform: Vi
     assert_nobody_is_blamed(platform)
 
 
+@pytest.mark.slow
 def test_a_program_that_is_slow_for_its_fuel_ends_within_the_price_shown(platform: Virtual, ue: Client) -> None:
     """Each step waits for a cache miss."""
     wander = """
@@ -105,6 +105,7 @@ def test_a_program_that_is_slow_for_its_fuel_ends_within_the_price_shown(platfor
     assert_nobody_is_blamed(platform)
 
 
+@pytest.mark.slow
 def test_a_run_is_stopped_at_its_seconds_and_paid(platform: Virtual, ue: Client) -> None:
     stalls = "(loop $next (local.set $x (i64.div_u (i64.const -1) (i64.or (local.get $x) (i64.const 3)))) (br $next))"
     result = ue.run(program(stalls, seconds=0.3))
@@ -113,6 +114,7 @@ def test_a_run_is_stopped_at_its_seconds_and_paid(platform: Virtual, ue: Client)
     assert_nobody_is_blamed(platform)
 
 
+@pytest.mark.slow
 def test_memory_and_output_beyond_the_classic_limits(platform: Virtual, ue: Client) -> None:
     grows = "(if (i32.lt_s (memory.grow (i32.const 16384)) (i32.const 0)) (then unreachable)) " + summing(100)
     result = ue.run(program(grows, written=20 * MIB))
@@ -122,6 +124,7 @@ def test_memory_and_output_beyond_the_classic_limits(platform: Virtual, ue: Clie
     assert_nobody_is_blamed(platform)
 
 
+@pytest.mark.slow
 def test_a_server_that_is_stopped_in_mid_run_comes_back_and_delivers(platform: Virtual, ue: Client) -> None:
     times = 2**31
     with ThreadPoolExecutor(1) as pool:

@@ -26,7 +26,7 @@ from small_models import FLOAT, model_of, reference, sample, save
 from virtual import Virtual
 from virtual.users import at_home
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.tools("the runtime onnx"), pytest.mark.timeout(INSTALL_S)]
 RUNTIMES = pytest.mark.parametrize("runtime", ["native", "sandbox"])
 MANUAL = re.findall(
     r"^```python\n(.*?)^```$", (Path(__file__).parents[2] / "docs/models.md").read_text(), re.DOTALL | re.MULTILINE

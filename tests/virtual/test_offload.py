@@ -20,7 +20,7 @@ from edgora.wire.market.events import ResultFiled, TaskOpened
 from python_runtime import INSTALL_S, python_offered
 from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 HOME_S, FRAME = 2.0, bytes(30_000)
 WEAK_BITS_S = 64e3
 OFFSET = {"by": 0}
@@ -69,6 +69,7 @@ async def until_it_runs(place, fast, *arguments):
     raise AssertionError(fast.decisions)
 
 
+@pytest.mark.slow
 @on_a_phone
 async def test_calls_follow_the_link_and_none_is_late(phone, caplog):
     async def places(count):
@@ -155,6 +156,7 @@ async def test_a_function_that_changes_something_only_now_and_then_stays_at_home
         assert "it changes" in fast.decisions[-1].reason
 
 
+@pytest.mark.slow
 @on_a_phone
 async def test_its_own_exception_and_a_servers_lie_are_raised(phone, monkeypatch):
     def inverse(x):
@@ -176,6 +178,7 @@ async def test_its_own_exception_and_a_servers_lie_are_raised(phone, monkeypatch
         await fast(2)
 
 
+@pytest.mark.slow
 @on_a_phone
 async def test_a_variable_that_changes_with_each_call_opens_few_packs_and_a_late_load_is_no_change(phone, monkeypatch):
     def loading(frame):
@@ -213,6 +216,7 @@ def trained_agent():
     return DeviceAgent(lambda view: (view[:, [0, 1, 9]] @ weights).argmin(), [1.0])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("make", [trained_agent, lambda: "greedy"], ids=["trained", "greedy"])
 @on_a_phone
 async def test_a_policy_of_the_city_follows_the_link(phone, make):
@@ -260,6 +264,7 @@ async def test_a_stream_skips_to_its_newest_frame(phone):
     assert not phone.link.requests
 
 
+@pytest.mark.slow
 def test_the_blocking_client_offloads_and_skips_frames(platform):
     def camera():
         yield 0
@@ -285,6 +290,7 @@ def test_the_blocking_client_offloads_and_skips_frames(platform):
     assert "edge" in {decision.place for decision in fast.decisions}
 
 
+@pytest.mark.slow
 def test_the_default_policy_needs_no_numpy():
     program = """
 import sys, httpx2, asyncio, edgora

@@ -7,9 +7,10 @@ import pytest
 from integration.test_offloading_page import PAGE, follow
 from sizes import sized
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.timeout(400)
 
 
+@pytest.mark.slow
 def test_the_manuals_agent_beats_the_baselines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     shorter = PAGE.replace("episode in range(40)", "episode in range(12)")  # it explores for ten
     assert shorter != PAGE

@@ -10,7 +10,7 @@ from edgora.compute.runtimes.wasi.snapshots import Snapshots
 from onnx_runtime import INSTALL_S, onnx_offered
 from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.tools("the runtime onnx"), pytest.mark.timeout(INSTALL_S)]
 
 
 def test_users_share_the_snapshot_of_a_public_model_and_not_of_a_sealed_one(tmp_path):

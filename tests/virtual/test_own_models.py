@@ -26,7 +26,7 @@ from edgora.wire.tasks.classes import is_class
 from onnx_runtime import INSTALL_S, onnx_offered
 from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.tools("the runtime onnx"), pytest.mark.timeout(INSTALL_S)]
 BOTH = pytest.mark.parametrize("runtime", ["native", "sandbox"])
 MODEL = small_models.dense()
 

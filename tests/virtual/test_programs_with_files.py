@@ -22,8 +22,6 @@ from edgora.wire.market.transactions import LongOffer
 from edgora.wire.tasks.files import CHUNK_BYTES as MIB
 from virtual import Virtual
 
-pytestmark = pytest.mark.slow
-
 MARK = b"nobody but the program may read this"
 SIZE = 3 * MIB + 11
 
@@ -102,12 +100,14 @@ def assert_nobody_was_fined(platform: Virtual) -> None:
     assert [(server["reputation"]["late"], server["reputation"]["disputed"]) for server in servers] == [(0, 0)] * 4
 
 
+@pytest.mark.slow
 def test_one_upload_serves_many_tasks_and_a_change_is_noticed(user: User) -> None:
     assert [user.run().uploaded, user.run().uploaded] == [SIZE, 0]
     user.write()
     assert user.run().uploaded == SIZE
 
 
+@pytest.mark.slow
 def test_no_disk_has_plaintext_and_no_file_passes_through_consensus(
     user: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -135,6 +135,7 @@ def test_an_offer_cannot_understate_its_module(user: User, monkeypatch: pytest.M
         client.run(with_large_module(user))
 
 
+@pytest.mark.slow
 def test_a_public_file_is_stored_as_it_is_and_once_for_all(user: User, wallets: list[Wallet], tmp_path: Path) -> None:
     user.write(b"everybody may read this")
     (tmp_path / "other").mkdir()
@@ -144,6 +145,7 @@ def test_a_public_file_is_stored_as_it_is_and_once_for_all(user: User, wallets: 
     assert list(find_plaintext([user.platform.simulated.folder], b"everybody may read this"))
 
 
+@pytest.mark.slow
 def test_a_folder_of_many_odd_files_is_one_upload(user: User) -> None:
     folder = user.folder / "folder"
     (folder / "empty folder").mkdir(parents=True)
@@ -154,6 +156,7 @@ def test_a_folder_of_many_odd_files_is_one_upload(user: User) -> None:
     assert (len(result.ticket.offer.files), result.uploaded) == (1, SIZE + 3_000)
 
 
+@pytest.mark.slow
 def test_a_file_that_is_gone_is_uploaded_again(user: User) -> None:
     with user.client() as client:  # it believes that the source still has the file
         first = user.run(client)
@@ -164,6 +167,7 @@ def test_a_file_that_is_gone_is_uploaded_again(user: User) -> None:
     assert copies(user.platform, again)
 
 
+@pytest.mark.slow
 def test_an_executor_repairs_its_damaged_copy_from_another_server(user: User) -> None:
     first = user.run(verify=True)
     (own,) = (path for path in copies(user.platform, first) if path.parts[-3] == str(first.servers[0]))
@@ -175,6 +179,7 @@ def test_an_executor_repairs_its_damaged_copy_from_another_server(user: User) ->
     assert again.servers[0] != first.servers[0] or own.read_bytes()[-100:] == whole[-100:]
 
 
+@pytest.mark.slow
 def test_a_chunk_that_every_disk_has_lost_costs_nothing_and_fines_nobody(user: User) -> None:
     first = user.run()
     for path in copies(user.platform, first):
@@ -183,6 +188,7 @@ def test_a_chunk_that_every_disk_has_lost_costs_nothing_and_fines_nobody(user: U
     assert_nobody_was_fined(user.platform)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lie", [Lie.LOST_CHUNK, Lie.WRONG_CHUNK])
 def test_a_result_comes_from_another_holder_if_one_loses_or_falsifies_a_chunk(user: User, lie: Lie) -> None:
     def lie_once_filed(tell: Tell) -> None:
@@ -201,6 +207,7 @@ def test_a_result_comes_from_another_holder_if_one_loses_or_falsifies_a_chunk(us
     assert len(liars) == 3
 
 
+@pytest.mark.slow
 def test_after_a_full_disk_in_mid_upload_another_server_takes_the_file(user: User) -> None:
     make_lie(user.platform, 1, Lie.FULL_MID_UPLOAD)
     result = user.run()
@@ -209,6 +216,7 @@ def test_after_a_full_disk_in_mid_upload_another_server_takes_the_file(user: Use
     assert any("disk is full" in tell.sentence for tell in user.told)
 
 
+@pytest.mark.slow
 def test_a_source_that_dies_after_the_upload_costs_one_more_upload(user: User) -> None:
     def kill_the_source(tell: Tell) -> None:
         if tell.stage == "uploaded" and tell.sentence.startswith(user.platform.urls[1]):
@@ -219,6 +227,7 @@ def test_a_source_that_dies_after_the_upload_costs_one_more_upload(user: User) -
     assert (result.attempts, result.ticket.offer.source != 1) == (1, True)
 
 
+@pytest.mark.slow
 def test_a_source_that_dies_with_the_task_costs_nothing_more(user: User) -> None:
     first = user.run()
 

@@ -15,7 +15,7 @@ from python_runtime import INSTALL_S, python_offered
 from varied_functions import SCRIPTS
 from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 
 
 def saying(text):
@@ -25,6 +25,7 @@ def saying(text):
       (func (export "_start") (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 8)))))""")
 
 
+@pytest.mark.slow
 def test_scripts_run_and_other_servers_confirm_them(tmp_path):
     (tmp_path / "app").mkdir()
     (tmp_path / "app" / "words.py").write_text("def count(path): return len(open(path).read().split())")
@@ -60,6 +61,7 @@ def test_scripts_run_and_other_servers_confirm_them(tmp_path):
             assert len(set(result.check().servers)) >= 2
 
 
+@pytest.mark.slow
 def test_members_fetch_the_build_that_two_validators_installed_while_they_ran(tmp_path):
     program = Program(b"pass", runtime=PYTHON, verify=True)
     with Virtual() as platform, platform.client() as edge:

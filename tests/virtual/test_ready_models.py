@@ -17,7 +17,7 @@ from embedded import wallet
 from onnx_runtime import INSTALL_S, onnx_offered
 from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.tools("the runtime onnx"), pytest.mark.timeout(INSTALL_S)]
 PAGE = (Path(__file__).parents[2] / "docs/models.md").read_text()
 PROGRAMS = re.findall(r"^```python\n(.*?)^```$", PAGE, re.DOTALL | re.MULTILINE)
 

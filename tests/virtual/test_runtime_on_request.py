@@ -8,7 +8,7 @@ from onnx_runtime import INSTALL_S, onnx_on_request
 from small_models import dense, reference, sample, save
 from virtual import Virtual
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.tools("the runtime onnx"), pytest.mark.timeout(INSTALL_S)]
 
 
 def test_the_first_model_waits_for_its_runtime_and_hears_of_a_failure(tmp_path, monkeypatch, capsys):

@@ -26,7 +26,7 @@ from sizes import sized
 from virtual import Virtual
 from virtual.test_channels import on_platform, paid
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 SEEN = []
 
 
@@ -52,6 +52,7 @@ def remember(number):
     return SEEN, found, 12 // number
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_each_call_has_a_fresh_state_and_its_own_exception(platform, edge):
     outcomes = await together(*(edge.call(remember, number) for number in range(-6, 6)))
@@ -60,6 +61,7 @@ async def test_each_call_has_a_fresh_state_and_its_own_exception(platform, edge)
     assert tasks(platform) <= 5
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_each_has_its_own_limits_and_the_costs_add_up_to_what_is_paid(platform, edge):
     greedy = "x = bytearray(90_000_000); print(len(x))"
@@ -75,6 +77,7 @@ async def test_each_has_its_own_limits_and_the_costs_add_up_to_what_is_paid(plat
     assert sum(result.cost for result in results) == await paid(platform, edge)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sized([0], range(10)))
 @on_platform(audit_bps=0)
 async def test_a_shared_call_equals_the_same_call_alone(_platform, edge, tmp_path, seed):
@@ -113,6 +116,7 @@ ROOTS = f"""(module
 """Square roots take much time for their fuel. With an argument they do not end."""
 
 
+@pytest.mark.slow
 @on_platform(core_speed=10**10)
 async def test_nobody_pays_for_a_slow_neighbour(platform, edge):
     speed = platform.ledger.market.server(0).advert.speed
@@ -140,6 +144,7 @@ async def test_a_module_that_does_not_compile_is_sent_once(platform, edge):
     assert tasks(platform) == 1
 
 
+@pytest.mark.slow
 def test_after_a_crash_any_client_takes_up_any_part_of_a_shared_task(tmp_path):
     async def use(numbers, *, is_killed=False):
         async with platform.async_client(wallet, journal=Journal(tmp_path / "journal")) as edge:
@@ -155,6 +160,7 @@ def test_after_a_crash_any_client_takes_up_any_part_of_a_shared_task(tmp_path):
         assert platform.run(use([2])) == sent + 1, "a result that was handed over safely is not given again"
 
 
+@pytest.mark.slow
 @on_platform(audit_bps=0)
 async def test_a_proof_shows_its_own_result_and_nothing_of_the_others(_platform, edge):
     results = await together(*(edge.run(script(f"print('secret {n}')"), share=True) for n in range(5)))
@@ -174,6 +180,7 @@ async def test_a_proof_shows_its_own_result_and_nothing_of_the_others(_platform,
         await edge.fetch_result(ours.task)
 
 
+@pytest.mark.slow
 @on_platform(audit_bps=0)
 async def test_a_call_that_never_ends_leaves_the_others_their_results_and_can_be_cancelled(platform, edge):
     def count(end):
@@ -189,6 +196,7 @@ async def test_a_call_that_never_ends_leaves_the_others_their_results_and_can_be
     await paid(platform, edge)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cancelled", [2, 8], ids=["some", "all"])
 @on_platform()
 async def test_a_cancelled_call_leaves_its_task_to_the_others(platform, edge, cancelled):
@@ -243,6 +251,7 @@ async def riding_calls(platform, edge, *, has_computed):
     return {number: call for number, call in calls.items() if not call.done()}
 
 
+@pytest.mark.slow
 @on_platform(audit_bps=0)
 async def test_calls_that_were_cancelled_too_late_are_free_when_they_are_made_again(platform, edge):
     calls = await riding_calls(platform, edge, has_computed=True)
@@ -255,6 +264,7 @@ async def test_calls_that_were_cancelled_too_late_are_free_when_they_are_made_ag
     assert round(sum(others) / one) == 6
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("field", ["client", "task"])
 @on_platform(audit_bps=0)
 async def test_calls_are_not_sent_again_when_their_client_is_closed_or_their_task_cancelled(platform, edge, field):
@@ -265,6 +275,7 @@ async def test_calls_are_not_sent_again_when_their_client_is_closed_or_their_tas
     assert tasks(platform) == before
 
 
+@pytest.mark.slow
 @on_platform(audit_bps=0)
 async def test_a_lost_task_is_sent_again_and_paid_once(platform, edge):
     losses = [RunResult(ResultCode.WALL)] * 4  # on every server that it is passed to
@@ -279,6 +290,7 @@ async def test_a_lost_task_is_sent_again_and_paid_once(platform, edge):
     assert sum(result.cost for result in results) == await paid(platform, edge)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keeps_index", [False, True], ids=["with its index", "under the true index"])
 def test_a_server_that_changes_one_result_is_found_out(keeps_index):
     lies = []
@@ -302,6 +314,7 @@ def test_a_server_that_changes_one_result_is_found_out(keeps_index):
         assert (platform.run(use()), len(lies)) == (list(range(6)), 1)
 
 
+@pytest.mark.slow
 @on_platform(version=4)
 async def test_calls_go_alone_under_the_rules_of_version_4(platform, edge):
     assert await together(*(edge.call(abs, -number) for number in range(4))) == [0, 1, 2, 3]
@@ -310,12 +323,14 @@ async def test_calls_go_alone_under_the_rules_of_version_4(platform, edge):
     assert tasks(platform) == 4
 
 
+@pytest.mark.slow
 @on_platform(audit_bps=0)
 async def test_a_call_with_a_deadline_has_a_task_of_its_own(platform, edge):
     assert await together(*(edge.call(abs, -number, deadline=60) for number in range(4))) == [0, 1, 2, 3]
     assert tasks(platform) == 4
 
 
+@pytest.mark.slow
 def test_threads_share_tasks_and_a_blocking_channel():
     with python_offered(), Virtual() as platform, platform.client() as edge, ThreadPoolExecutor(24) as threads:
         edge.call(abs, 0)
@@ -325,6 +340,7 @@ def test_threads_share_tasks_and_a_blocking_channel():
             assert list(threads.map(near, range(0, -48, -1))) == list(range(48))
 
 
+@pytest.mark.slow
 def test_requests_to_a_gateway_share_tasks():
     with Virtual() as platform, platform.gateway(is_play=True, limit=10**17) as http, ThreadPoolExecutor(24) as threads:
 
@@ -337,6 +353,7 @@ def test_requests_to_a_gateway_share_tasks():
         assert tasks(platform.simulated) < 48
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_a_busy_channel_sends_groups_in_which_each_call_has_its_own_outcome(platform, edge, monkeypatch):
     def divide(number, box):

@@ -12,13 +12,14 @@ from edgora.node.runs.channels.executor import OpenPack
 from python_runtime import INSTALL_S
 from virtual.test_channels import on_platform, square
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = pytest.mark.timeout(INSTALL_S)
 
 
 def size(data):
     return len(data)
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_a_warm_call_is_small_and_a_server_without_the_code_gets_it_again(platform, edge, monkeypatch):
     requests, send, put = [], httpx2.AsyncClient.send, Uploads.put
@@ -54,6 +55,7 @@ async def test_a_warm_call_is_small_and_a_server_without_the_code_gets_it_again(
     assert not edge.session.demoted
 
 
+@pytest.mark.slow
 @on_platform()
 async def test_a_second_pack_starts_without_the_code_unless_its_server_is_older(platform, edge, monkeypatch):
     messages, receive, connect = [], OpenPack.receive, OpenPack.connect

@@ -17,7 +17,6 @@ from edgora.lab.policy_sim import run_virtual
 from integration.test_manual import assert_shown
 from sizes import sized
 
-pytestmark = pytest.mark.slow
 DOCS = Path(__file__).parents[2] / "docs"
 
 
@@ -51,23 +50,27 @@ def blocks(page: str, kind: str) -> list[str]:
     return re.findall(rf"^```{kind}\n(.*?)^```$", (DOCS / page).read_text(), re.S | re.M)
 
 
+@pytest.mark.slow
 def test_the_optimum_of_each_round_loses_over_time(edf: str) -> None:
     assert is_above("missed_share", "rush", "policy=exact", edf, seeds=10)
     assert is_above("utility", "rush", edf, "policy=exact", seeds=10)
 
 
+@pytest.mark.slow
 def test_naming_a_policy_leaves_no_slot_idle_however_far_apart_rounds_may_be() -> None:
     times = ("market.proposal_ms=1000", "market.round_ms=400")
     named, own = (mean("missed_share", "rush", f"policy={name}", *times) for name in ("greedy-global", "default"))
     assert named == pytest.approx(own, abs=0.03)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["rush", "commute", "baas"])
 def test_deadline_is_at_least_as_good_as_the_manuals_policy(scenario: str, edf: str) -> None:
     assert mean("missed_share", scenario, "policy=deadline") <= mean("missed_share", scenario, edf)
     assert mean("utility", scenario, "policy=deadline") >= mean("utility", scenario, edf)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("cloud", "failed", "seconds"), [(0, 0.133, 2.8), (1, 0.092, 2.3)])
 def test_edgecloudsims_published_points_return(cloud: int, failed: float, seconds: float) -> None:
     run = ("edgecloudsim", "fleet.ues=200", f"device.policy.cloud={cloud}")
@@ -78,6 +81,7 @@ def test_edgecloudsims_published_points_return(cloud: int, failed: float, second
     assert queue_ms + compute_ms == pytest.approx(1000 * seconds, rel=0.15)
 
 
+@pytest.mark.slow
 def test_blocks_of_one_transaction_win_only_among_few_validators(tmp_path: Path) -> None:
     study = tmp_path / "ledger.toml"
     study.write_text(next(block for block in blocks("experiments.md", "toml") if "consensus_bits_s" in block))
@@ -89,12 +93,14 @@ def test_blocks_of_one_transaction_win_only_among_few_validators(tmp_path: Path)
     assert latency_ms(4, 1) < latency_ms(4, 4) < latency_ms(31, 4) < latency_ms(31, 1)
 
 
+@pytest.mark.slow
 def test_in_commute_handover_shortens_the_wait() -> None:
     assert is_above("latency_p50_ms", "commute", "city.handover=never", "city.handover=strongest")
     tasks = run_virtual(load(Path("commute"))).tasks
     assert np.mean([task.handed_over and not task.missed for task in tasks]) > 0.1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("figure", "paper", "baseline"),
     [
@@ -121,6 +127,7 @@ def test_the_papers_learners_decide_rounds_without_training_first(learner: str) 
     assert row["utility"]
 
 
+@pytest.mark.slow
 def test_another_process_gets_the_same_bits_with_all_five_papers() -> None:
     settings = sized(["fleet.tasks=16"], [])  # a wave for each planner
     program = (
@@ -133,6 +140,7 @@ def test_another_process_gets_the_same_bits_with_all_five_papers() -> None:
     assert theirs == msgspec.msgpack.encode(run_virtual(load(Path("papers"), settings)))
 
 
+@pytest.mark.slow
 def test_the_examples_of_the_city_and_of_the_environment_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "200")
     (tmp_path / "streets.toml").write_text(blocks("city.md", "toml")[0])

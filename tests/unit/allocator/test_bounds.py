@@ -12,7 +12,7 @@ from edgora.allocator.solvers import Search
 from edgora.allocator.table import Table
 from sizes import sized
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(sized(100, 3_600))]
+pytestmark = pytest.mark.timeout(sized(100, 3_600))
 
 MTA = {"exact": {}, "priced": {"rounds": 2_000}, "greedy-global": {}, "qlearning-explore": {"episodes": 20}}
 CASES = {
@@ -27,6 +27,7 @@ CASES = {
 """The settings of the draw, the solvers with their options, and the number of seeds."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_no_plan_beats_a_bound(case: str) -> None:
     problem, (drawn, solvers, seeds) = case.partition(" ")[0], CASES[case]
@@ -49,6 +50,7 @@ MASKS = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(sized(1, 12)))
 def test_highs_keeps_the_optimum_that_it_cuts_off_under_tight_tolerances(seed: int) -> None:
     whole, plan = draw(109).table, np.array(PLAN.split(), np.int64)

@@ -18,8 +18,6 @@ from typer.testing import CliRunner
 from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
 
-pytestmark = pytest.mark.slow
-
 PAGE = (Path(__file__).parents[3] / "docs" / "papers.md").read_text().partition("## Long runs as jobs")[2]
 [BLOCK] = re.findall(r"```sh\n(.*?)```", PAGE.partition("\n## ")[0], re.DOTALL)
 COMMANDS = [shlex.split(line, comments=True)[1:] for line in BLOCK.splitlines()]
@@ -58,6 +56,7 @@ def _answers(url: str) -> bool:
         return False
 
 
+@pytest.mark.slow
 def test_the_pages_commands_run_as_they_stand(allocator: str, tmp_path: Path) -> None:
     submitted = edgora(*COMMANDS[1], "--json")
     assert submitted.exit_code == 0, submitted.output
@@ -90,6 +89,7 @@ def test_the_pages_commands_run_as_they_stand(allocator: str, tmp_path: Path) ->
     assert json.loads(edgora("jobs", "list", "--state", "queued", "--json").stdout)["items"] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "code", "named"),
     [

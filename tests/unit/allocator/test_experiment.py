@@ -17,8 +17,6 @@ from edgora.allocator.experiment import Piece, ProblemWork, Results, SweepGrid, 
 from edgora.cli import app
 from edgora.wire.errors import Unavailable
 
-pytestmark = pytest.mark.slow
-
 
 def edgora(*arguments: object) -> click.testing.Result:
     result = CliRunner().invoke(app, [str(argument) for argument in arguments])
@@ -118,6 +116,7 @@ def test_a_piece_that_fails_costs_itself_alone_and_is_tried_again(tmp_path: Path
     assert again.ran == [(13, 0), (13, 1)]
 
 
+@pytest.mark.slow
 def test_text_of_users_stays_text_in_a_drawing(tmp_path: Path) -> None:
     """Neither a formula, nor a name that legends hide, nor a control character."""
     texts = [r"$\frac$", "_hidden", "a\x1b[2Jb", "$x^2$"]
@@ -162,6 +161,7 @@ def told(pieces: Sequence[Piece]) -> list[object]:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("on", ["local:2", pytest.param("ray", marks=pytest.mark.ray)])
 def test_other_processes_find_the_same_also_after_they_were_cut_off(on: str, tmp_path: Path) -> None:
     if on == "ray" and find_spec("ray") is None:
@@ -185,6 +185,7 @@ def test_other_processes_find_the_same_also_after_they_were_cut_off(on: str, tmp
 SWEEP = ("mta", "--set", "n=3", "--sweep", "m=4,6", "--sweep", "solver=greedy,greedy-global", "--seeds", "3..5")
 
 
+@pytest.mark.slow
 def test_the_table_has_every_piece_and_says_where_it_is_from(tmp_path: Path) -> None:
     out = tmp_path / "mta"
     told = json.loads(edgora("experiment", *SWEEP, "--out", out, "--json").stdout)
@@ -207,6 +208,7 @@ def test_the_table_has_every_piece_and_says_where_it_is_from(tmp_path: Path) -> 
     assert "12 of 12 pieces, 12 of them from earlier" in again.stdout
 
 
+@pytest.mark.slow
 def test_a_policy_that_was_changed_is_run_anew(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
@@ -219,6 +221,7 @@ def test_a_policy_that_was_changed_is_run_anew(tmp_path: Path, monkeypatch: pyte
     assert "from earlier" not in edgora(*command).stdout
 
 
+@pytest.mark.slow
 def test_learners_are_trained_with_each_seed_and_play_unseen_layouts(tmp_path: Path) -> None:
     small = (
         "--set",

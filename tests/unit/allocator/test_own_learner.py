@@ -18,7 +18,7 @@ from live_policies import unhurried
 from sizes import sized
 
 # stable-baselines3 brings torch; `make test-slow` installs both and runs this file.
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.tools("torch"), pytest.mark.timeout(600)]
 
 PAGE = (Path(__file__).parents[3] / "docs" / "policies.md").read_text().partition("## A learner")[2]
 ROWS = re.findall(r"^\| `edgora/(\w+)-v0` \| `(.+?)` \|", PAGE, re.MULTILINE)

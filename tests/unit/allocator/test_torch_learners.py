@@ -29,7 +29,7 @@ from edgora.cli import app
 from edgora.wire.errors import Refused
 
 # `make test-slow` installs torch and runs this file.
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.tools("torch"), pytest.mark.timeout(600)]
 
 PROGRAMS = {"ddqn": "edgora.allocator.baas.dqn_torch", "DRLO": "edgora.allocator.privacy.drlo_torch"}
 SIZES = {"ddqn": {"U": 4, "M": 2, "slots": 10}, "DRLO": {"N": 2, "M": 2, "slots": 10, "settling": 5, "copies": 8}}

@@ -19,7 +19,7 @@ from unit.compute.random_modules import operations, random_module
 from unit.compute.test_classic_record import tasks
 from unit.compute.wasi_runtime.test_agreement import every_float_operation
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+pytestmark = pytest.mark.timeout(1800)
 on_two_processors = pytest.mark.skipif(
     bool(aarch64.LACKS) or platform.machine() != "x86_64", reason="needs Debian on x86, with qemu-user"
 )
@@ -80,6 +80,7 @@ def our_programs():
     return jobs | {name: (WASI, wasm, NO_INPUT, 10**9) for name, wasm in more.items()}
 
 
+@pytest.mark.slow
 @on_two_processors
 def test_our_programs_end_alike_only_in_the_portable_generation():
     jobs = our_programs()
@@ -88,6 +89,7 @@ def test_our_programs_end_alike_only_in_the_portable_generation():
     assert differing(telling, NEWEST)[0] == {"engine", *telling}
 
 
+@pytest.mark.slow
 @on_two_processors
 @pytest.mark.parametrize("first", range(0, sized(40, 400), 40))  # the emulator's memory grows with each run
 def test_random_modules_end_alike(first):
@@ -101,12 +103,14 @@ def test_random_modules_end_alike(first):
     assert len(operations()) > 350
 
 
+@pytest.mark.slow
 def test_pythons_own_guard_comes_before_the_counted_stack_ends():
     with python_offered():
         code, _, _, output, *_ = ends(sys.executable, PYTHON_JOB)["script"]
     assert (code, output.count(b"raised")) == ("OK", 2)
 
 
+@pytest.mark.slow
 @on_two_processors
 @pytest.mark.needs("minutes for an emulator to compile CPython")
 def test_python_ends_alike():

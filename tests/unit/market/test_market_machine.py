@@ -25,8 +25,6 @@ from sizes import sampled, sized
 from unit.market.model import Model
 from unit.market.world import TEST_PARAMS, World
 
-pytestmark = pytest.mark.slow
-
 
 def step(world, load, rng, *, most_ms=400):
     """One block of what everybody would send now, at most one transaction a lane."""
@@ -90,6 +88,7 @@ def test_many_long_loads(seed):
     run(seed, sized(400, 800))
 
 
+@pytest.mark.slow
 def test_every_admitted_task_ends_settled_or_refunded_and_says_why():
     """Load stops, everybody stays honest about what is under way: a day later nothing is unfinished."""
     rng, world, rate = variant(7)
@@ -156,6 +155,7 @@ def twin_run(seed, blocks):
         assert state == dict(world.market.snapshot())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sampled([11, 12, 13], 3))
 def test_writes_add_up_to_the_snapshot_and_a_restored_replica_behaves_identically(seed):
     twin_run(seed, 150)
@@ -198,6 +198,7 @@ print(trace.hex())
 """
 
 
+@pytest.mark.slow
 def test_equal_blocks_give_equal_roots_whatever_the_process_or_hash_seed(request):
     """J7."""
     tests = str(request.config.rootpath / "tests")

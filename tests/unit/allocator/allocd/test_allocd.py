@@ -45,8 +45,6 @@ from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.market.transactions import LiveServer, OpenTask, RoundInstance
 from edgora.wire.market.work import GrantsInstance, WorkParams
 
-pytestmark = pytest.mark.slow
-
 NOW = 1_800_000_000_000
 
 
@@ -301,6 +299,7 @@ async def test_a_child_answers_and_its_prints_do_no_harm(workplace: Path) -> Non
         assert engine.busy_ms() is None
 
 
+@pytest.mark.slow
 async def test_a_child_grants_hash_power_or_nothing(bus: MemoryBus, workplace: Path) -> None:
     """The ledger's built-in grants hold where a policy has none; its rounds of tasks go on."""
     miners = GrantsInstance(7, WorkParams(), ((0, 900_000), (2, 500_000)))
@@ -319,6 +318,7 @@ async def test_a_child_grants_hash_power_or_nothing(bus: MemoryBus, workplace: P
     assert not await bus.take(grants_topic(3), "node", "test", limit=2, wait_ms=0)
 
 
+@pytest.mark.slow
 async def test_a_child_that_hangs_is_killed_and_replaced(bus: MemoryBus, workplace: Path) -> None:
     engine = ProcessEngine("mine:Hangs", grace_ms=1)
     async with serving(AllocatorWorker(bus, 3, engine, now_ms=lambda: 1_000)):
@@ -331,6 +331,7 @@ async def test_a_child_that_hangs_is_killed_and_replaced(bus: MemoryBus, workpla
         assert engine.lost == 1
 
 
+@pytest.mark.slow
 async def test_a_child_that_dies_is_a_reason_and_is_replaced(
     bus: MemoryBus, workplace: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -358,6 +359,7 @@ async def test_a_child_that_dies_is_a_reason_and_is_replaced(
         assert engine.lost == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["nothing", "mine:Missing"])
 async def test_a_policy_that_cannot_be_served_is_refused(workplace: Path, name: str) -> None:
     with pytest.raises(Refused, match=f"policy {name} cannot be served: .*{name.partition(':')[0]}"):
@@ -432,6 +434,7 @@ async def is_ready(client: httpx2.AsyncClient) -> bool:
         return False
 
 
+@pytest.mark.slow
 async def test_the_service_from_the_command_line(redis_url: str, tmp_path: Path) -> None:
     """Process, Redis, a round, its answer, health, SIGTERM: exit 0."""
     import time
@@ -483,6 +486,7 @@ async def test_the_service_from_the_command_line(redis_url: str, tmp_path: Path)
     assert code == 0, log.read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [

@@ -33,8 +33,6 @@ from edgora.deploy.scenario import Scenario
 from edgora.wire.errors import Conflict, NotFound, Refused, TooMany
 from released import job_folders
 
-pytestmark = pytest.mark.slow
-
 SMALL = {"U": 4, "M": 2, "copies": 4, "batch": 32, "log_slots": 20}
 LONG = {"kind": "train", "problem": "baas", "algo": "pair-q", "seed": 3, "settings": {**SMALL, "slots": 1200}}
 ENDLESS = {**LONG, "settings": {**SMALL, "slots": 4_000_000}}
@@ -81,6 +79,7 @@ def logged(folder: Path) -> list[dict[str, float]]:
 # ---- a life ----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 async def test_killed_cancelled_and_resumed_a_training_ends_as_if_it_had_run_through(tmp_path: Path) -> None:
     root = tmp_path / "jobs"
     port = free_port()
@@ -299,6 +298,7 @@ def _no_space(folder: Folder, job: Job) -> None:
     raise OSError(errno.ENOSPC, "No space left on device", str(folder.path))
 
 
+@pytest.mark.slow
 async def test_the_rest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     room = registry.problem("baas")
     instance = room.draw(7, {"U": 4, "M": 2})
@@ -418,6 +418,7 @@ async def posted(jobs: Jobs, request: dict[str, Any], key: str = "a") -> httpx2.
         return await http.post("/jobs", json=request, headers={"Idempotency-Key": key})
 
 
+@pytest.mark.slow
 async def test_a_key_names_one_job_at_the_same_moment_after_a_restart_and_when_it_is_deleted(tmp_path: Path) -> None:
     async with opened(tmp_path, running=0, kept=1) as jobs:
         assert (await posted(jobs, QUICK, "a" * 256)).json()["field"] == "header.Idempotency-Key"
@@ -441,6 +442,7 @@ async def test_a_key_names_one_job_at_the_same_moment_after_a_restart_and_when_i
         assert answer.status_code == status
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", job_folders.WRITTEN_MS)
 async def test_a_released_folder_keeps_its_results_and_its_queue(tmp_path: Path, release: str) -> None:
     async with opened(job_folders.unpack(release, tmp_path) / "allocator") as jobs:

@@ -33,8 +33,6 @@ from edgora.allocator.learn.network import Perceptron
 from edgora.allocator.learn.problem import Progress, Trained, ignore_progress, never_stop
 from edgora.wire.errors import NotFound, Refused
 
-pytestmark = pytest.mark.slow
-
 UNSEEN = range(2000, 2006)
 SMALL = {"U": 6, "M": 3, "horizon": 20}
 TINY: dict[str, dict[str, object]] = {
@@ -69,6 +67,7 @@ def pair_q(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return out / "policy.npz"
 
 
+@pytest.mark.slow
 def test_pair_q_learns_in_600_slots_and_its_weights_play_any_size(pair_q: Path) -> None:
     policy = load_policy(pair_q)
     assert score(policy, Params()) > 0.93
@@ -87,11 +86,13 @@ def test_pair_q_predicts_worth_and_seconds(pair_q: Path) -> None:
     assert np.abs(seconds - latency(slots)).mean() < 0.1
 
 
+@pytest.mark.slow
 def test_struct_ddqn_learns_from_the_scalar_reward(tmp_path: Path) -> None:
     train("struct-ddqn", tmp_path, seed=3, slots=1200, updates_per_slot=0.2, batch=64, **SMALL)
     assert score(load_policy(tmp_path / "policy.npz"), Params(U=6, M=3, horizon=20)) > 0.7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("algo", TINY)
 def test_a_seed_is_a_result(algo: str, tmp_path: Path) -> None:
     runs = [
@@ -104,6 +105,7 @@ def test_a_seed_is_a_result(algo: str, tmp_path: Path) -> None:
     assert runs[0].slots == 160
 
 
+@pytest.mark.slow
 def test_a_stopped_run_goes_on_to_the_same_weights(tmp_path: Path) -> None:
     """What each learner keeps: test_learn_kills.py."""
     algo = "pair-q"
@@ -214,11 +216,13 @@ def test_what_the_tables_actions_mean() -> None:
     assert table_states(crowd).max() < 36
 
 
+@pytest.mark.slow
 def test_the_table_learns(tmp_path: Path) -> None:
     train("qlearning", tmp_path, slots=8000)
     assert score(load_policy(tmp_path / "policy.npz"), Params()) > 0.4
 
 
+@pytest.mark.slow
 def test_the_flat_network_learns_a_little(tmp_path: Path) -> None:
     small = {"U": 4, "M": 2, "profile": "paper"}
     train("ddqn", tmp_path, slots=3200, rate=3e-3, updates_per_slot=0.2, batch=64, **small)
@@ -342,6 +346,7 @@ def test_policies_that_are_damaged_or_others_are_refused(pair_q: Path, tmp_path:
         assert refusal.value.field == "policy"
 
 
+@pytest.mark.slow
 def test_a_policy_plays_without_the_environments_library(pair_q: Path) -> None:
     script = (
         "import sys\n"

@@ -26,6 +26,7 @@ def even(x, assoc):
 
 
 @given(SHAPES)
+@pytest.mark.slow
 def test_hungarian_is_the_best_even_placement(shape):
     x = drawn(shape)
     n, m = x.shape

@@ -17,8 +17,6 @@ from edgora.allocator.dpe.solvers import Gucaa
 from edgora.allocator.solvers import Search
 from edgora.wire.errors import Refused
 
-pytestmark = pytest.mark.slow
-
 ROUNDINGS = ("hungarian", "random", "secondary", "rank1", "greedy")
 
 
@@ -36,6 +34,7 @@ def run(solver, model, seed=0):
 # ---- promised ----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{}, {"N": 12, "M": 3, "c_mixed": True}, {"kappa_s": 1e-27}, {"w_e": 0.0}])
 def test_what_never_falls(settings):
     """The sum of A/B over a resource step; the penalised objective over an association step."""
@@ -62,6 +61,7 @@ def test_the_surrogate_lies_above_the_cost_and_touches_it():
         assert (surrogate < 1.0 - 1e-9) <= (after > before)
 
 
+@pytest.mark.slow
 def test_both_lifts_are_the_same_relaxation():
     for seed in range(2):
         model = draw(seed, {"N": 8}).model
@@ -115,6 +115,7 @@ def test_alpha_and_beta_by_user_by_pair_and_as_printed():
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{"N": 7, "M": 3}, {"N": 8, "c_mixed": True}, {"N": 8, "w_t": 0.9, "w_e": 0.1}])
 def test_the_optimum_is_never_below_the_paper(settings):
     instance = draw(2, settings)
@@ -126,6 +127,7 @@ def test_the_optimum_is_never_below_the_paper(settings):
 # ---- every option --------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rank", ["keep", "drop"])
 @pytest.mark.parametrize("rounding", ROUNDINGS)
 def test_every_rounding_and_rank_mode(rounding, rank):
@@ -138,6 +140,7 @@ def test_every_rounding_and_rank_mode(rounding, rank):
     assert value > model.dpe(Gucaa().solve(model, Search()).plan)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [
@@ -159,6 +162,7 @@ def test_every_other_option(options):
     assert solution.info["status"] == "done"
 
 
+@pytest.mark.slow
 def test_after_the_penalty_the_rounding_does_not_matter_without_it_the_cap_on_loads_does():
     """Hungarian rounding caps a server's load, and rank-1 does not. Everything is offloaded, at average resources."""
     worth = dict.fromkeys(itertools.product(("drop", "keep"), ROUNDINGS), 0.0)
@@ -181,6 +185,7 @@ def test_after_the_penalty_the_rounding_does_not_matter_without_it_the_cap_on_lo
     assert worth["keep", "random"] == pytest.approx(16.017, rel=5e-3)  # one network keeps a gap of 0.58
 
 
+@pytest.mark.slow
 def test_the_record_of_every_solve_is_in_the_solution():
     solution = solve("dpe", "daur", draw(0, {"N": 6}))
     for step in solution.info["steps"]:
@@ -199,6 +204,7 @@ def test_the_record_of_every_solve_is_in_the_solution():
 # ---- symmetries ----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_the_order_of_servers_permutes_the_answer():
     e = draw(6, {"N": 8, "M": 3})
     order = np.array([2, 0, 1])
@@ -208,6 +214,7 @@ def test_the_order_of_servers_permutes_the_answer():
     assert other.model.dpe(permuted) == pytest.approx(e.model.dpe(found), rel=1e-5)
 
 
+@pytest.mark.slow
 def test_units_of_data_and_frequency_scale_out():
     e = draw(6, {"N": 8, "M": 3})
     kilo = make_instance(
@@ -243,6 +250,7 @@ def test_without_the_row_on_the_squares_of_phi_the_relaxation_is_unbounded():
     assert 6.0 - 1e-6 <= bounded.value <= 6.1
 
 
+@pytest.mark.slow
 def test_the_association_step_can_lose_what_resources_had_gained():
     """So DAUR returns the best point seen, not the last."""
     value, steps = run(Daur(), draw(0, {"kappa_s": 1e-27, "kappa_u": 1e-27}).model)
@@ -285,6 +293,7 @@ def test_a_point_beyond_the_budgets_is_scaled_into_them():
     assert inside.fs[:3] / inside.fs[1] == pytest.approx([2, 1, 1])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "settings",
     [

@@ -9,8 +9,6 @@ import pytest
 
 from edgora.allocator import registry
 
-pytestmark = pytest.mark.slow
-
 SMALL = {"U": 5, "M": 3, "horizon": 20, "slots": 96, "copies": 8, "log_slots": 24}
 FLAT = {**SMALL, "warm_slots": 24, "batch": 16, "hidden": [8], "updates_per_slot": 0.5, "library": "numpy"}
 RUNS: dict[str, dict[str, dict[str, object]]] = {
@@ -96,6 +94,7 @@ SAME_FILE = {"dqn", "dqn-no-alloc", "dqn-no-select", "ddqn-no-alloc", "ddqn-no-s
 """Run by ddqn's code."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("same_file", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_every_learner_goes_on_after_sigkill(same_file: bool, tmp_path: Path) -> None:
     assert all(set(algos) == set(registry.learning(problem).algorithms) for problem, algos in RUNS.items())

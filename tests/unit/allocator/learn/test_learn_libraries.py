@@ -13,14 +13,13 @@ from edgora.allocator.learn.network import read, write
 from edgora.cli import app
 from edgora.wire.errors import Refused
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 def without_torch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "torch", None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("algo", PAPERS)
 def test_numpy_trains_and_says_so(algo: str, tmp_path: Path) -> None:
     problem = problem_of(algo)
@@ -31,6 +30,7 @@ def test_numpy_trains_and_says_so(algo: str, tmp_path: Path) -> None:
     assert set(json.loads((tmp_path / "policy.card.json").read_text())["versions"]) == {"edgora", "numpy"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("algo", PAPERS)
 def test_a_checkpoint_of_the_last_release_goes_on(algo: str, tmp_path: Path) -> None:
     out = released_run(algo, tmp_path / "old")
@@ -40,6 +40,7 @@ def test_a_checkpoint_of_the_last_release_goes_on(algo: str, tmp_path: Path) -> 
     assert_same_network(tmp_path / "whole", out)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("algo", "settings", "field", "said"),
     [
@@ -62,6 +63,7 @@ def test_what_cannot_train_is_refused_before_the_folder_is_made(
     assert not (tmp_path / "run").exists()
 
 
+@pytest.mark.slow
 def test_a_run_that_torch_began_waits_for_torch(tmp_path: Path) -> None:
     checkpoint = released_run("ddqn", tmp_path / "run") / "checkpoint.npz"
     arrays, header = read(checkpoint, "checkpoint")
@@ -93,6 +95,7 @@ print(CliRunner().invoke(app, "train privacy --algo DRLO --out other --json").st
 """
 
 
+@pytest.mark.slow
 def test_only_a_deep_learners_training_imports_torch(tmp_path: Path) -> None:
     """This torch is broken, and counts its imports."""
     (tmp_path / "torch.py").write_text("open('imports', 'a').write('x')\nraise OSError('libtorch.so is missing')\n")

@@ -26,8 +26,6 @@ from edgora.allocator.privacy.qlearning import default_floor, min_cost_policy
 from edgora.allocator.privacy.slot import State
 from edgora.wire.errors import Refused
 
-pytestmark = pytest.mark.slow
-
 SMALL = Params(C=20.0, B=40.0, D1_lo=10.0, D1_hi=30.0, grid=10.0)
 
 
@@ -60,6 +58,7 @@ TABLE = {  # reward, privacy, cost at beta 0.5 and 0.8
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", TABLE)
 def test_the_table_of_one_miner(name: str) -> None:
     for beta, (reward, privacy, cost) in zip((0.5, 0.8), TABLE[name], strict=True):
@@ -69,6 +68,7 @@ def test_the_table_of_one_miner(name: str) -> None:
         assert solution.cost == pytest.approx(cost, abs=0.0051)
 
 
+@pytest.mark.slow
 def test_exact_averages_are_those_of_a_long_run() -> None:
     instance = make(5)
     for policy in (Inverse(), Uniform(1), Myopic(instance)):
@@ -79,6 +79,7 @@ def test_exact_averages_are_those_of_a_long_run() -> None:
         assert played.averages.latency == pytest.approx(found.latency, rel=0.02)
 
 
+@pytest.mark.slow
 def test_no_policy_of_a_small_system_beats_relative_values() -> None:
     """Sixty random policies, and every one-state change of the best one, by the exact average."""
     instance = make(params=SMALL)
@@ -120,6 +121,7 @@ def test_several_closed_classes_are_weighted_by_the_start() -> None:
     assert refused.value.field == "sigma"
 
 
+@pytest.mark.slow
 def test_the_least_cost_keeps_the_floor_with_one_coin() -> None:
     instance = make()
     floor = default_floor(instance)
@@ -180,6 +182,7 @@ def test_miners_take_turns_and_each_decides_best() -> None:
         assert found[b].tolist() == x[0].tolist()
 
 
+@pytest.mark.slow
 def test_lookahead_of_one_miner_is_optimal_and_of_many_beats_myopic() -> None:
     one = make(M=1)
     assert isinstance(lookahead(one), ValuePolicy)

@@ -25,8 +25,6 @@ from edgora.allocator.privacy.trained import SHIPPED
 from edgora.allocator.solvers import Found, Search
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 
-pytestmark = pytest.mark.slow
-
 TINY: dict[str, dict[str, object]] = {
     "RLO": {"slots": 300},
     "RL-privacy": {"slots": 200, "past_slots": 150},
@@ -37,6 +35,7 @@ TINY: dict[str, dict[str, object]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("algo", ["RLO", "ddqn-vec"])
 def test_a_run_that_is_stopped_and_goes_on_ends_the_same(algo: str, tmp_path: Path) -> None:
     whole = LEARNING.train(algo, tmp_path / "whole", 3, TINY[algo], ignore_progress, never_stop)
@@ -75,6 +74,7 @@ def test_a_run_that_is_stopped_and_goes_on_ends_the_same(algo: str, tmp_path: Pa
     assert refused.value.field == "--out"
 
 
+@pytest.mark.slow
 def test_afterstates_are_nearly_optimal_after_a_few_thousand_slots() -> None:
     solution = solve("privacy", "afterstate", draw(0, {"slots": 3000}), seed=1)
     assert solution.score is not None
@@ -83,6 +83,7 @@ def test_afterstates_are_nearly_optimal_after_a_few_thousand_slots() -> None:
     assert solution.objective > myopic.objective + 0.5
 
 
+@pytest.mark.slow
 def test_afterstates_of_many_miners_beat_myopic_beyond_their_error() -> None:
     instance = make(N=3, M=2, slots=4000)
     policy = policy_of(Afterstate(copies=20).solve(instance, Search(2)))
@@ -91,6 +92,7 @@ def test_afterstates_of_many_miners_beat_myopic_beyond_their_error() -> None:
     assert gain.mean() > 5 * gain.std(ddof=1) / 8
 
 
+@pytest.mark.slow
 def test_the_network_learns_on_a_small_budget() -> None:
     settings = {"slots": 5_000, "log_every": 5_000, "hidden": [32, 32], "ratio": 0.03}
     solution = solve("privacy", "ddqn-vec", make(), seed=0, settings=settings)
@@ -98,6 +100,7 @@ def test_the_network_learns_on_a_small_budget() -> None:
     assert solution.score > 0.9
 
 
+@pytest.mark.slow
 def test_tables_learn(tmp_path: Path) -> None:
     for algo in ("RLO", "RL-privacy"):
         trained = LEARNING.train(
@@ -117,6 +120,7 @@ def test_tables_learn(tmp_path: Path) -> None:
         assert 0.2 < found.score.mean < 1.0
 
 
+@pytest.mark.slow
 def test_a_floor_that_is_missed_raises_the_price_of_privacy(tmp_path: Path) -> None:
     kept: dict[float, tuple[float, float]] = {}
     for floor in (0.0, 0.62):
@@ -155,6 +159,7 @@ def test_a_learner_that_its_time_limit_ends_says_so() -> None:
     assert solve("privacy", "RLO", make(slots=10**9), time_limit_s=0.05).info["status"] == "time_limit"
 
 
+@pytest.mark.slow
 def test_many_streams_have_a_head_each() -> None:
     settings = {"slots": 120, "hidden": [8, 8], "batch": 16}
     found = PRIVACY.search(PRIVACY.solver("DRLO", settings), make(M=6, w_P=0.0), Search(0))
@@ -166,6 +171,7 @@ def test_many_streams_have_a_head_each() -> None:
     assert score(make(M=6, w_P=0.0), solution).holds
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["myopic", "afterstate", "CMDP", "random"])
 def test_a_solution_of_one_stream_is_its_table(name: str) -> None:
     instance = draw(4, {"slots": 400, "beta": 0.8})
@@ -187,6 +193,7 @@ def few_slots(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(evaluation.play, "__defaults__", (4, 10, 5))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("few_slots")
 @pytest.mark.parametrize("name", ["inverse", "ddqn-vec"])
 def test_a_solution_of_many_miners_is_played_again(name: str) -> None:
@@ -198,6 +205,7 @@ def test_a_solution_of_many_miners_is_played_again(name: str) -> None:
     assert score(instance, load(dump(solution), instance)).holds
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "named"),
     [
@@ -318,6 +326,7 @@ def user(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "my_privacy", module)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("user")
 def test_a_users_policy_solves_and_is_evaluated() -> None:
     assert solve("privacy", "my_privacy:Alternating", make()).reward == pytest.approx(2.697, abs=1e-3)  # inverse
@@ -345,6 +354,7 @@ def test_what_a_users_policy_raises_is_told_as_its_own(settings: dict[str, objec
         solve("privacy", f"my_privacy:{name}", draw(0, {"N": settings.get("N", 1), "slots": 20}))
 
 
+@pytest.mark.slow
 def test_evaluations_play_common_draws(tmp_path: Path) -> None:
     settings = {"N": 2, "M": 1, "copies": 6, "slots": 40, "settling": 10}
     best = LEARNING.evaluate("lookahead", range(4), settings, tmp_path / "t.npz", ignore_progress)
@@ -382,6 +392,7 @@ def test_what_cannot_be_done_is_refused_by_name(tmp_path: Path) -> None:
         LEARNING.evaluate(str(tmp_path / "b.npz"), range(1), {}, None, ignore_progress)
 
 
+@pytest.mark.slow
 def test_a_search_that_is_stopped_keeps_what_was_learned() -> None:
     asked = 0
 

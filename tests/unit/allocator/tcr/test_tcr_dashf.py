@@ -15,8 +15,6 @@ from edgora.allocator.tcr.powers import Powers
 from edgora.wire.errors import Refused
 from sizes import sized
 
-pytestmark = pytest.mark.slow
-
 TCR = problem("tcr")
 
 DASHF_MIXED = {
@@ -33,6 +31,7 @@ def instance(n, m, seed, **settings):
     return draw(seed, {"N": n, "M": m, **settings})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("n", "m", "seed"), [*SOME, *(pytest.param(*c, marks=pytest.mark.slow) for c in sized(REST[::5], REST))]
 )
@@ -45,6 +44,7 @@ def test_values_of_the_specification(n, m, seed):
     assert score.feasible
 
 
+@pytest.mark.slow
 def test_an_outer_value_can_fall_and_the_best_round_is_kept():
     """The counterexample of tcr.md 3: rounding can lose."""
     found = solve("tcr", "dashf", instance(30, 4, 0), settings={"whatif": "nominal", "outer": 3})
@@ -53,6 +53,7 @@ def test_an_outer_value_can_fall_and_the_best_round_is_kept():
     assert found.objective == pytest.approx(max(values), rel=1e-9)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("profile", ["delegate", "chain", "paper"])
 def test_nothing_falls_within_a_part_2(profile):
     """Surrogate and V - yC rise solve by solve, and V - yC is never below the surrogate."""
@@ -66,6 +67,7 @@ def test_nothing_falls_within_a_part_2(profile):
         assert (surrogate[1:] >= worth[:-1] - 1e-6).all()  # the surrogate touches V - yC where it was made
 
 
+@pytest.mark.slow
 def test_dinkelbach_keeps_its_accounts():
     found = solve("tcr", "dashf", instance(10, 2, 0))
     rounds = found.info["rounds"]
@@ -95,6 +97,7 @@ def test_part_2_of_gucaas_association_as_measured():
     assert climb.surrogate[24] == pytest.approx(6.822, abs=5e-4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "profile", ["delegate", *(pytest.param(p, marks=pytest.mark.slow) for p in ["chain", "paper"])]
 )
@@ -122,6 +125,7 @@ def test_part_2_is_stationary_where_it_ends(profile):
                     assert worth(moved) <= best + 2e-5, (name, n, sign)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("n", "m"), [(6, 2), pytest.param(10, 2, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("tight", [0, 1, 2])
 def test_full_and_blocks_are_the_same_relaxation(n, m, tight):
@@ -170,6 +174,7 @@ def test_the_relaxation_bounds_every_association_of_part_1():
     assert bounds[2] >= best - 1e-6
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("profile", ["delegate", "chain", "paper"])
 def test_the_linear_program_finds_the_best_offloading(profile):
     e, y = instance(3, 2, 4, profile=profile), 0.8
@@ -185,6 +190,7 @@ def test_the_linear_program_finds_the_best_offloading(profile):
     assert ((phi >= low) & (phi <= 1.0)).all()
 
 
+@pytest.mark.slow
 def test_sdr_leaves_users_fractional_and_tight_2_does_not():
     """tcr.md 3 at 30x4 seed 0: -22.5 with everybody fractional, -12.8 with nobody."""
     e = instance(30, 4, 0)
@@ -201,6 +207,7 @@ def test_all_instances_of_a_size_share_their_programs():
         assert part(instance(6, 2, 0)).program is part(instance(6, 2, 1)).program
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{"lift": "full"}, {"tight": 0}, {"tight": 2}, {"fp_iters": 2}, {"outer": 1}])
 def test_options(settings):
     e = instance(6, 2, 0)
@@ -283,6 +290,7 @@ def test_a_solve_that_breaks_what_theory_promises_has_failed(monkeypatch, by, wr
     assert failed.value.solver_status == "solved"
 
 
+@pytest.mark.slow
 def test_scs_is_taken_when_asked_for():
     e = instance(4, 2, 0)
     settings = {"solver": "scs", "outer": 2, "fp_iters": 3}
@@ -294,6 +302,7 @@ def test_scs_is_taken_when_asked_for():
     assert found.objective == pytest.approx(by_clarabel.objective, rel=0.02)
 
 
+@pytest.mark.slow
 def test_permuting_users_and_servers_permutes_the_answer():
     e = instance(6, 2, 2)
     users, servers = np.random.default_rng(0).permutation(6), np.array([1, 0])
@@ -310,6 +319,7 @@ def test_permuting_users_and_servers_permutes_the_answer():
     assert np.array_equal(servers[np.array(second.assoc)], np.array(first.assoc)[users])
 
 
+@pytest.mark.slow
 def test_scaling_units_scales_the_value():
     """Trust in another unit; bits, hertz and cycles a thousandth each with time kept."""
     plain = solve("tcr", "dashf", instance(6, 2, 1)).objective
@@ -350,6 +360,7 @@ def test_a_time_limit_and_a_stop_end_it_with_the_best_so_far():
     assert TCR.score(e, stopped).holds
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "settings",
     [

@@ -24,8 +24,6 @@ from edgora.allocator.tcr.terms import PHI
 from edgora.wire.errors import Refused
 from sizes import sized
 
-pytestmark = pytest.mark.slow
-
 TCR = registry.problem("tcr")
 
 
@@ -47,6 +45,7 @@ def objective(solver: str, instance: Instance, **options: object) -> float:
 # --- resources of one association
 
 
+@pytest.mark.slow
 def test_facts_of_an_optimum() -> None:
     """F1: T_u = T for all; F2: bandwidth is used up; F4: phi at its least; section 10: gamma near one half."""
     e = draw(0, {"N": 6, "M": 2})
@@ -62,6 +61,7 @@ def test_facts_of_an_optimum() -> None:
     assert t.tcr == pytest.approx(1.3648369, rel=1e-7)
 
 
+@pytest.mark.slow
 def test_a_batch_gives_what_single_solves_give() -> None:
     e = draw(2, {"N": 7, "M": 3})
     every = np.random.default_rng(1).integers(0, 3, (9, 7))
@@ -94,6 +94,7 @@ def test_a_warm_solve_ends_where_a_cold_one_does() -> None:
     assert warm.value[0] == pytest.approx(cold, rel=1e-5)
 
 
+@pytest.mark.slow
 def test_offloading_rises_where_it_pays() -> None:
     """Slow users on fast servers: phi leaves its least value, and no fixed phi does better."""
     e = draw(1, {"N": 4, "M": 2, "fu_max": 3e7, "fs_max": 2e11, "phi_min": 0.2, "kappa_s": 1e-31, "omega_r": 0.1})
@@ -122,6 +123,7 @@ def test_a_stopped_solve_has_a_feasible_point() -> None:
     assert e.model.audit(to_decision(e, points, 0)).feasible
 
 
+@pytest.mark.slow
 @settings(max_examples=8)
 @given(st.integers(0, 10**6))
 def test_no_random_decision_of_an_association_is_better(seed: int) -> None:
@@ -141,11 +143,13 @@ def test_no_random_decision_of_an_association_is_better(seed: int) -> None:
 # --- enumeration and moves
 
 
+@pytest.mark.slow
 def test_exact_finds_the_optima_of_the_specification() -> None:
     for seed, optimum in ((7, 1.665715), (12, 1.388004)):
         assert objective("exact", draw(seed, {"N": 6, "M": 2})) == pytest.approx(optimum, rel=1e-6)
 
 
+@pytest.mark.slow
 def test_the_chain_profile() -> None:
     e = draw(0, {"N": 6, "M": 2, "profile": "chain"})
     solution = registry.solve("tcr", "exact", e)
@@ -156,6 +160,7 @@ def test_the_chain_profile() -> None:
     assert (t.T, t.E, t.trust) == pytest.approx((12.08154, 7.22244, 11.00651), rel=5e-6)
 
 
+@pytest.mark.slow
 def test_gucro_exact_keeps_gucaas_association() -> None:
     for profile, value in (("delegate", 1.359879), ("chain", 1.129021)):
         e = draw(0, {"N": 6, "M": 2, "profile": profile})
@@ -164,6 +169,7 @@ def test_gucro_exact_keeps_gucaas_association() -> None:
         assert solution.objective == pytest.approx(value, rel=1e-6)
 
 
+@pytest.mark.slow
 def test_exact_refuses_what_is_too_many_by_name() -> None:
     with pytest.raises(Refused, match="N = 13, M = 2") as refusal:
         registry.solve("tcr", "exact", draw(0, {"N": 13, "M": 2}))
@@ -171,21 +177,25 @@ def test_exact_refuses_what_is_too_many_by_name() -> None:
     assert objective("exact", draw(0, {"N": 40, "M": 1})) > 0.0
 
 
+@pytest.mark.slow
 def test_exact_is_what_single_solves_of_every_association_give() -> None:
     e = draw(5, {"N": 3, "M": 2})
     every = [optimise_resources(e, np.array([a])).value[0] for a in itertools.product(range(2), repeat=3)]
     assert objective("exact", e) >= max(every) * (1 - 1e-9)
 
 
+@pytest.mark.slow
 def test_priced_reaches_the_best_known_value() -> None:
     assert objective("priced", draw(3, {"N": 10, "M": 2})) >= 0.995 * 1.805050
 
 
+@pytest.mark.slow
 def test_priced_equals_enumeration_on_a_small_instance() -> None:
     e = draw(0, {"N": 4, "M": 3})
     assert objective("priced", e) >= (1 - 1e-3) * objective("exact", e)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("profile", ["paper", "delegate", "chain"])
 def test_priced_is_never_below_the_papers_methods(profile: str) -> None:
     e = draw(2, {"N": 4, "M": 2, "profile": profile})
@@ -194,6 +204,7 @@ def test_priced_is_never_below_the_papers_methods(profile: str) -> None:
         assert objective(solver, e) <= ours * (1 + 1e-6), solver
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("profile", "n", "m"),
     [("delegate", 1, 1), ("paper", 1, 4), ("custom", 1, 4), ("chain", 5, 1), ("paper", 2, 5), ("custom", 8, 4)],
@@ -206,6 +217,7 @@ def test_every_shape_is_solved(profile: str, n: int, m: int) -> None:
         assert ours == pytest.approx(objective("exact", e), rel=1e-6)
 
 
+@pytest.mark.slow
 def test_users_and_servers_in_another_order_change_nothing_but_the_order() -> None:
     e = draw(6, {"N": 4, "M": 3})
     rng = np.random.default_rng(0)
@@ -226,6 +238,7 @@ def test_users_and_servers_in_another_order_change_nothing_but_the_order() -> No
     assert [int(servers[a]) for a in second.assoc] == [first.assoc[n] for n in users]
 
 
+@pytest.mark.slow
 def test_other_units_scale_the_answer() -> None:
     """Bits counted in tens: sizes, rates and noise fall, cycles per bit rise; nothing else changes. v1 scales TCR."""
     e = draw(3, {"N": 3, "M": 2})
@@ -253,6 +266,7 @@ def test_other_units_scale_the_answer() -> None:
     assert objective("exact", slower) == pytest.approx(base / 10, rel=1e-6)
 
 
+@pytest.mark.slow
 def test_better_servers_never_lower_the_optimum() -> None:
     e = draw(8, {"N": 3, "M": 2})
     base = objective("exact", e)
@@ -270,6 +284,7 @@ def test_a_time_limit_and_a_stop_leave_an_answer() -> None:
     assert stopped.objective > e.model.terms(e.model.even(e.model.spread())).tcr
 
 
+@pytest.mark.slow
 def test_no_bound_is_claimed_when_the_time_is_over() -> None:
     e = draw(0, {"N": 6, "M": 2})
     assert upper_bound(e, e.model.even(e.model.spread()), Search(stopped=lambda: True)) is None
@@ -328,6 +343,7 @@ def test_the_closed_form_of_the_specification() -> None:
     assert local_only(draw(0)) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_enumeration_never_beats_the_closed_form(seed: int) -> None:
     e = draw(seed, {"N": 6, "M": 2, "profile": "paper"})
@@ -335,6 +351,7 @@ def test_enumeration_never_beats_the_closed_form(seed: int) -> None:
     assert objective("exact", e) == pytest.approx(closed, rel=1e-9)
 
 
+@pytest.mark.slow
 def test_loads_and_delay_of_the_closed_form_are_the_best() -> None:
     """Against all loads and a fine search over T, with propagation times that differ."""
     e = draw(1, {"N": 3, "M": 3, "profile": "paper", "w_t": 0.05})
@@ -365,6 +382,7 @@ def test_the_closed_form_at_any_size() -> None:
 # --- bounds
 
 
+@pytest.mark.slow
 def test_pair_bounds_hold_for_every_point_and_are_close() -> None:
     """Against local solves from many starts and against random points, at the incumbent's prices and at others."""
     e = draw(0, {"N": 5, "M": 2})
@@ -413,6 +431,7 @@ def test_pair_bounds_hold_for_every_point_and_are_close() -> None:
                 assert worth <= later[n] + 1e-9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("profile", "optimum"), [("delegate", 1.3648369), ("chain", 1.1403355)])
 def test_bounds_hold_and_are_close(profile: str, optimum: float) -> None:
     e = draw(0, {"N": 6, "M": 2, "profile": profile})
@@ -431,12 +450,14 @@ def test_a_bound_from_a_poor_incumbent_still_holds() -> None:
         assert bound is None or bound >= optimum
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings_", [{"profile": "paper"}, {"w_e": 0}, {"omega_r": 0}])
 def test_no_bound_is_claimed_where_none_can_be_proven(settings_: dict[str, object]) -> None:
     e = draw(0, {"N": 3, "M": 2, **settings_})
     assert registry.solve("tcr", "priced", e, settings={"bound": 1, "descents": 1}).bound is None
 
 
+@pytest.mark.slow
 def test_the_room_starts_without_the_convex_solvers() -> None:
     code = (
         "import sys; from edgora.allocator.registry import solve; from edgora.allocator.tcr import draw;"

@@ -19,9 +19,8 @@ from unit.client.functions.forgeries import (
     places,
 )
 
-pytestmark = pytest.mark.slow
 
-
+@pytest.mark.slow
 def test_no_forged_answer_does_harm():
     assert all(map(check, honest()))
     draw = random.Random(1)
@@ -35,6 +34,7 @@ def test_no_forged_name_of_a_file_leaves_the_outputs():
     assert 0 < sum(written) < len(written)
 
 
+@pytest.mark.slow
 def test_no_builder_does_harm_with_any_hostile_field():
     builders = {}
     for holder, key in places(honest()):
@@ -50,6 +50,7 @@ def test_no_builder_does_harm_with_any_hostile_field():
                     check([forgery] * 8)  # what one may take, many must not take again and again
 
 
+@pytest.mark.slow
 def test_no_number_of_an_estimator_does_harm():
     """KMeans with -1 threads would make OpenMP end the process."""
     accepted = []

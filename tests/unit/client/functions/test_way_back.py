@@ -26,7 +26,7 @@ from edgora.client.functions.guest import calls
 from edgora.client.functions.values import Sent
 from sizes import sized
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
+pytestmark = pytest.mark.filterwarnings("ignore")
 drawn = settings(max_examples=sized(60, 200), deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
 X, Y = (part[::3] for part in datasets.load_iris(return_X_y=True))
 
@@ -68,6 +68,7 @@ def assert_comes_back(sent):
     assert_equal(got, sent)
 
 
+@pytest.mark.slow
 @drawn
 @given(
     arrays.arrays(
@@ -86,6 +87,7 @@ INDEXES = tables.range_indexes(max_size=4) | KINDS.flatmap(
 )
 
 
+@pytest.mark.slow
 @drawn
 @given(st.data(), KINDS, KINDS)
 def test_any_table(data, one, other):
@@ -183,6 +185,7 @@ COLUMNS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", EVERY_INDEX.strip().splitlines())
 def test_every_kind_of_index(text):
     index = eval(text)
@@ -262,6 +265,7 @@ def fitted(kind):
     return None, None
 
 
+@pytest.mark.slow
 def test_every_estimator_answers_as_at_home_or_is_named():
     equal = 0
     for name, kind in all_estimators():

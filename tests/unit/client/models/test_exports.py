@@ -11,7 +11,7 @@ from edgora import Refused
 from saved_models import classifier, classify, embed
 from sizes import sized
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.usefixtures("own_cache")]
+pytestmark = [pytest.mark.tools("torch"), pytest.mark.timeout(900), pytest.mark.usefixtures("own_cache")]
 
 ESPRESSO = Path(__file__).parents[3] / "photos/espresso.jpg"
 TEXTS = ["A man is eating food.", "", "  Überraschung: naïve café, 東京 🚀\n", "The quick brown fox jumps. " * 90]

@@ -21,7 +21,7 @@ from edgora.client.models.results import Outputs
 from edgora.client.models.sources import locate, ready_folder
 from sizes import sized
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.tools("torch"), pytest.mark.timeout(600)]
 
 PHOTOS = Path(small_models.__file__).parent / "photos"
 HOPPER = Path(matplotlib.cbook.get_sample_data("grace_hopper.jpg", asfileobj=False))

@@ -27,7 +27,7 @@ from edgora.wire.tasks.runtimes import ONNX
 from onnx_runtime import INSTALL_S, onnx_offered
 from small_models import FLOAT, INT64, model_of, weights
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(INSTALL_S)]
+pytestmark = [pytest.mark.tools("the runtime onnx"), pytest.mark.timeout(INSTALL_S)]
 
 LIMITS = Limits(10**10, 4096, 2**24, 600_000)
 NUMBERS = {kind.name: number for number, kind in ELEMENT_TYPES.items()}

@@ -14,8 +14,6 @@ from edgora.wire.tasks.inputs import ProgramInput
 from edgora.wire.tasks.module import module_digest
 from small_models import FLOAT, weights
 
-pytestmark = pytest.mark.slow
-
 
 def attention():
     """x: float32[1, tokens, 256] -> y: float32[1, tokens, 4]. Its trials have 128 tokens at most."""
@@ -29,6 +27,7 @@ def attention():
     return small_models.model_of(nodes, *ends, constants, opsets=(("", 17), ("com.microsoft", 1)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("heeds_it", "count"), [(False, 1), (True, 3)], ids=["as it is", "if the cache mattered"])
 def test_a_long_input_gives_one_result_in_each_class(tmp_path, heeds_it, count):
     models = ModelFolder(tmp_path / "models")

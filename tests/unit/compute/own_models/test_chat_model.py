@@ -42,7 +42,7 @@ from edgora.wire.tasks.module import module_digest
 from sizes import sized
 from spoken import SMALL_MODELS, WEATHER
 
-pytestmark = [pytest.mark.slow, pytest.mark.linux("seccomp"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.tools("torch, to convert models"), pytest.mark.linux("seccomp"), pytest.mark.timeout(900)]
 ROOMY = Limits(10**13, 2**13, 2**16, 600_000)
 DIARY = " ".join(f"On day {day} we walked {day * 7 % 23} miles." for day in range(10))
 WITH_TOOLS = (

@@ -12,7 +12,7 @@ from edgora.adapters.child_group import default_group
 from edgora.deploy.launch.fork_server import ForkServer
 from edgora.deploy.launch.supervise import Child, start_children, stop_children
 
-pytestmark = [pytest.mark.slow, pytest.mark.linux("a fork that is safe after any import")]
+pytestmark = pytest.mark.linux("a fork that is safe after any import")
 
 PROGRAM = """
 import os, signal, sys
@@ -24,6 +24,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.slow
 async def test_forks_have_their_own_settings_and_statuses_and_none_is_left_unwatched(tmp_path, monkeypatch):
     (tmp_path / "told.py").write_text(PROGRAM)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))

@@ -10,13 +10,12 @@ from edgora.lab.benchmarks.retention import idle_days, load_with_tasks
 from edgora.node.view.proofs import Proofs
 from edgora.wire.errors import NotFound
 
-pytestmark = pytest.mark.slow
-
 
 def proofs_of(writer: LedgerWriter, offer_id: bytes) -> set[str]:
     return {proof.name for proof in Proofs(writer.follower).of_task("0x" + offer_id.hex()).items}
 
 
+@pytest.mark.slow
 def test_idle_days_add_nothing_and_leave_the_tasks_before_them_provable(tmp_path: Path) -> None:
     with closing(LedgerWriter(tmp_path)) as writer:
         del writer.ues[2:]

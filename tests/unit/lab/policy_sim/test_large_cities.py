@@ -29,6 +29,7 @@ def ideal(**tables: Any) -> Scenario:
     return parse({"platform": "ideal", "workloads": [{}], **tables})
 
 
+@pytest.mark.slow
 def test_the_benchmark_gives_every_policy_the_same_tasks() -> None:
     rows = list(bench_deciders(CITY._replace(servers=4, phones=20, rate_per_s=20)))
     assert [(row.case, row.tasks, row.missed) for row in rows] == [(name, rows[0].tasks, 0) for name in DECIDERS]
