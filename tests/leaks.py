@@ -19,6 +19,7 @@ ENDING_S = 20.0
 LIFELONG = (
     "edgora-watchdog",  # interrupts the runs of all sandboxes
     "kill -TERM 0",  # the guard of `default_group`
+    "the process sleep 40",  # a guard whose owner was killed, before it ends its group and itself
     "edgora.compute.runtimes.wasi.worker",  # all sandboxes share the idle workers
     "edgora-idle-workers",  # ends those that are too many
     "multiprocessing.resource_tracker",

@@ -107,7 +107,8 @@ def test_a_client_refuses_arguments_that_differ_from_the_proof(market):
     def with_other_address(*arguments):
         return replace_field(rest.evidence_body(*arguments), contract="0x" + "11" * 20)
 
-    lying = mock.patch.object(contract, "rest", mock.Mock(evidence_body=with_other_address))
+    types = {"Contract": rest.Contract, "TaskEvidence": rest.TaskEvidence}  # a route is built at its first request
+    lying = mock.patch.object(contract, "rest", mock.Mock(evidence_body=with_other_address, **types))
     with market.client() as edge, lying, pytest.raises(Untrusted, match="does not match"):
         paid_task(edge)
 

@@ -45,10 +45,10 @@ def test_a_deposit_is_seen_though_an_earlier_task_is_paid_meanwhile() -> None:
 
 
 def test_a_deposit_may_take_longer_than_it_used_to() -> None:
-    late = chain([account(0, 0)] * 200, [account(1_000, 0)])
+    late = chain([account(0, 0)] * 31, [account(1_000, 0)])  # a minute of growing pauses
     seen = play(fund(payer(), 1_000), node(late))
     assert seen.value().balance == "1000"
-    assert seen.clock_ms > 20_000
+    assert seen.clock_ms > 60_000
     assert len(seen.told) == 2, "a wait is told once"
 
 
