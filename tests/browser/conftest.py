@@ -155,6 +155,7 @@ class Watched:
         for event, listener in self._listeners.items():
             self._page.remove_listener(event, listener)
         if self._expected:
+            _drop_routes(self._page)
             self._page.close()
 
     def _note(self, words: str) -> None:
@@ -201,7 +202,16 @@ def context(browser: Browser, request: pytest.FixtureRequest) -> Iterator[Browse
         _leave_view(made.pages[0])
         kept.append(made)
     else:
+        for each in made.pages:
+            _drop_routes(each)
         made.close()
+
+
+def _drop_routes(page: Page) -> None:
+    """A handler that still runs when its page closes would raise in the next test."""
+    if not page.is_closed():
+        page.unroute_all(behavior="ignoreErrors")
+    page.context.unroute_all(behavior="ignoreErrors")
 
 
 def _leave_view(page: Page) -> None:
