@@ -27,6 +27,9 @@ TIERS   = test test-compiled test-slow test-realtime
 IN_CI   = and not needs
 QUICK   = -m 'not realtime and not slow $(IN_CI)'
 HALF_OF_TESTS = $(addprefix tests/unit/,allocator client market ledger)
+# These only compute, and nothing in them is timed. So they can do with what other tests leave of the processors.
+COMPUTING = tests/sim tests/released $(addprefix tests/unit/,ledger market lab/policy_sim compute/test_portable.py client/models/test_exports.py) \
+	$(addprefix tests/unit/allocator/,baas dpe learn privacy tcr)
 HARDHAT = run/hardhat/node_modules/hardhat/dist/src/cli.js
 BROWSER_PACKAGES ?= chromium-headless-shell fonts-liberation
 PACKAGES = $(BROWSER_PACKAGES) redis-server curl iproute2 python3-venv nginx-light caddy qemu-user
@@ -64,7 +67,7 @@ ifeq ($(wildcard $(BIN)/uv),)
 endif
 
 .PHONY: help redis test-oldest test-integration test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-kubernetes test-full realtime-platforms realtime-apart realtime-ray left-out check layers editors package-graph house \
-	packages engine setup tools keep-compiled test-unprivileged test-newest test-live test-containers test-ray \
+	packages engine setup tools keep-compiled test-unprivileged test-newest test-computing test-services test-live test-containers test-ray \
 	compile-units compile-tests compile-runtime test-compiled quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -185,6 +188,12 @@ $(VENV)/.tools: $(VENV)/.generator $(VENV)/.references $(VENV)/.ray $(VENV)/.col
 
 test-slow: $(VENV)/.tools ## the rest of those two tiers; installs torch, Ray, Hardhat and ganache, and downloads models
 	$(PYTEST) $(WORKERS) 3 -m 'not realtime and slow $(IN_CI)' $(TESTS)
+
+test-computing: ## of those, the simulations, solvers and conversions
+	$(MAKE) test-slow TESTS='$(COMPUTING) -n 2'
+
+test-services: ## and the others
+	$(MAKE) test-slow TESTS='$(addprefix --ignore=,$(COMPUTING))'
 
 test-realtime: $(VENV)/.tools ## platforms in real time: processes, Chromium, containers. Run nothing beside it
 	@# Three tests at a time keep two cores busy. More would take longer, because platforms that wait still compute.

@@ -25,7 +25,8 @@ jobs:
           - check docs left-out
           - test-unprivileged test-compiled
           - test-newest test-oldest
-          - test-slow
+          - test-computing
+          - test-services
           - test-live test-ray
           - test-browser
           - images test-containers
