@@ -25,6 +25,7 @@ from sizes import sized
 
 FORMER_HOLES = "honest/audit:made-up", "validator/run:made-up,audit-input:rubbish-result-key"
 FEW_CASES = *FORMER_HOLES, "honest/audit:copied"
+ONE_FOR_EACH_PROPERTY = list({mutant.broken: name for name, mutant in MUTANTS.items()}.values())
 
 
 def case_of(text: str):
@@ -69,7 +70,7 @@ def test_each_cheat_of_the_quick_search_breaks_nothing_when_it_is_audited(plan: 
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("name", MUTANTS)
+@pytest.mark.parametrize("name", sized(ONE_FOR_EACH_PROPERTY, MUTANTS))
 def test_the_quick_search_finds_a_planted_regression(name: str) -> None:
     assert MUTANTS[name].broken in hunt_all([name], broken_by, str, jobs=1)[name]
 
@@ -158,7 +159,7 @@ def test_native_code_gets_nobody_fined_and_a_verified_result_is_right() -> None:
 @pytest.mark.timeout(300)
 def test_a_channel_that_a_contradiction_ends_still_gets_its_server_fined() -> None:
     cases = "program:slow,signed:otherwise", "executor:stopped,signed:otherwise", "calls:forged,delivery:never"
-    assert not search([Plan("validator-channel", list(map(case_of, cases)))]).findings
+    assert not search([Plan("validator-channel", list(map(case_of, sized(cases[:1], cases))))]).findings
 
 
 @pytest.mark.slow
