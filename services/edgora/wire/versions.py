@@ -135,6 +135,13 @@ class RuleSet:
     permits: bool = False
     """The founders, and later a quorum, decide who may sell."""
 
+    # ---- version 8
+
+    preferred_duplicates: bool = False
+    """The plan of a preferred policy is accepted although a rival has proposed an equal one."""
+    turns_under_preference: bool = False
+    """Once a task is overdue, accounts take turns under a preferred policy too. The policy still chooses the servers."""
+
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
 
@@ -257,7 +264,14 @@ _SEVENTH = replace(
     bounded_search=True,
     members_only=True,
 )
-_RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: _FIFTH, 6: _SIXTH, 7: _SEVENTH}
+_EIGHTH = replace(
+    _SEVENTH,
+    changes="A preferred policy wins even if a rival has proposed the same plan first. "
+    "Once a task has waited two seconds, accounts take turns under a preferred policy too, unless the servers are paced.",
+    preferred_duplicates=True,
+    turns_under_preference=True,
+)
+_RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: _FIFTH, 6: _SIXTH, 7: _SEVENTH, 8: _EIGHTH}
 
 VERSIONS: Mapping[int, str] = {version: rules.changes for version, rules in _RULES.items()}
 """What each version changed."""

@@ -248,20 +248,19 @@ def try_proposal(execution: Execution, round_cache: RoundCache | None, server: i
     voter = execution.state.voters.get(server) or Voter(server)
     rules.require(voter.pairs is None, Code.ALREADY_ACCEPTED)
     rules.require(voter.tries < MAX_TRIES, Code.TOO_MANY_TRIES, MAX_TRIES)
-    plans: dict[int, rules.Pairs] = {v.server: v.pairs for v in _accepted_voters(execution) if v.pairs is not None}
-    if (
-        execution.rules.shared_preference
-        and _has_sole_policy(execution)
-        and allocation.policy == execution.params.prefer
-    ):
-        plans = {}  # an equal plan backs the first one
+    earlier = _accepted_voters(execution)
+    if execution.params.prefer and allocation.policy == execution.params.prefer:
+        if execution.rules.shared_preference and _has_sole_policy(execution):
+            earlier = []  # an equal plan backs the first one
+        elif execution.rules.preferred_duplicates:  # a rival's copy has no preference, and could lose
+            earlier = [other for other in earlier if other.policy == allocation.policy]
     return rules.check_proposal(
         round_cache.table,
         round_cache.digest,
         allocation,
         greedy_value=round_cache.greedy.value,
         floor_bps=execution.params.floor_bps,
-        accepted=plans,
+        accepted={other.server: other.pairs for other in earlier if other.pairs is not None},
     )
 
 
@@ -403,8 +402,7 @@ def close_round(execution: Execution, round_cache: RoundCache) -> None:
     round_, table = execution.state.round, round_cache.table
     assert round_ is not None
     candidates = _candidates(execution, round_cache)
-    least = len(candidates[0].plan.pairs) if turns.apply_to(execution, table.instance.servers) else 0
-    # A plan that places fewer tasks would skip somebody's turn.
+    least = len(candidates[0].plan.pairs) if turns.bind_plans(execution, round_) else 0
     winner = _pick_winner(execution, [each for each in candidates if len(each.plan.pairs) >= least])
     at_once = round_.opened_ms == execution.now_ms
     execution.emit(_closed_event(execution, table, candidates, winner, at_once=at_once))

@@ -19,7 +19,7 @@ from edgora.wire.market import times
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.market.transactions import LiveServer, OpenTask
 
-__all__ = ["Loads", "measured_sellers", "narrowed", "only_on"]
+__all__ = ["Loads", "core_sellers", "measured_sellers", "narrowed", "only_on"]
 
 _SPREAD_PERCENT, _SPREAD_MS = 150, 20
 """So much later still counts as equally soon, because alike hosts do not measure exactly the same speed."""
@@ -43,9 +43,14 @@ def narrowed(execution: Execution, tasks: Sequence[OpenTask], sellers: Sequence[
 
 
 def measured_sellers(execution: Execution, sellers: Sequence[LiveServer]) -> list[LiveServer]:
+    """The members by whose adverts a task's end is estimated. A preferred policy has its own objective, and so none."""
+    return [] if execution.params.prefer else core_sellers(execution, sellers)
+
+
+def core_sellers(execution: Execution, sellers: Sequence[LiveServer]) -> list[LiveServer]:
     """The members that sell their cores. A study has none."""
     with_cores = [seller for seller in sellers if seller.cores and execution.counts(seller.id)]
-    return [] if execution.params.prefer or len(with_cores) <= execution.f else with_cores
+    return [] if len(with_cores) <= execution.f else with_cores
 
 
 def only_on(task: OpenTask, kept: Sequence[LiveServer], *, among: Sequence[LiveServer]) -> OpenTask:

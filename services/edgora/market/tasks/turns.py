@@ -3,10 +3,13 @@
 The account that holds least goes first. Among equals it is the one that has waited longest since it was last served; under
 version 6, the one with the higher price, then the older task. The first in line that fits nowhere reserves its room on
 one server. `sweeps` says how far a long line is followed.
+
+A preferred policy decides alone until a task is overdue. Then the line says which tasks enter a round, and the policy
+still says where they run.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from heapq import heapify, heappop, heappush
 from itertools import chain, islice
 
@@ -14,21 +17,38 @@ from msgspec.structs import replace
 
 from edgora.market.model import rules
 from edgora.market.model.execution import Execution
-from edgora.market.model.records import Task
+from edgora.market.model.records import RoundRecord, Task
 from edgora.market.tasks import packs, soonest, sweeps
 from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.market import times
 from edgora.wire.market.transactions import LiveServer, Offer, OpenTask, RoundInstance
 
-__all__ = ["apply_to", "next_tasks", "pass_over_unwanted"]
+__all__ = ["apply_to", "bind_plans", "next_tasks", "pass_over_unwanted"]
 
 _USUAL_OUTPUT = 2 * 2**20
 _MISSES_PER_ACCOUNT = 2
 """In a long queue, so that one account's tasks cannot use up the search."""
+_OVERDUE_MS = 2_000
 
 
 def apply_to(execution: Execution, sellers: Sequence[LiveServer]) -> bool:
-    return execution.rules.accounts_take_turns and bool(soonest.measured_sellers(execution, sellers))
+    """Whether the line chooses the tasks of the next round."""
+    return _are_due(execution, sellers, (offer_id for _, offer_id in execution.state.open[:1]), execution.now_ms)
+
+
+def bind_plans(execution: Execution, round_: RoundRecord) -> bool:
+    """Whether a plan that leaves out a task of this round would skip somebody's turn."""
+    instance = round_.instance
+    return _are_due(execution, instance.servers, (task.offer_id for task in instance.tasks), round_.opened_ms)
+
+
+def _are_due(execution: Execution, sellers: Sequence[LiveServer], offer_ids: Iterable[bytes], now_ms: int) -> bool:
+    if not (execution.rules.accounts_take_turns and soonest.core_sellers(execution, sellers)):
+        return False
+    if not execution.params.prefer:
+        return True
+    tasks = filter(None, map(execution.state.tasks.get, offer_ids))
+    return execution.rules.turns_under_preference and any(task.opened_ms + _OVERDUE_MS <= now_ms for task in tasks)
 
 
 def next_tasks(
@@ -40,7 +60,7 @@ def next_tasks(
         line.place(task)
         if len(line.narrow) == most:
             return line.narrow
-    if line.is_scarce or line.wide == line.narrow:
+    if (line.is_scarce and not execution.params.prefer) or line.wide == line.narrow:
         return line.narrow
     # All fit, though not all on their best server. Who goes where is then left to the plans.
     table = rules.round_table(RoundInstance(0, closes_ms, execution.params.slack_ms, tuple(line.wide), tuple(sellers)))
@@ -152,9 +172,8 @@ class _Line:
         self._loads.add(seen, soon[0], is_pack=offer.is_channel)
         had_room = [seller for seller in takers if rules.pair_weight(seen, seller) <= rules.room_of(seller)]
         self.narrow.append(soonest.only_on(seen, soon, among=had_room))
-        self.wide.append(
-            soonest.only_on(seen, soon, among=had_room if offer.is_channel else self._loads.with_last(free))
-        )
+        judged = self._loads.with_last([*free, *(seller for seller in takers if seller.id == self._reserved)])
+        self.wide.append(soonest.only_on(seen, soon, among=had_room if offer.is_channel else judged))
 
     def _has_room(self, offer: Offer, seen: OpenTask, seller: LiveServer) -> bool:
         if seller.id == self._reserved and (not self._admits_short_runs or _is_long(offer, seller)):

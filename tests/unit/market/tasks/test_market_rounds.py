@@ -255,6 +255,19 @@ def test_a_preferred_policy_wins_over_larger_values():
     assert from_u128(event.value) < from_u128(event.greedy)
 
 
+@pytest.mark.parametrize(("version", "winner", "executor"), [(7, "greedy", 1), (8, "mine", 0)])
+def test_a_preferred_plan_wins_after_a_rivals_equal_one(version, winner, executor):
+    w = World(params=replace(WAITING, floor_bps=5_000, prefer="mine"), version=version)
+    w.advertise(0, slots=1)
+    w.advertise(1, slots=1, ask=40)
+    offer_id = w.submit(w.funded_ue())
+    assert propose(w, 2, [(0, 0)], policy="theirs").code == 0
+    propose(w, 3, [(0, 0)], policy="mine")
+    assert propose(w, 1, [(0, 0)], policy="mine").code == Code.DUPLICATE_PLAN
+    assert w.until_state(offer_id, TaskState.ASSIGNED).executor == executor
+    assert closed(w).policy == winner
+
+
 @pytest.mark.parametrize("version", [3, 4])
 def test_the_full_plan_of_a_sole_policy_closes_its_round_and_the_next_does_not_wait(version):
     w = World(params=replace(WAITING, floor_bps=0, prefer="mine", proposal_ms=5_000, round_ms=5_000), version=version)

@@ -1,14 +1,15 @@
 """When room is scarce, accounts take turns, whatever their limits are worth."""
 
 import pytest
+from msgspec.structs import replace
 
 from edgora.market.tasks import full_table
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import RoundClosed
 from edgora.wire.market.transactions import OfferFlag, TaskState
 from edgora.wire.tasks.runtimes import PAGE
-from unit.market.cores import Cores, M
-from unit.market.tasks.test_market_rounds import propose
+from unit.market.cores import CORES_PARAMS, Cores, M
+from unit.market.tasks.test_market_rounds import closed, propose
 from unit.market.tasks.test_packs_in_turns import QUARTER, Crowded, beside_a_restarted_replica
 
 HALF = 2048 * 2**20 // PAGE
@@ -124,3 +125,35 @@ def test_a_plan_of_more_value_loses_if_it_leaves_out_a_task_whose_turn_it_is():
     closed = next(event for event in w.events if isinstance(event, RoundClosed))
     assert closed.accepted[0].value > closed.value
     assert None not in [choice.server for choice in closed.choices]
+
+
+def preferring(version=8, **advert):
+    w = Cores(replace(CORES_PARAMS, prefer="mine", floor_bps=0), slots=1, **advert)
+    w.version = version
+    beside_a_restarted_replica(w)
+    return w
+
+
+@pytest.mark.parametrize(("version", "cores", "is_next"), [(7, 1000, False), (8, 1000, True), (8, 0, False)])
+def test_under_a_preferred_policy_accounts_take_turns_unless_servers_are_paced(version, cores, is_next):
+    w = preferring(version, cores=cores)
+    flood = [w.submit(w.ue, fine_price=500) for _ in range(8)]
+    modest = w.submit(w.funded_ue(), fuel_limit=M, fine_price=90)
+    w.run(2_000)
+    w.file(flood[0], fuel_used=M)
+    w.run(1_000)
+    assert (w.task(modest).state == TaskState.ASSIGNED) == is_next
+
+
+@pytest.mark.parametrize(("pairs", "winner", "executor"), [([(0, 3)], "mine", 3), ([], "greedy", 0)])
+def test_a_preferred_policy_chooses_the_server_of_an_overdue_task_but_cannot_leave_it_out(pairs, winner, executor):
+    w = preferring()
+    w.sell(3, speed=10**8)
+    task = w.submit(w.ue)
+    while (round_ := w.market.round_state()).opened_ms < w.task(task).opened_ms + 2_000:
+        assert propose(w, 0, [], policy="mine").code == 0
+        while w.market.round_state() in (None, round_):
+            assert w.task(task).state == TaskState.OPEN
+            w.block(after_ms=10)
+    assert propose(w, 0, pairs, policy="mine").code == 0
+    assert (w.until_state(task, TaskState.ASSIGNED).executor, closed(w).policy) == (executor, winner)

@@ -51,7 +51,11 @@ class MarketWorldLoad(Load):
         super().__init__(random.Random(f"market world:{options.seed}"))
         self._registry = registry
         self._consortium = Consortium(
-            f"sim {options.n}", servers=options.n, params=_market_params(options.n), ledger_domain=LEDGER_DOMAIN
+            f"sim {options.n}",
+            servers=options.n,
+            params=_market_params(options.n),
+            ledger_domain=LEDGER_DOMAIN,
+            version=options.version,
         )
         self.validators = [registry.wrap(key) for key in self._consortium.keys]
         # `liars` holds server numbers. With None, `MarketLoad` picks its own. Those lie only in the market: they use
