@@ -152,7 +152,7 @@ def test_a_preferred_policy_chooses_the_server_of_an_overdue_task_but_cannot_lea
     task = w.submit(w.ue)
     while (round_ := w.market.round_state()).opened_ms < w.task(task).opened_ms + 2_000:
         assert propose(w, 0, [], policy="mine").code == 0
-        while w.market.round_state() in (None, round_):
+        while (w.market.round_state() or round_).opened_ms == round_.opened_ms:
             assert w.task(task).state == TaskState.OPEN
             w.block(after_ms=10)
     assert propose(w, 0, pairs, policy="mine").code == 0
