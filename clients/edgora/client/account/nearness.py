@@ -4,6 +4,7 @@ No other server is a candidate, because the nearest node becomes the source, whi
 """
 
 from edgora.client.account.session import Session, server_url
+from edgora.client.network.checkups import checkup_if_due
 from edgora.client.network.outages import probe
 from edgora.client.network.steps import Flow, Now, Pause, Together
 
@@ -17,7 +18,9 @@ _MIN_GAIN_MS = 30
 
 
 def survey_if_due(session: Session, now_ms: int) -> Flow[None] | None:
-    """Return the flow that looks for a nearer node, if it is time for that and one could exist."""
+    """Return the flow that looks for a sick node or a nearer one, if it is time for that and one could exist."""
+    if not session.is_closing and (checkup := checkup_if_due(session, now_ms)):
+        return checkup
     link = session.link
     if now_ms < session.next_survey_ms or not session.last_accepted_ms or link.is_offline or session.is_closing:
         return None

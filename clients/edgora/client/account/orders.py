@@ -477,7 +477,9 @@ def _choose_price(
     }
     counted = members_among(live, validators)
     voters = counted if any(s.id in costs for s in counted) else live
-    wanted = sorted(costs[s.id] for s in voters if s.id in costs)[: max_faulty(len(validators)) + 1]
+    # Who comes last is a node's word, but the ceiling bounds what a lie can cost. LOWEST means the lowest of all.
+    ranked = sorted((s.server.last and order.max_price != LOWEST, costs[s.id]) for s in voters if s.id in costs)
+    wanted = [cost for _, cost in ranked[: max_faulty(len(validators)) + 1]]
     if order.max_price is None or order.max_price == LOWEST:
         asks, forwards = [s.terms.fine_ask for s in voters], [int(s.advert.forward) for s in voters]
         ceiling = _MAX_PRICE_FACTOR * total_price(median_low(asks), median_low(forwards))

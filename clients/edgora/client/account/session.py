@@ -18,6 +18,7 @@ from edgora.client.keys.claims import Claims
 from edgora.client.keys.file_memory import FileMemory
 from edgora.client.keys.trust import Untrusted, hex0x
 from edgora.client.keys.wallet import Wallet
+from edgora.client.network.checkups import MAX_SKEW_MS, check_clocks
 from edgora.client.network.nodes import (
     SILENCE_MESSAGE,
     Nodes,
@@ -198,12 +199,13 @@ def _fetch_listing(session: Session) -> Flow[Listing]:
     if session.trust is None:
         yield from connect(session)
     session.responsive.clear()
+    asked_ms = yield UnixTime()
     infos = yield from ask_several(
         session, Http("GET", "/v1/info"), partial(decode_reply, kind=rest.Info), enough=weak_quorum_size(session)
     )
     at_ms = yield UnixTime()
     # One node's clock may be off, so take the answer whose time is closest to ours.
-    info = min((info for _, info in infos), key=lambda info: abs(info.time_ms - at_ms))
+    _, info = min(infos, key=lambda each: (each[0] in session.shunned, abs(each[1].time_ms - at_ms)))
     oldest = min((info for _, info in infos), key=_version_of)
     if not rules_of(_version_of(oldest)).measured_time and rules_of(_version_of(info)).measured_time:
         info = replace(info, rules=oldest.rules)  # one node must not make us sign generously where all is paid
@@ -214,6 +216,9 @@ def _fetch_listing(session: Session) -> Flow[Listing]:
     signers = set(map(hex0x, session.known()[0].validators))
     by_signer = {server.signer: published_url(session, server) for server in certified if server.signer in signers}
     session.learn_members(filter(None, by_signer.values()))
+    clocks_agree = all(asked_ms - MAX_SKEW_MS <= each.time_ms <= at_ms + MAX_SKEW_MS for _, each in infos)
+    if not clocks_agree and (yield from check_clocks(session)):
+        return (yield from _fetch_listing(session))
     published = {server.id: url for server in certified if (url := published_url(session, server))}
     yield from learn_tunnels(session, infos, published)
     current = session.listing = Listing(at_ms, info, certified)

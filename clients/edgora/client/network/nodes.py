@@ -3,7 +3,7 @@
 If a node is late, unreachable or sends an answer that fails verification, the next node is asked. An unreachable node,
 or one that fails verification, is then demoted: for a while it is asked last. The validators that the user did not
 list stand by, and are enlisted only once all listed nodes have failed. While no node answers, the client is offline, and
-nobody is demoted.
+nobody is demoted. A node that answers, but worse than the others (`checkups`), is shunned: demoted whatever it answers.
 
 A `Flow` is a generator that yields steps for the client to perform (see `steps`). Up to f validators may lie.
 """
@@ -28,6 +28,7 @@ from edgora.wire.urls import NOT_A_NODE_FIX, shown_url
 __all__ = [
     "PROBE_TIMEOUT_MS",
     "SILENCE_MESSAGE",
+    "SLOW_MS",
     "Nodes",
     "ask",
     "ask_several",
@@ -38,6 +39,7 @@ __all__ = [
     "get",
     "is_reachable",
     "learn_epochs",
+    "shun_node",
     "weak_quorum_size",
 ]
 
@@ -48,6 +50,8 @@ PROBE_TIMEOUT_MS = 500
 """The timeout of a quick request, such as a probe of whether a node is up."""
 SILENCE_MESSAGE = "no node answers; it goes on by itself once one does"
 """The progress message for the user when no node answers."""
+SLOW_MS = 1_000
+"""A request that takes longer is a reason to compare the nodes."""
 _SILENCE_MS = 4_000
 """The shortest timeout of a GET's first attempt, and the silence after which the user is told.
 
@@ -65,6 +69,7 @@ _MAX_HEDGE_MS = 10_000
 """The longest such wait."""
 _DEMOTION_MS = 30_000
 """How long a failed node is asked last."""
+_SHUNNING_MS = 120_000
 _BUSY_BUDGET_MS = 60_000
 """The total backoff that one request spends on busy nodes (429), in addition to its `_ROUNDS` passes."""
 _BUSY_RETRY_MS = 5_000
@@ -113,6 +118,14 @@ class Nodes:
     """By server id, the given URL that takes the place of the server's published one (`tunnels`)."""
     confirmed_urls: set[str] = field(default_factory=set)
     """The published URLs that need no tunnel, because their server has answered there."""
+    shunned: set[str] = field(default_factory=set)
+    """Those of `demoted` that an answer does not restore."""
+    was_slow: bool = False
+    """Whether a request has been slow since the nodes were last compared."""
+    next_checkup_ms: int = 0
+    """When they may be compared again (`Now`)."""
+    next_clock_check_ms: int = 0
+    """The same for their clocks."""
 
     @property
     def nearest_node(self) -> str:
@@ -148,6 +161,11 @@ class Nodes:
     def first_node(self) -> str:
         """The node to ask first."""
         return self.nodes[self.ask_order()[0]]
+
+    def restore(self, base: str) -> None:
+        """End the demotion of a node that has answered."""
+        if base not in self.shunned:
+            self.demoted.pop(base, None)
 
     def prefer_next(self) -> None:
         """Make the next node the preferred one."""
@@ -283,6 +301,8 @@ def _run_pass(
         is_query = request.method in {"GET", "POST"} and not long_poll_ms
         if is_small and is_query and not nodes.link.was_down_since(outages):
             nodes.latency_ms = (3 * nodes.latency_ms + took_ms) // 4
+        if _was_slow(request, first, took_ms - long_poll_ms) and not nodes.link.was_down_since(outages):
+            nodes.was_slow = True
         for index, reply in answers.items():
             base = urls[index]
             request_line = f"{request.method} {requests[index].url}"
@@ -295,7 +315,7 @@ def _run_pass(
             elif reply.status in _LOGIN_STATUSES and base in nodes.enlisted:  # the user has no login there
                 problem = errors.NoAnswer(f"{request_line}: HTTP {reply.status}", field="node", fix=_UNREACHABLE_FIX)
             elif reply.status >= 300:  # it refuses, but it works, so it is not demoted
-                nodes.demoted.pop(base, None)
+                nodes.restore(base)
                 problems.append(error_of(reply, request_line))
                 continue
             else:
@@ -304,7 +324,7 @@ def _run_pass(
                 except errors.EdgoraError as invalid:
                     problem = invalid
                 else:
-                    nodes.demoted.pop(base, None)
+                    nodes.restore(base)
                     nodes.responsive.add(base)
                     continue
             problems.append(problem)
@@ -312,6 +332,12 @@ def _run_pass(
                 yield from demote_node(nodes, base)
         urls = [base for index, base in enumerate(urls) if index not in answers]
     return accepted[:enough], problems
+
+
+def _was_slow(request: Http, answer: Reply | Unreachable | None, took_ms: int) -> bool:
+    """Whether a node was overtaken by the next, or took long for a small exchange."""
+    size = len(request.body or b"") + (len(answer.body) if isinstance(answer, Reply) else 0)
+    return answer is None or (took_ms > SLOW_MS and size <= LARGE_REPLY_BYTES)
 
 
 def _accept_reply(nodes: Nodes, base: str, accept: Callable[[Reply], T], reply: Reply) -> Flow[T]:
@@ -358,7 +384,17 @@ def demote_node(nodes: Nodes, base: str) -> Flow[None]:
         return
     nodes.responsive.discard(base)
     nodes.confirmed_urls.discard(base)
-    nodes.demoted[base] = (yield Now()) + _DEMOTION_MS
+    until_ms = (yield Now()) + _DEMOTION_MS
+    nodes.demoted[base] = max(until_ms, nodes.demoted.get(base, 0))
+
+
+def shun_node(nodes: Nodes, base: str, reason: str) -> Flow[None]:
+    """Move a node to the end of the order for `_SHUNNING_MS`. `reason` goes on from its URL."""
+    until_ms, is_news = (yield Now()) + _SHUNNING_MS, base in nodes.nodes and base not in nodes.shunned
+    nodes.demoted[base] = until_ms
+    nodes.shunned.add(base)
+    if is_news:
+        yield Tell("waiting", f"{shown_url(base)} {reason}; asking other nodes first")
 
 
 def _restore_demoted(nodes: Nodes) -> Flow[None]:
@@ -366,6 +402,7 @@ def _restore_demoted(nodes: Nodes) -> Flow[None]:
     if nodes.demoted:
         now_ms = yield Now()
         nodes.demoted = {base: until_ms for base, until_ms in nodes.demoted.items() if until_ms > now_ms}
+        nodes.shunned.intersection_update(nodes.demoted)
 
 
 def get(nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow[R]:

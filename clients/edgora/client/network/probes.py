@@ -61,7 +61,9 @@ class LinkCheck:
     def __init__(self, link: Link, subject: Transfer, witnesses: Sequence[str], now_ms: int) -> None:
         self._link, self.subject, self._began_ms = link, subject, now_ms
         self._unasked = list(dict.fromkeys((subject.server, *witnesses)))
-        self._others_at_ms = now_ms + _OTHERS_AFTER_MS + 3 * link.round_trip_ms(subject.server)
+        # The others must have time to answer before `finds_offline` ends the wait, however slow this server has been.
+        round_trip_ms = min(link.round_trip_ms(subject.server), link.round_trip_ms())
+        self._others_at_ms = now_ms + _OTHERS_AFTER_MS + 3 * round_trip_ms
         self._unanswered = 0
         self._cause = "no answer"
         self.blames_at_ms: int | None = None
@@ -99,7 +101,9 @@ class LinkCheck:
     def finds_offline(self, now_ms: int) -> bool:
         """Return whether no node answers, and if so note that in the link's record."""
         quiet_ms = now_ms - max(self._began_ms, self._link.moved_ms)
-        is_silent = self.blames_at_ms is None and quiet_ms >= SILENCE_MS + 3 * self._link.round_trip_ms()
+        is_silent = (
+            self.blames_at_ms is None and not self._unasked and quiet_ms >= SILENCE_MS + 3 * self._link.round_trip_ms()
+        )
         if is_silent or self.has_failed(now_ms):
             self.was_silent = True
             self._link.go_offline(self.subject.moved_ms, self._cause)

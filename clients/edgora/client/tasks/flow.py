@@ -30,6 +30,7 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_li
 from edgora.client.account.session import task as task_state
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x, offer_body
+from edgora.client.network.checkups import check_clocks
 from edgora.client.network.nodes import ask_several, connect, decode_reply
 from edgora.client.network.steps import Done, Flow, Http, Pause, ReadJournal, Tell, TimeOnline, UnixTime, WriteJournal
 from edgora.client.tasks.delivery import Delivery, deliver
@@ -82,6 +83,8 @@ _STALE_OFFER_RULES = frozenset(
 """Refusals which suggest that the offer was based on servers' stale adverts, or on a node's wrong clock."""
 _AGED_OFFER_RULES = frozenset(("DEADLINE_TOO_SOON", "EXPIRED", "VOUCHER_TOO_EARLY"))
 """Refusals of a transaction that was signed before an outage, and arrived after it."""
+_CLOCK_RULES = frozenset(("DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "VOUCHER_TOO_EARLY", "VOUCHER_TOO_LATE"))
+"""Refusals of a time. A node's clock can be wrong although it agrees with ours, as when both are on one host."""
 _TRANSIENT_RULES = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT", "SETTLEMENT_BEHIND"))
 """Refusals that may pass: the transaction was signed from stale account data, or a node or the chain is behind."""
 _RETRY_PAUSE_MS = 250
@@ -188,7 +191,8 @@ def _submit(
                 yield WriteJournal(ticket.task, "accepted", {})
                 return ticket
             return (yield from _submit(session, order, files, agreed, remark, patience_ms, ticket))
-        if (use_cache or resumed is not None) and refusal.rule in _STALE_OFFER_RULES:
+        had_wrong_clock = refusal.rule in _CLOCK_RULES and (yield from check_clocks(session, is_urgent=True))
+        if had_wrong_clock or ((use_cache or resumed is not None) and refusal.rule in _STALE_OFFER_RULES):
             session.clear_cache()
             session.prefer_next()  # in case this node's clock is wrong
             return (yield from _submit(session, order, files, agreed, remark, patience_ms, ticket))

@@ -244,7 +244,9 @@ function choosePrice(order, { price, maxPrice }, live, inTime, source, minTakers
     : step * Math.floor(finePrice(limit) / step);
   if (price !== undefined) return { fine: maxFine, maxFine };
   if (limit === "lowest") return { fine: Math.min(maxFine, ...costs), maxFine: Math.min(maxFine, ...costs) };
-  const wanted = [...costs.sort((a, b) => a - b).slice(0, minTakers), ...(order.isChannel ? [source.terms.fineAsk] : [])];
+  // Who comes last is a node's word, but `maxFine` bounds what a lie can cost.
+  const ranked = [false, true].flatMap((isLast) => costs.filter((_, index) => Boolean(candidates[index].server.last) === isLast).sort((a, b) => a - b));
+  const wanted = [...ranked.slice(0, minTakers), ...(order.isChannel ? [source.terms.fineAsk] : [])];
   return { fine: wanted.sort((a, b) => a - b).filter((cost) => cost <= maxFine).at(-1) ?? maxFine, maxFine };
 }
 

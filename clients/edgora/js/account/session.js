@@ -5,6 +5,7 @@
 
 import { bigEndian, concat, hex0x, utf8 } from "../wire/bytes.js";
 import { isTransient, NoAnswer, NoQuorum, untrusted } from "../wire/errors.js";
+import { checkClocks, MAX_SKEW_MS } from "../network/checkups.js";
 import { Nodes } from "../network/nodes.js";
 import { SILENCE_MESSAGE } from "../network/outages.js";
 import { EventFeed } from "../network/transport.js";
@@ -97,21 +98,26 @@ export class Session extends Nodes {
   /**
    * Return the platform's info and servers, from the cache if it is younger than `maxAgeMs`.
    * @param {number} [maxAgeMs]
+   * @returns {Promise<Listing>}
    */
   async getListing(maxAgeMs = 0) {
     const age = Date.now() - (this._listing?.fetchedMs ?? 0);
     if (this._listing && age >= 0 && age < maxAgeMs) return this._listing;
     this.responsive.clear();
+    const askedMs = Date.now();
     const answers = await this.askSeveral("GET", "/v1/info", JSON.parse, { enough: this.weakQuorumSize });
     const fetchedMs = Date.now();
     const clockSkew = (/** @type {any} */ info) => Math.abs(info.time_ms - fetchedMs);
     // A node may lie about the time, so take the answer closest to our own clock.
-    const info = answers.map(([, answer]) => answer).reduce((a, b) => (clockSkew(a) <= clockSkew(b) ? a : b));
+    const sound = answers.filter(([base]) => !this.shunned.has(base));
+    const info = (sound.length ? sound : answers).map(([, answer]) => answer).reduce((a, b) => (clockSkew(a) <= clockSkew(b) ? a : b));
     const servers = await this._certifiedServers(info.time_ms);
     await Promise.all(servers.map(async (server) => { server.admitted &&= await this._isAdmitted(server.id); }));
-    this._listing = { fetchedMs, info, servers };
-    const urls = new Map(this._listing.servers.map((server) => [server.signer, this.serverUrl(server)]));
+    const urls = new Map(servers.map((server) => [server.signer, this.serverUrl(server)]));
     this.learnMembers(this.trust.validators.flatMap((address) => urls.get(hex0x(address)) ?? []));
+    const clocksAgree = answers.every(([, { time_ms: ms }]) => askedMs - MAX_SKEW_MS <= ms && ms <= fetchedMs + MAX_SKEW_MS);
+    if (!clocksAgree && await checkClocks(this)) return this.getListing();
+    this._listing = { fetchedMs, info, servers };
     return this._listing;
   }
 

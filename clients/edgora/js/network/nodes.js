@@ -6,6 +6,7 @@
 
 import { maxFaulty } from "../keys/certificates.js";
 import { EdgoraError, isRefusal, NoAnswer, NoRoute, refused, unavailable } from "../wire/errors.js";
+import { checkupIfDue, SLOW_MS } from "./checkups.js";
 import { race } from "./hedging.js";
 import { Link } from "./link.js";
 import { SILENCE_MESSAGE, Waiter } from "./outages.js";
@@ -45,6 +46,7 @@ const BACKOFF_MS = 300;
 const MIN_HEDGE_MS = 300;
 const MAX_HEDGE_MS = 10_000;
 const DEMOTION_MS = 30_000; // how long a node that did not answer is asked last
+const SHUNNING_MS = 120_000; // the same for one that answers, but worse than the others
 const MAX_REPEATS = 20; // after outages; the request may be what takes the link or the only node down
 const MAX_BUSY_MS = 60_000; // how long to keep retrying a request that nodes refuse because they are busy
 const BUSY_RETRY_MS = 5_000; // the longest wait for a busy node if other nodes refused for another reason
@@ -106,6 +108,11 @@ export class Nodes {
   standby = [];
   /** @type {string[]} those of `nodes` that the user did not give */
   _enlisted = [];
+  /** @type {Set<string>} those of `_demoted` that an answer does not restore */
+  shunned = new Set();
+  wasSlow = false; // whether a request has been slow since the nodes were last compared
+  nextCheckupMs = 0; // when they may be compared again
+  nextClockCheckMs = 0; // the same for their clocks
 
   /**
    * @param {string[]} nodes base URLs, asked in turn
@@ -216,7 +223,15 @@ export class Nodes {
   demoteNode(base) {
     if (this.link.isOffline) return;
     this.responsive.delete(base);
-    this._demoted.set(base, monotonicMs() + DEMOTION_MS);
+    this._demoted.set(base, Math.max(monotonicMs() + DEMOTION_MS, this._demoted.get(base) ?? 0));
+  }
+
+  /** Ask a node last for a longer while, whatever it answers. @param {string} base @param {string} reason goes on from its URL */
+  shunNode(base, reason) {
+    const isNews = this.nodes.includes(base) && !this.shunned.has(base);
+    this._demoted.set(base, monotonicMs() + SHUNNING_MS);
+    this.shunned.add(base);
+    if (isNews) this.report("waiting", `${base} ${reason}; asking other nodes first`);
   }
 
   /** @param {string} base */
@@ -253,6 +268,8 @@ export class Nodes {
   async askSeveral(method, path, accept, { node, among = node ? [node] : undefined, firstNode, singlePass = false, ...options } = {}) {
     for (let attempt = 0, busyMs = 0; ; ) {
       for (const [base, until] of this._demoted) if (until <= monotonicMs()) this._demoted.delete(base);
+      for (const base of this.shunned) if (!this._demoted.has(base)) this.shunned.delete(base);
+      checkupIfDue(this).catch(() => {}); // only the user's `report` can throw, and nobody waits here
       if (this.nodes.every((base) => this._demoted.has(base))) this.enlistStandby();
       const hasStandby = !among && this.standby.length > 0;
       const candidates = among ?? this._askOrder().map((index) => this.nodes[index]);
@@ -321,6 +338,8 @@ export class Nodes {
       if (firstAnswered && method !== "PUT" && !longPollMs && !this.link.wasDownSince(outages)) { // ignore uploads, long polls and dead nodes
         this.latencyMs = (3 * this.latencyMs + monotonicMs() - beganMs) / 4;
       }
+      const isOvertaken = answers.some(([index, reply]) => index === 0 && !reply);
+      if ((isOvertaken || (method !== "PUT" && monotonicMs() - beganMs > longPollMs + SLOW_MS)) && !this.link.wasDownSince(outages)) this.wasSlow = true;
       for (const [index, reply] of answers) {
         const base = order[index];
         if (!reply) continue; // slow but perhaps healthy, so it keeps its place in the order
@@ -331,12 +350,12 @@ export class Nodes {
           problems.push(new NoAnswer(`${method} ${base}${path}: HTTP ${reply.status}`, UNREACHABLE_FIX));
           this.demoteNode(base);
         } else if (reply.status >= 300) {
-          this._demoted.delete(base);
+          if (!this.shunned.has(base)) this._demoted.delete(base);
           problems.push(errorFromReply(reply, `${method} ${base}${path}`));
         } else {
           try {
             accepted.push([base, await this._acceptAnswer(base, accept, reply.text)]);
-            this._demoted.delete(base);
+            if (!this.shunned.has(base)) this._demoted.delete(base);
             this.responsive.add(base);
           } catch (error) {
             this.throwIfStopped();

@@ -19,6 +19,7 @@ import { ensureFunds, prepareOffer } from "./offers.js";
 import { maxCost, maxSettlementFee } from "../wire/prices.js";
 import { encode } from "../wire/shapes.js";
 import { isSeqConflict, signNextTx, RETRY_PAUSE_MS, TASK_LANE } from "./transactions.js";
+import { checkClocks } from "../network/checkups.js";
 import { pause } from "../network/waits.js";
 import { offerBody, offerOf } from "../keys/trust.js";
 import { KIND, Offer, TaskPayload } from "../wire/structures.js";
@@ -48,6 +49,8 @@ const STALE_OFFER_RULES = [
   "DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "FINE_PRICE_TOO_LOW", "FUEL_TOO_LARGE", "NO_SERVER_FITS", "NOT_AUDITABLE", "PRICE_TOO_LOW", "VOUCHER_TOO_LATE",
   "FLAGS", "SOURCE_BARRED",
 ];
+// Rules that refuse a time. A node's clock can be wrong although it agrees with ours, as when both are on one host.
+const CLOCK_RULES = ["DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "VOUCHER_TOO_EARLY", "VOUCHER_TOO_LATE"];
 // Rules that refuse a submission which was signed before an outage, and arrived after it.
 const AGED_OFFER_RULES = ["DEADLINE_TOO_SOON", "EXPIRED", "VOUCHER_TOO_EARLY"];
 // Rules that refuse a submission signed from outdated account data, or sent while a node or the chain is behind.
@@ -108,7 +111,9 @@ export async function submit(session, order, preferences, save, report, maxWaitM
       await saveLatest({ ...record, stage: "accepted", earlier: undefined });
       return record;
     }
-    if (!useCache || !(error instanceof EdgoraError) || !STALE_OFFER_RULES.includes(error.rule ?? "")) throw error;
+    const rule = error instanceof EdgoraError ? (error.rule ?? "") : "";
+    const hadWrongClock = CLOCK_RULES.includes(rule) && await checkClocks(session, { isUrgent: true });
+    if (!hadWrongClock && !(useCache && STALE_OFFER_RULES.includes(rule))) throw error;
     session.preferNext(); // this node's clock may be wrong, so try the next node
     return retryUncached(record, sourceFailed);
   }
