@@ -1,22 +1,13 @@
 """What the gateway's callers and operators learn while the consortium has no quorum."""
 
 import pytest
-from msgspec.structs import replace
 
-from edgora.lab.platform_sim.instant_ledger import FakeConsensus
 from sizes import sampled
 from virtual.test_gateway_jobs import MATMUL, product, tasks
 
 
 @pytest.mark.parametrize("outage_s", sampled([0, 300]))
-def test_a_waiting_request_learns_why_and_its_job_goes_on(platform, monkeypatch, outage_s):
-    status = FakeConsensus.status
-
-    async def as_replicas_say(consensus):
-        told = await status(consensus)
-        return replace(told, waiting="NO_QUORUM") if told.waiting == "PREPARING" else told
-
-    monkeypatch.setattr(FakeConsensus, "status", as_replicas_say)
+def test_a_waiting_request_learns_why_and_its_job_goes_on(platform, outage_s):
     with platform.gateway() as http:
         task = http.post(MATMUL, content=product(1)).headers["Edgora-Task"]
         assert platform.get(f"/v1/search?q={task}").json()["matches"] == [{"kind": "task", "id": task}]

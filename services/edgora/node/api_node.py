@@ -42,8 +42,10 @@ from edgora.node.host.settings import NodeSettings
 from edgora.node.host.supply import Supply
 from edgora.node.limits.load_shedding import LoadShedder
 from edgora.node.runs.drain import Drain, Owed
+from edgora.node.runs.fitness import Fitness
 from edgora.node.runs.pacing import Pace
 from edgora.node.runs.parts import RunParts
+from edgora.node.runs.self_tests import SelfTests
 from edgora.node.runs.task_run import TaskRunner
 from edgora.node.serving.earnings import Earnings
 from edgora.node.serving.parts import Services
@@ -222,6 +224,8 @@ class ApiNode:
         self._chain = chain = ChainParts(
             member, keys, settings, data.document_hash, ports.chain, consensus, self._journal
         )
+        self_tests = SelfTests(member, ports.runner, data.storage)
+        data.peer_answers.self_test, fitness = self_tests.answer, Fitness(member, self_tests, data.peers)
         market = MarketParts(
             member,
             settings,
@@ -231,10 +235,11 @@ class ApiNode:
             ports.audit_chains(self._journal),
             ports.measure_core,
             ports.classes,
+            fitness.trouble,
         )
         runner = make_task_runner(genesis, data.content_keys, ports.runner)
         computing = RunParts(
-            member, settings, data.bulk, runner, market.audit_chains, ports.bus, ports.builds, ports.classes
+            member, settings, data.bulk, runner, market.audit_chains, ports.bus, fitness, ports.builds, ports.classes
         )
         self._runs, self._drain = computing.runs, Drain(member, consensus, market.adverts)
         data.peer_answers.progress_of = self._runs.progress_of

@@ -17,7 +17,7 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import DIGEST_LENGTH, FUEL_PER_MS, Environment, signed_ms
 from edgora.wire.tasks.inputs import OutputFile, ProgramInput, ProgramOutput
-from edgora.wire.tasks.runtimes import PYTHON, kind_of
+from edgora.wire.tasks.runtimes import CLASSIC, PYTHON, kind_of
 from edgora.wire.units import Fuel, Millis
 
 __all__ = [
@@ -131,6 +131,8 @@ class ProgramRunner(EchoRunner):
         """The processor time of each run so far, also of those that were abandoned."""
 
     async def run(self, job: Job) -> RunResult:
+        if job.runtime == CLASSIC:  # a node's self-test. A cheat does not withdraw of its own accord
+            return RunResult(ResultCode.UNAVAILABLE)
         await self._has_cores.wait()
         if ProgramInput.unpack(job.plaintext).argv[-1] == UNRUNNABLE:
             return RunResult(ResultCode.UNAVAILABLE, reason="the module does not compile on this machine")

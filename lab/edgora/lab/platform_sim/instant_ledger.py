@@ -153,7 +153,11 @@ class InstantLedger:
 
     @property
     def stands_still(self) -> bool:
-        return self.frozen or sum(i not in self.down for i in range(len(self.genesis.validators))) < self.quorum
+        return self.frozen or self.lacks_quorum
+
+    @property
+    def lacks_quorum(self) -> bool:
+        return sum(i not in self.down for i in range(len(self.genesis.validators))) < self.quorum
 
     def rejoin(self, index: int) -> None:
         if index in self.down:
@@ -266,7 +270,7 @@ class FakeConsensus:
             VoterView(i, address, ledger.reaches(i), ledger.silent_ms(i), height, 0, False)
             for i, address in enumerate(ledger.genesis.addresses)
         )
-        waiting = "PREPARING" if ledger.stands_still else "IDLE"
+        waiting = "NO_QUORUM" if ledger.lacks_quorum else "PREPARING" if ledger.frozen else "IDLE"
         return ConsensusStatus(
             0,
             0,
@@ -321,7 +325,7 @@ class FakeConsensus:
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 return await ledger.requests.serve(server, handler(self._index, request))
-        except (TimeoutError, ConnectionError):
+        except OSError:  # a timeout, a broken link, or the other's disk, whose error no real link would carry
             raise Unavailable(f"server {server} did not answer") from None
 
     def serve(self, handler: PeerHandler) -> None:

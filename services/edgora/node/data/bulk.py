@@ -246,7 +246,7 @@ class Bulk:
             except Unavailable:
                 continue
             copy = encode(ResultRecord(offer_id, code, digest, envelope))
-            with contextlib.suppress(TooMany):
+            with contextlib.suppress(TooMany, OSError):
                 await self.put(StorageArea.RESULTS, offer_id, copy, durable=False)
             return envelope, server
         raise Unavailable(

@@ -46,6 +46,10 @@ MAX_OUTGOING = 4
 """The number of large inputs, and also of large results, that stay in memory while they are sent in chunks."""
 
 
+async def _no_self_test(_part: peer.TestedPart) -> peer.Timing:
+    raise Unavailable("this server has no self-tests")
+
+
 def _no_progress(offer_id: bytes) -> peer.Progress:
     raise NotFound(f"task 0x{offer_id.hex()} does not run here")
 
@@ -71,6 +75,7 @@ class PeerAnswers:
         self.take_pushed: Callable[[int, peer.PushInput], None] = lambda _server, _push: None
         self.take_attestation: Callable[[int, peer.Attestation], None] = lambda _server, _attestation: None
         self.file_head: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
+        self.self_test: Callable[[peer.TestedPart], Awaitable[peer.Timing]] = _no_self_test
         self._shared_keys = BoundedMap[bytes, SharedKey](CACHED_KEYS)
         """The keys shared with other servers, by the digest of the other server's RSA key."""
         self._incoming_results = BoundedMap[tuple[bytes, int], bytearray](MAX_INCOMING)
@@ -88,6 +93,8 @@ class PeerAnswers:
             return encode(await self._answer(caller, decode_request(data)))
         except EdgoraError as error:
             return encode(peer.Refusal(error.code, error.detail))
+        except OSError as error:  # the caller can then turn to another server at once
+            return encode(peer.Refusal(Unavailable.code, f"its disk fails: {error.strerror}"))
 
     async def _answer(self, caller: int, request: peer.Request) -> peer.Answer:
         match request:
@@ -95,8 +102,8 @@ class PeerAnswers:
                 return peer.Description(
                     encode(self._directory.own_document()), self._directory.position_mm(self._member.index)
                 )
-            case peer.GetDocuments() | peer.CallBack() | peer.WantHead():
-                return await self._answer_follower(caller, request)
+            case peer.GetDocuments() | peer.CallBack() | peer.WantHead() | peer.SelfTest():
+                return await self._do_favour(caller, request)
             case peer.GetModule():
                 return await self._serve_module(request)
             case peer.GetInput() | peer.GetInputShared():
@@ -123,14 +130,16 @@ class PeerAnswers:
                 status = await self._consensus.status()
                 return peer.Prepared(max(status.committed_height, status.prepared_height))
 
-    async def _answer_follower(
-        self, caller: int, request: peer.GetDocuments | peer.CallBack | peer.WantHead
+    async def _do_favour(
+        self, caller: int, request: peer.GetDocuments | peer.CallBack | peer.WantHead | peer.SelfTest
     ) -> peer.Answer:
         match request:
             case peer.GetDocuments():
                 return peer.Documents(self._documents)
             case peer.CallBack():
                 return peer.CalledBack(self._call_backs is not None and await self._call_backs.reaches(caller))
+            case peer.SelfTest():
+                return await self.self_test(request.part)
             case peer.WantHead():
                 await self.file_head()
                 return peer.Chunk(0, b"")

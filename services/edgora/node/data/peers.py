@@ -138,6 +138,9 @@ class Peers:
         """Ask a validator whether this node answers at its URL."""
         return (await self._call(server, peer.CallBack(), peer.CalledBack)).reached
 
+    async def self_test(self, server: int, part: peer.TestedPart) -> peer.Timing:
+        return await self._call(server, peer.SelfTest(part), peer.Timing)
+
     async def want_head(self, server: int) -> None:
         await self._call(server, peer.WantHead(), peer.Chunk)
 

@@ -30,6 +30,9 @@ NOBODY = b""
 """The placeholder owner of blobs that belong to no task, such as modules that this node fetched."""
 STARTUP_OWNER = ""
 """The placeholder stranger who owns the inputs that were on disk at startup and belong to no task."""
+_TEST_KEY, _TEST_BLOB = bytes(32), bytes(4096)
+_WRITE_MS, _BYTES_PER_MS = 50, 5_000
+"""What a modest disk needs for a write."""
 
 
 class Storage:
@@ -47,6 +50,8 @@ class Storage:
         self._evicted: set[tuple[StorageArea, bytes]] = set()
         """Evicted blobs. Their files are deleted before the next write."""
         self._write_lock = asyncio.Lock()
+        self._worked_ms = 0
+        """How long all writes so far would have taken on a modest disk."""
         self._needed_modules = frozenset[bytes]()
         """The modules of unfinished tasks, as of `_modules_height`."""
         self._modules_height = -1
@@ -92,6 +97,14 @@ class Storage:
                 quota.add_existing(owner, key, earlier)
             raise
 
+    async def time_write(self) -> int:
+        """Return the milliseconds of a small write, less a fair time for those before it in line. Raises OSError."""
+        loop = asyncio.get_running_loop()
+        began_s, worked_ms = loop.time(), self._worked_ms
+        await self._write_serialized(StorageArea.LOGS, _TEST_KEY, _TEST_BLOB, True)
+        self.blobs.delete(StorageArea.LOGS, _TEST_KEY)
+        return max(0, round(1000 * (loop.time() - began_s)) - (self._worked_ms - worked_ms))
+
     async def _write_serialized(self, area: StorageArea, key: bytes, data: bytes, durable: bool) -> None:
         async with self._write_lock:
             self._evicted.discard((area, key))
@@ -102,6 +115,7 @@ class Storage:
                 self._drop(area, key)
                 raise
             self._evicted -= evicted
+            self._worked_ms += _WRITE_MS + len(data) // _BYTES_PER_MS
             if key not in self._account_quotas[area] and key not in self._stranger_quotas[area]:
                 self._evicted.add((area, key))  # it was evicted during the write
 

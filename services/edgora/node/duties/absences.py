@@ -19,6 +19,8 @@ POLL_S = 1.0
 """The polling interval."""
 SILENT_MS = 5_000
 """How long a disconnected validator must be silent to count as absent. A restart usually takes less time."""
+_IDLE_SILENT_MS = 60_000
+"""The same for a seller without tasks. Its absence has harmed nobody yet, and each report doubles its next penalty."""
 
 
 class AbsenceDuty:
@@ -52,20 +54,27 @@ class AbsenceDuty:
     def _watched(self) -> set[int]:
         """Return the servers that have tasks, and since version 7 also the live ones that are no validators."""
         execution = self._member.market.execution
-        tasks = (execution.state.tasks[offer_id] for offer_id in execution.state.assigned)
         idle = execution.live() if execution.rules.standings else ()
         sellers = {server.id for server in idle if execution.validator_index(server.id) is None}
-        return sellers | {task.executor for task in tasks if task.executor is not None}
+        return sellers | self._busy()
+
+    def _busy(self) -> set[int]:
+        state = self._member.market.execution.state
+        tasks = (state.tasks[offer_id] for offer_id in state.assigned)
+        return {task.executor for task in tasks if task.executor is not None}
 
     def _absent_without_vote(self, status: ConsensusStatus) -> list[int]:
-        """Return the watched servers that are no validators, and have had no link for SILENT_MS."""
+        """Return the watched servers that are no validators, and have had no link for too long."""
         if status.linked is None:
             return []
         now_ms = self._member.clock.now_ms()
         unlinked = self._watched() - {*status.linked, *(voter.index for voter in status.voters)}
         since_ms = {server: self._unlinked_since_ms.get(server, now_ms) for server in unlinked}
         self._unlinked_since_ms = since_ms
-        return sorted(server for server, ms in since_ms.items() if now_ms - ms > SILENT_MS)
+        busy = self._busy()
+        return sorted(
+            each for each, ms in since_ms.items() if now_ms - ms > (SILENT_MS if each in busy else _IDLE_SILENT_MS)
+        )
 
     async def _report(self, absent: Absent) -> None:
         if self._member.predict(Kind.ABSENT, absent).code:

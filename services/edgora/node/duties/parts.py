@@ -7,6 +7,7 @@ from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.node.data.parts import DataParts
 from edgora.node.duties.absences import AbsenceDuty
 from edgora.node.duties.adverts import Adverts
+from edgora.node.duties.allocator_watch import AllocatorWatch
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.cleanup import Cleanup
 from edgora.node.duties.decisions import DecisionLog
@@ -42,6 +43,7 @@ class MarketParts:
         audit_chains: AuditChains,
         measure_core: Callable[[], int],
         classes: ClassesInUse | None = None,
+        sickness: Callable[[], str | None] = lambda: None,
     ) -> None:
         def measure_speed() -> int:
             return settings.measured_speed or calibrated_speed(settings.advert.slots or PACED_SLOTS)
@@ -56,11 +58,13 @@ class MarketParts:
             Supply(settings, left_for_tasks=(classes or ClassesInUse()).left_of),
             data.files.models.to_list,
             measure_core,
+            sickness,
         )
         self.duties: list[Duty] = [
             self.adverts,
             self.rounds,
             PolicyNotices(member, bus),
+            AllocatorWatch(member, bus, self.rounds, has_own_service=bool(settings.redis_url)),
             DecisionLog(member, bus),
             History(member, data.peers),
             AbsenceDuty(member, consensus),
@@ -74,7 +78,7 @@ class MarketParts:
         own_reach = OwnReach(consensus, data.peers, data.directory, member.index)
         self.duties.append(own_reach)
         if member.index >= len(member.genesis.validators):
-            self.adverts.withheld = own_reach.trouble
+            self.adverts.withheld = lambda: own_reach.trouble() or sickness()
         if settings.endorsement:
             self.duties.append(Endorsing(member, bytes.fromhex(settings.endorsement)))
         if (params := work_params(member.genesis)) is not None:

@@ -256,9 +256,15 @@ class Audits:
         except TimeoutError as timeout:
             raise failure or timeout from None
 
+    def _earlier_auditors(self, duty: AuditDuty) -> list[int]:
+        """Those who have run the task. Their copies are checked against the offer, like anybody's."""
+        task = self._member.market.task(duty.offer_id)
+        auditors = task.audit.auditors if task is not None and task.audit is not None else ()
+        return [each.server for each in auditors if each.filing is not None and each.filing.code != ResultCode.NO_KEY]
+
     async def _fetch(self, duty: AuditDuty, control: AuditControl, pins: AsyncExitStack) -> _Fetched:
         offer = duty.offer
-        holders = list(dict.fromkeys((duty.executor, offer.source)))
+        holders = list(dict.fromkeys((duty.executor, offer.source, *self._earlier_auditors(duty))))
         record = await self._bulk.sealed_input(duty.offer_id, offer, holders)
         if isinstance(control, PackAudit):
             with suppress(SealError):  # the run finds that too, and files it

@@ -11,6 +11,7 @@ from edgora.node.runs.audits import Audits, Draws
 from edgora.node.runs.builds import Builds
 from edgora.node.runs.classes import Classes
 from edgora.node.runs.environments import Environments
+from edgora.node.runs.fitness import Fitness
 from edgora.node.runs.pacing import Pacing
 from edgora.node.runs.runs import Runs
 from edgora.node.runs.task_run import TaskRunner
@@ -29,13 +30,20 @@ class RunParts:
         runner: TaskRunner,
         audit_chains: AuditChains,
         bus: Bus,
+        fitness: Fitness,
         builds: BuildsInUse | None = None,
         classes: ClassesInUse | None = None,
     ) -> None:
         advert = settings.advert
         self.pacing = Pacing(member, bus, advert.speed or PACED_SPEED, enforces=advert.enforce, scale=advert.fuel_scale)
-        self.runs = Runs(member, bulk, runner, self.pacing)
-        self.duties: list[Duty] = [self.runs, Draws(member, audit_chains), Audits(member, bulk, runner), self.pacing]
+        self.runs = Runs(member, bulk, runner, self.pacing, fitness.doubt)
+        self.duties: list[Duty] = [
+            self.runs,
+            Draws(member, audit_chains),
+            Audits(member, bulk, runner),
+            self.pacing,
+            fitness,
+        ]
         if builds is not None and settings.runtime_names:
             self.duties.append(Builds(member, settings, bulk, builds))
         if classes is not None:

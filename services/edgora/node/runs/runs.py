@@ -62,6 +62,9 @@ _PACK_LEAD_MS = 5_000
 """A pack's last call is handed back this long before the deadline, so that the answers before it are held in time."""
 _REPAIR_SHARE = 4
 """A run starts again only if this many times the time that it has used is left."""
+_PROMPT_MS, _USUAL_STRETCH = 2_000, 3
+"""A task puts its server in doubt once it has taken so long, plus so many times its processor time."""
+_LOOK_S = 1.0
 
 
 class _Fetched(NamedTuple):
@@ -85,6 +88,7 @@ class _ActiveTask:
     """Set while the task is being fetched."""
     computing: Work | None = None
     """Set while it runs with a limit on its processor time."""
+    next_look: asyncio.TimerHandle | None = None
 
     def advance(self, done: int, total: int) -> None:
         self.done, self.total = done, total
@@ -100,7 +104,11 @@ class Runs:
 
     name = "runs"
 
-    def __init__(self, member: Member, bulk: Bulk, runner: TaskRunner, pacing: Pacing) -> None:
+    def __init__(
+        self, member: Member, bulk: Bulk, runner: TaskRunner, pacing: Pacing, doubt: Callable[[peer.TestedPart], None]
+    ) -> None:
+        """`doubt` is told which parts of the host may be why a task is slow."""
+        self._doubt = doubt
         self._member, self._bulk, self._runner, self._pacing = member, bulk, runner, pacing
         self.says = "nothing assigned"  # this duty's line in GET /v1/status
         self.progress: dict[bytes, Reason] = {}
@@ -183,7 +191,12 @@ class Runs:
         # This text remains if the worker is cancelled, which neither `except` catches.
         failure: str | None = "dropped: the task is no longer ours, or the node stops"
         try:
+            self._watch_pace(duty, work)
             failure = await self._serve(duty, work)
+        except OSError as error:
+            failure = f"this server cannot store the task: {error.strerror or type(error).__name__}"
+            self._doubt("disk")
+            await self._file(duty, RunOutcome(ResultCode.UNAVAILABLE, detail=failure))
         except EdgoraError as error:
             failure = error.detail
             raise
@@ -191,9 +204,25 @@ class Runs:
             failure = type(error).__name__
             raise
         finally:
+            if work.next_look is not None:
+                work.next_look.cancel()
             self._record_span(duty, Stage.EXECUTE, began_ms, error=failure)
             self.progress.pop(duty.offer_id, None)
             self._filing.discard(duty.offer_id)
+
+    def _watch_pace(self, duty: RunDuty, work: _ActiveTask) -> None:
+        """Raise doubts whenever the task is slow. A pack is not, for it waits for calls."""
+        if duty.offer.is_channel:
+            return
+        run = work.control.progress
+        if self._member.ledger_ms() - duty.assigned_ms > _PROMPT_MS + _USUAL_STRETCH * run.cpu_ms:
+            if work.began_ms - duty.assigned_ms > _PROMPT_MS // 2:
+                self._doubt("blocks")
+            if work.stage != "running":
+                self._doubt("disk")
+            if run.stage != "queued":
+                self._doubt("processor")
+        work.next_look = asyncio.get_running_loop().call_later(_LOOK_S, self._watch_pace, duty, work)
 
     def _record_span(
         self, duty: RunDuty, stage: Stage, began_ms: int, *, error: str | None = None, **attributes: str | int
@@ -259,6 +288,7 @@ class Runs:
             await self._file(duty, await self._runner.give_up(record, too_late))
             return too_late
         except (NoSpace, TooMany) as error:
+            self._doubt("disk")
             await self._file(duty, await self._runner.give_up(record, error.detail))
             return error.detail
         if came_late and outcome.code in PAID_CODES and max(part.seen_ms for part in held) > duty.offer.deadline_ms:

@@ -6,6 +6,8 @@ Bulk data travels in chunks: the caller requests one offset after another until 
 server checks access against its own ledger state (`market.duties`).
 """
 
+from typing import Literal
+
 import msgspec
 
 from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U48
@@ -41,6 +43,9 @@ __all__ = [
     "Refusal",
     "Request",
     "ResultAnswer",
+    "SelfTest",
+    "TestedPart",
+    "Timing",
     "WantHead",
 ]
 
@@ -156,6 +161,15 @@ class GetHistory(msgspec.Struct, frozen=True, array_like=True, tag=21, forbid_un
     last: U48
 
 
+TestedPart = Literal["processor", "disk", "blocks"]
+
+
+class SelfTest(msgspec.Struct, frozen=True, array_like=True, tag=22, forbid_unknown_fields=True):
+    """Asks a server to time a part of its host, so that the caller can compare its own. Answered by Timing."""
+
+    part: TestedPart
+
+
 _Push = Attestation | PushInput
 _OfFollower = GetDocuments | CallBack | WantHead
 Request = (
@@ -163,6 +177,7 @@ Request = (
     | _OfFollower
     | HoldWithLog
     | GetHistory
+    | SelfTest
     | (Describe | GetCalls | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress | GetPrepared)
 )
 
@@ -252,6 +267,15 @@ class History(msgspec.Struct, frozen=True, array_like=True, tag=10, forbid_unkno
     """Each is an encoded `ports.store.PastBlock`."""
 
 
-Answer = History | (
-    Documents | CalledBack | Description | Chunk | InputAnswer | Kept | ResultAnswer | Refusal | Progress | Prepared
+class Timing(msgspec.Struct, frozen=True, array_like=True, tag=11, forbid_unknown_fields=True):
+    took_ms: U48
+    """How long a second of computing or a small write takes, or how old the last block was when it was applied."""
+    now_ms: U48
+    """The server's clock."""
+
+
+Answer = (
+    History
+    | Timing
+    | (Documents | CalledBack | Description | Chunk | InputAnswer | Kept | ResultAnswer | Refusal | Progress | Prepared)
 )

@@ -81,6 +81,8 @@ class TrafficLimits:
         self._rules, self._folder = rules, folder
         self._default_rule = BodyRule(re.compile(""), max_body_octets)  # its pattern is never used
         self._small_requests = FairShare(total_octets // 8, "bytes of uploads in flight")
+        self._large_bodies = FairShare(total_octets * 7 // 64, "bytes of uploads in flight")
+        """The part of that budget which large bodies, such as chunks, may take. The rest keeps health checks answered."""
         self._account_uploads = _UploadLimits(total_octets // 2, rules)
         self._stranger_uploads = _UploadLimits(total_octets // 8, rules)
         self._responses = FairShare(total_octets // 4, "bytes of answers")
@@ -106,6 +108,14 @@ class TrafficLimits:
         """Charge one pending request to `client` until the context exits. Raises TooMany."""
         return self._small_requests.hold(client, REQUEST_OCTETS)
 
+    @contextmanager
+    def _in_memory(self, address: str, octets: int) -> Iterator[None]:
+        """Large bodies count like those of another client, so that they leave their sender's other requests their share."""
+        is_large = octets > MAX_INLINE_OCTETS
+        client = f"{address} bodies" if is_large else address
+        with self._large_bodies.hold(client, octets * is_large), self._small_requests.hold(client, octets):
+            yield
+
     @asynccontextmanager
     async def read_body(self, scope: Scope, receive: Receive, uploader: Uploader) -> AsyncIterator[bytes]:
         """Yield the whole request body, and charge its size to the client until the context exits.
@@ -120,11 +130,9 @@ class TrafficLimits:
         octets = int(declared)
         on_disk = rule.max_in_memory > 0 and octets > MAX_INLINE_OCTETS
         uploads = self._stranger_uploads if uploader.account is None else self._account_uploads
-        budget = uploads.in_flight if on_disk else self._small_requests
         # A large upload is charged to the account that signed it, if any; everything else to the network address.
-        client = uploader.owner if on_disk else uploader.address
         with (
-            budget.hold(client, octets),
+            uploads.in_flight.hold(uploader.owner, octets) if on_disk else self._in_memory(uploader.address, octets),
             TemporaryFile(dir=self._folder) if on_disk else BytesIO() as file,
             self._progress_of(scope) as progress,
         ):

@@ -27,7 +27,9 @@ function loadPercent({ advert, credit, used }) {
   return used > 0 ? 100 : 0;
 }
 
-function standingText({ live, bonded, advert, hindrance_sentence: sentence }) {
+// The ledger only knows that a server has withdrawn. `ownReason` is what that server says of it.
+function standingText({ live, bonded, advert, hindrance_sentence: ledgerReason }, ownReason) {
+  const sentence = ownReason || ledgerReason;
   if (!bonded) return "not bonded";
   if (sentence) return h("span", { title: sentence }, `${live ? "live, but" : "not live:"} ${sentence.split("; ")[0]}`);
   if (live) return "live";
@@ -91,7 +93,7 @@ class ServersView {
     this.#servers = items;
     this.table.show(items.map((server) => {
       const cells = this.#cells(server);
-      return { key: server.id, version: JSON.stringify([server, loadPercent(server)]), cells: () => cells, attrs: { "data-server": server.id } };
+      return { key: server.id, version: JSON.stringify([server, loadPercent(server), this.#ownReason(server)]), cells: () => cells, attrs: { "data-server": server.id } };
     }));
     this.machines.show(items.filter(({ advert }) => advert?.terms).map(({ id, advert: { terms } }) => (
       { key: id, version: JSON.stringify(terms), cells: () => machineCells(id, terms), attrs: { "data-server": id } })));
@@ -107,10 +109,15 @@ class ServersView {
     this.tasksPlot.update({ series: mostActive.map(({ id, points }) => ({ name: `server ${id}`, points })) });
   }
 
+  #ownReason({ id, advert }) {
+    if (advert?.capacity !== 0) return "";
+    return [...this.platform.statuses.values()].find(({ status }) => status?.server === id)?.status.sales_trouble ?? "";
+  }
+
   #cells(server) {
     const { advert, reputation } = server;
     return [
-      serverLink(server.id), standingText(server), server.tasks, `${loadPercent(server).toFixed(1)} %`, { cell: formatRoundFuel(server.credit), title: `${formatInteger(server.credit)} fuel` },
+      serverLink(server.id), standingText(server, this.#ownReason(server)), server.tasks, `${loadPercent(server).toFixed(1)} %`, { cell: formatRoundFuel(server.credit), title: `${formatInteger(server.credit)} fuel` },
       advert ? formatFinePrice(fineAsk(advert)) : "", advert ? formatSpeed(advert.speed) : "", advert?.slots ?? "",
       formatMoney(server.earned), reputation.score === null ? "no task yet" : reputation.score.toFixed(3),
       advert ? timeWithUtc(advert.until_ms) : "", copyableHex(server.signer, "address"),
