@@ -84,7 +84,7 @@ $(VENV)/.lab: pyproject.toml constraints.txt | $(BIN)/uv
 
 $(VENV)/.dev: pyproject.toml constraints.txt | $(BIN)/uv
 	$(INSTALL) -e '.[dev,learn]'
-	@touch $@ $(VENV)/.lab
+	@touch $@ $(VENV)/.lab $(VENV)/.gas
 
 # Processes of pytest that begin at the same time would each compile all of this, or wait for the one that does.
 $(VENV)/.collected: $(VENV)/.dev | node_modules/.ready
@@ -275,7 +275,7 @@ engine:
 
 images: engine ## the platform's container images; needs a running engine
 	@# One after the other: an engine without BuildKit would make the shared layers twice at a time.
-	for service in genesis allocator fleet science chat-models; do docker compose build $$service || exit 1; done
+	for service in genesis chain allocator fleet science chat-models; do docker compose build $$service || exit 1; done
 
 check: $(VENV)/.dev node_modules/.ready layers editors ## lint, types, layers, editors' imports, committed artifacts
 	$(BIN)/ruff check .
@@ -360,7 +360,11 @@ sim-fresh: $(VENV)/.dev ## a few fault schedules whose seeds follow from the com
 	$(BIN)/edgora sim --jobs 1 --seeds $$first..$$((first + 2)) --members $$first..$$first --scenarios $$first..$$((first + 4)) \
 	  || { [ $$? = 1 ] && echo "FINDING in a fresh schedule. It may be older than this commit: repeat it with the command above."; }
 
-gas: $(VENV)/.dev node_modules/.ready ## gas per function, measured on anvil; compiles what has changed
+$(VENV)/.gas: pyproject.toml constraints.txt | $(BIN)/uv
+	$(INSTALL) -e '.[chain]' py-solc-x
+	@touch $@
+
+gas: $(VENV)/.gas node_modules/.ready ## gas per function, measured on anvil; compiles what has changed
 	$(BIN)/edgora gas
 
 clean: ## everything that make made

@@ -116,6 +116,7 @@ services:
       - --public-url=http://127.0.0.1:${EDGORA_NODE3_PORT:-8130}
     volumes: # `z` lets a container read a file of the host under SELinux
       - ./deploy/scenarios/${EDGORA_SCENARIO:-compose}.toml:/scenario.toml:ro,z
+      - ./policies:/policies:ro,z # only for their names
       - genesis:/genesis
       - deployer:/nodes/deployer
       - node0:/nodes/node0
@@ -123,11 +124,12 @@ services:
       - node2:/nodes/node2
       - node3:/nodes/node3
 
-  chain: # a development chain; its state is on a volume and survives a kill. It restarts to forget old blocks
+  chain: # a development chain; its state is on a volume and survives a kill. It forgets old blocks
     <<: *hardened
-    image: ghcr.io/foundry-rs/foundry:v1.7.1
+    image: edgora-chain
+    pull_policy: build
+    build: { <<: *build, target: chain }
     attach: false
-    entrypoint: [bash, /keep_anvil.sh, /home/foundry/anvil.json, anvil]
     command:
       - --host=0.0.0.0
       - --port=8545
@@ -138,7 +140,7 @@ services:
     environment:
       EDGORA_CHAIN_BLOCK_S: ${EDGORA_CHAIN_BLOCK_S:-}
       EDGORA_CHAIN_KEPT_BLOCKS: ${EDGORA_CHAIN_KEPT_BLOCKS:-}
-    volumes: ["chain:/home/foundry", "./services/edgora/adapters/keep_anvil.sh:/keep_anvil.sh:ro,z"]
+    volumes: ["chain:/home/foundry"]
     restart: unless-stopped
     healthcheck: { <<: *health, test: [CMD, cast, block-number, --rpc-url, "http://127.0.0.1:8545"] }
 
@@ -384,6 +386,14 @@ services:
     restart: unless-stopped
     mem_limit: 512m
     healthcheck: { <<: *health, test: [CMD, promtool, query, instant, "http://127.0.0.1:9090", "vector(1)"] }
+
+  # These never run. They keep the Dockerfile's base images on this host: otherwise BuildKit asks a registry at each `up`.
+  base-python:
+    image: python:3.11-slim-bookworm
+    scale: 0
+  base-foundry:
+    image: ghcr.io/foundry-rs/foundry:v1.7.1
+    scale: 0
 
 volumes:
   environments:

@@ -1,6 +1,7 @@
 # Three images: node (API and consensus processes), fleet (UEs), allocator (the only one with solvers, and with torch).
 # A fourth, native, is built only on request: a node with onnxruntime, for models that its operator installs. So is science,
 # which serves that environment as uid 10002, and chat, which is native with what converts models for chat and speech.
+# The image chain is Foundry's anvil under our keeper, which needs Python.
 # Classic instructions only, so that an engine without BuildKit builds them too. What changes seldom comes first: other
 # people's packages are a layer of their own, made from nothing but their pins; ours is one small wheel on top.
 # All else runs as uid 10001, and nothing needs a writable root.
@@ -31,12 +32,24 @@ RUN copy="python /src/copy_imported.py" runtimes=edgora/compute/runtimes \
  && $copy /for/runtimes edgora.compute.runtimes.installed.installer edgora.outbound.npm \
  && $copy /for/science edgora.compute.runtimes.environments.folder \
  && $copy /for/contracts edgora.contracts.build \
+ && $copy /for/chain edgora.adapters.chain.keeper \
  && cd /src \
  && cp --parents $runtimes/installed/python/*.* /for/runtimes \
  && cp --parents $runtimes/installed/python/*.* $runtimes/children/*.py /for/science \
  && cp --parents $runtimes/environments/guest/*.py $runtimes/environments/*.lock /for/science \
  && cp --parents edgora/contracts/artifacts/* /for/contracts \
  && cp --recursive src bench tools /for/contracts
+
+FROM ghcr.io/foundry-rs/foundry:v1.7.1 AS foundry
+
+# Foundry's user and home, to which the volumes of earlier releases belong.
+FROM base AS chain
+COPY --from=foundry /usr/local/bin/anvil /usr/local/bin/cast /usr/local/bin/
+RUN install -d -o 1000 -g 1000 /home/foundry
+COPY --from=builders /for/chain /src
+ENV PYTHONPATH=/src
+USER 1000:1000
+ENTRYPOINT ["python", "-m", "edgora.adapters.chain.keeper", "/home/foundry/anvil.json", "anvil"]
 
 # The runtimes `python` and `onnx`, compiled, so that a node starts with them and needs no network. Every build gives
 # the same bytes.

@@ -2,19 +2,20 @@
 
 import asyncio
 import json
-import os
-import signal
-import subprocess
 import time
+from contextlib import suppress
 from pathlib import Path
 
+import psutil
 import pytest
 
 from edgora.adapters.chain import anvil_chain
 from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
-from edgora.wire.errors import EdgoraError
+from edgora.adapters.net.loopback import free_port
+from edgora.wire.errors import EdgoraError, Unavailable
 from sizes import sized
+from waiting import eventually
 
 pytestmark = pytest.mark.skipif(find_anvil() is None, reason="no anvil")
 
@@ -32,6 +33,12 @@ def address(number: int) -> bytes:
 async def saved(state: Path, text: str) -> None:
     while not state.exists() or text not in state.read_text():
         await asyncio.sleep(0.1)
+
+
+def kill_with_children(pid: int) -> None:
+    for process in (keeper := psutil.Process(pid), *keeper.children()):
+        with suppress(psutil.NoSuchProcess):
+            process.kill()
 
 
 async def emit_a_log(chain: RpcChain) -> None:
@@ -55,8 +62,9 @@ async def test_a_chain_that_is_killed_while_it_writes_loses_nothing(tmp_path: Pa
                 await chain.rpc("anvil_setBalance", "0x" + address(life).hex(), hex(MONEY + life))
                 await saved(state, hex(MONEY + life))
                 await chain.rpc("anvil_setBalance", "0x" + address(101).hex(), hex(life))
-                await asyncio.sleep(0.5 + life / 500)  # about when that is saved
-                os.kill(anvil.pid, signal.SIGKILL)
+                await chain.rpc("evm_mine")
+                await asyncio.sleep(0.2 + life / 500)  # about when that is saved
+                kill_with_children(anvil.pid)
             await chain.close()
 
 
@@ -69,6 +77,9 @@ async def test_an_idle_chain_writes_nothing_and_its_time_goes_on(tmp_path: Path)
         await chain.close()
     with await asyncio.to_thread(start_anvil, state=state) as anvil:
         chain = RpcChain(anvil.url, bytes(20))
+        for money in (MONEY, MONEY + 1):  # the first may be part of the save at the start, and then be saved again
+            await chain.rpc("anvil_setBalance", "0x" + address(1).hex(), hex(money))
+            await saved(state, hex(money))
         files, began_s = {file: file.stat().st_mtime_ns for file in tmp_path.iterdir()}, int(time.time())
         while await chain.time_s() < began_s + 3:
             await asyncio.sleep(0.2)
@@ -83,9 +94,7 @@ async def test_an_idle_chain_writes_nothing_and_its_time_goes_on(tmp_path: Path)
 
 
 @pytest.mark.slow
-async def test_a_busy_chain_ends_and_comes_back_without_its_old_blocks(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_busy_chain_forgets_its_old_blocks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It begins with many empty blocks, as the chain of an earlier release does."""
     monkeypatch.setenv("EDGORA_CHAIN_KEPT_BLOCKS", "3")
     state = tmp_path / "state.json"
@@ -97,24 +106,23 @@ async def test_a_busy_chain_ends_and_comes_back_without_its_old_blocks(
         await chain.rpc("anvil_mine", 100)
         first = await chain.block(1)
         await chain.close()
-    for with_logs in ([1, 3, 4, 5], [1, 106, 107, 108]):
-        with await asyncio.to_thread(start_anvil, state=state) as anvil:
-            chain = RpcChain(anvil.url, bytes(20))
-            newest = (await chain.latest()).number
-            logs = await chain.rpc("eth_getLogs", {"fromBlock": "0x0", "toBlock": hex(newest)})
-            assert [int(log["blockNumber"], 16) for log in logs] == with_logs
-            held = sorted(int(block["header"]["number"], 16) for block in json.loads(state.read_text())["blocks"])
-            assert held == sorted({0, *with_logs, *range(newest - 79, newest + 1)})
-            assert (await chain.block(1), await chain.balance(address(1))) == (first, MONEY)
-            await emit_a_log(chain)
-            await emit_a_log(chain)
-            await chain.rpc(
-                "eth_sendTransaction", {"from": (await chain.rpc("eth_accounts"))[0], "data": "0x60006000a0"}
-            )
-            await chain.close()
-            while anvil.exit_status() is None:
-                await asyncio.sleep(0.1)
-            assert anvil.exit_status() == 0
+    with await asyncio.to_thread(start_anvil, state=state) as anvil:
+        chain = RpcChain(anvil.url, bytes(20))
+
+        async def has_logs_in(numbers):
+            with suppress(EdgoraError):  # anvil is starting again
+                logs = await chain.rpc("eth_getLogs", {"fromBlock": "0x0"})
+                return [int(log["blockNumber"], 16) for log in logs] == numbers
+
+        assert await has_logs_in([1, 3, 4, 5])
+        await emit_a_log(chain)
+        await emit_a_log(chain)
+        await chain.rpc("eth_sendTransaction", {"from": (await chain.rpc("eth_accounts"))[0], "data": "0x60006000a0"})
+        await eventually(lambda: has_logs_in([1, 106, 107, 108]))
+        held = {int(block["header"]["number"], 16) for block in json.loads(state.read_text())["blocks"]}
+        assert held == {0, 1, *range(108 - 79, 109)}
+        assert (await chain.block(1), await chain.balance(address(1))) == (first, MONEY)
+        await chain.close()
 
 
 async def test_a_chain_is_still_saved_after_a_call_has_reverted_with_zero_bytes(tmp_path: Path) -> None:
@@ -139,16 +147,46 @@ async def test_a_chain_that_is_stopped_has_its_last_state_in_the_file(tmp_path: 
     assert hex(MONEY) in state.read_text()
 
 
-@pytest.mark.parametrize("whole", ['{"a":{"b":"0x1"},"c":null}', '{\n  "a": {},\n  "b": [{}]\n}\n'])
-def test_any_whole_document_is_a_state_and_no_half_one(tmp_path: Path, whole: str) -> None:
-    """Versions of anvil end their files differently. `true` stands for an anvil that ends at once."""
-    state, new = tmp_path / "state.json", tmp_path / "state.json.new"
-    keep = Path(anvil_chain.__file__).parent.with_name("keep_anvil.sh")
-    for length in (0, 1, whole.index("}") + 1, len(whole.rstrip()) - 1, len(whole)):
-        assert not state.exists()
-        new.write_text(whole[:length])
-        with subprocess.Popen(["/bin/sh", keep, state, "true"], stdout=subprocess.PIPE) as ending:
-            assert ending.wait() == 0
-            assert ending.stdout is not None
-            ending.stdout.read()  # its end is that of whatever copies the state
-    assert state.read_text() == whole
+async def test_a_chain_that_cannot_be_saved_stops_and_says_why(tmp_path: Path) -> None:
+    state = tmp_path / "disk/state.json"
+    state.parent.mkdir()
+    with await asyncio.to_thread(start_anvil, state=state) as anvil:
+        chain = RpcChain(anvil.url, bytes(20))
+        await saved(state, "accounts")
+        state.parent.rename(tmp_path / "gone")
+        with suppress(EdgoraError):  # it may have stopped already
+            await chain.rpc("evm_mine", tries=1)
+        assert await eventually(anvil.exit_status) == 1
+        assert "state.json: [Errno 2]" in anvil.last_words()
+        with pytest.raises(Unavailable):
+            await chain.rpc("eth_chainId", tries=1)
+        await chain.close()
+
+
+def test_a_damaged_state_is_left_alone(tmp_path: Path) -> None:
+    (state := tmp_path / "state.json").write_text('{"block":')
+    with pytest.raises(Unavailable, match=r"state\.json: the file is damaged"):
+        start_anvil(state=state)
+    assert state.read_text() == '{"block":'
+
+
+@pytest.mark.parametrize("is_cut_off", [False, True])
+async def test_a_chain_from_an_image_without_the_keeper_opens(tmp_path: Path, is_cut_off: bool) -> None:
+    """There, as in earlier releases, anvil itself writes its last state beside the file."""
+    state, dump, port = tmp_path / "state.json", tmp_path / "state.json.new", free_port()
+    (await asyncio.to_thread(start_anvil, state=state)).stop()
+    launcher = Path(anvil_chain.__file__).parent.with_name("keep_anvil.sh")
+    command = ["/bin/sh", launcher, state, find_anvil(), f"--port={port}"]
+    alone = await asyncio.create_subprocess_exec(*command, env={"PATH": "/usr/bin:/bin", "PYTHONHOME": "none"})
+    chain = RpcChain(f"http://127.0.0.1:{port}", bytes(20))
+    await eventually(dump.exists)
+    await chain.rpc("anvil_setBalance", "0x" + address(1).hex(), hex(MONEY))
+    await chain.close()
+    alone.terminate()
+    await alone.wait()
+    if is_cut_off:
+        dump.write_bytes(dump.read_bytes()[:-1])
+    with await asyncio.to_thread(start_anvil, state=state) as anvil:
+        chain = RpcChain(anvil.url, bytes(20))
+        assert await chain.balance(address(1)) == (0 if is_cut_off else MONEY)
+        await chain.close()

@@ -170,7 +170,8 @@ def test_every_container_is_hardened(stack: Stack) -> None:
             continue  # it owns the engine's socket, and nobody reaches it: test_faults_in_containers
         assert found["Config"]["User"] not in {"", "0", "root"}, service
         if found["Config"]["Image"].startswith("edgora-"):
-            assert found["Config"]["User"] == ("10002:10001" if service == "science" else "10001:10001"), service
+            user = {"science": "10002:10001", "chain": "1000:1000"}.get(service, "10001:10001")
+            assert found["Config"]["User"] == user, service
         assert all(mount["Type"] == "volume" or not mount["RW"] for mount in found["Mounts"]), service
     assert published == {
         **{(f"node{i}", "8000/tcp"): port for i, port in enumerate(stack.ports)},

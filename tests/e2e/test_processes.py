@@ -97,7 +97,7 @@ def test_up_submit_and_what_was_killed_comes_back(tmp_path: Path, monkeypatch: p
         tasks = {task["task"]: task["state"] for task in json.loads(listed.stdout)["tasks"]}
         assert tasks == {first["task"]: "SETTLED"}
         started = children(process)
-        for words in ("--dump-state", "node1/consensus.toml"):
+        for words in ("chain.keeper", "node1/consensus.toml"):
             os.kill(next(pid for pid, command in started.items() if words in command), signal.SIGKILL)
         second = submit(urls, home, tmp_path / "again.png")
         assert second["state"] == "SETTLED"

@@ -5,19 +5,20 @@ import os
 import re
 import time
 from dataclasses import replace
+from functools import partial
 from typing import NamedTuple
 
 import pytest
 import tomlkit
 
 import web
-from e2e.stack import CONTAINER_TIMEOUT, NODES, ONE_SHOTS, PLATFORM, ROOT, Stack, docker_client
+from e2e.stack import CONTAINER_TIMEOUT, NODES, ONE_SHOTS, PLATFORM, ROOT, Stack, docker_client, run
 from e2e.test_containers import settles
 from edgora import Program
 from edgora.wire import rest
 from embedded import binary
 from sizes import sized
-from waiting import eventually
+from waiting import eventually, until_served
 
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
@@ -66,6 +67,33 @@ async def nothing_is_lost(stack: Stack, known: Remembered) -> None:
     assert known.task.batch is not None
     assert new.batch > known.task.batch
     assert max((await stack.ledgers_agree())[0]) > max(known.headers[0])
+
+
+async def kill_all_and_start_again(stack):
+    """As after a power cut: at once, while a task is under way, and they come back in no order."""
+    containers = stack.containers()
+    running = [found["Id"] for found in containers.values() if found["State"]["Running"]]
+    answer = web.post(f"http://127.0.0.1:{stack.gateway_port}/v1/run/matmul", json={"a": [[2]], "b": [[3]]})
+    run("docker", "kill", *running, check=False)  # one may just have ended by itself
+    run("docker", "start", *running, *(containers[name]["Id"] for name in ONE_SHOTS))
+    await stack.quorum()
+    task = f"{stack.urls[1]}/v1/tasks/{answer.headers['Edgora-Task']}"
+    await until_served(task, lambda told: told["state"] in {"SETTLED", "REFUNDED"})
+
+
+async def money_adds_up(stack):
+    """Wait for a moment without a payment under way, in which the contract has each user's money as the ledger has."""
+    stack.container("city").stop()
+    users = {task["offer"]["ue"] for task in web.get(f"{stack.urls[1]}/v1/tasks?limit=200").json()["items"]}
+    async with stack.contract() as chain:
+
+        async def agrees(user):
+            told = await stack.get(1, f"/v1/accounts/{user}", rest.Account)
+            held = await chain.account(bytes.fromhex(user[2:]))
+            return (int(told.balance), int(told.spent)) == (held.balance, held.spent)
+
+        for user in users:
+            await eventually(partial(agrees, user))
 
 
 def move_node1_while_all_is_down(stack):
@@ -128,9 +156,9 @@ async def test_sellers_come_and_go_servers_move_and_rest_an_edit_takes_effect_an
 
     await eventually(own_policy_has_decided, 2.0)
 
-    stack.compose("restart", *ONE_SHOTS, *sized(("chain", "redis", "node3"), PLATFORM))  # at once, and in no order
-    await stack.quorum()
+    await kill_all_and_start_again(stack)
     await nothing_is_lost(stack, known)
+    await money_adds_up(stack)
     await eventually(own_policy_has_decided, 2.0)  # so the allocators and the gateway have found their way back
     await eventually(lambda: not stack.sick().keys() & set(PLATFORM), 2.0)
     assert [stack.container(name).wait()["StatusCode"] for name in ONE_SHOTS] == [0, 0]

@@ -44,7 +44,7 @@ models: [] # what `edgora model install` installs before a node starts, such as 
 test:
   secret: "" # like gateway.secret, for the task of `helm test`. A trial needs none
 
-images: # a release's images.txt has their digests
+images:
   node: "" # default: edgora-node with the chart's appVersion, or edgora-native if there are `models`
   allocator: "" # default: edgora-allocator with the chart's appVersion
   fleet: "" # default: edgora-fleet, likewise

@@ -66,6 +66,10 @@ class ServiceProcess:
         """Return the exit status, or None while the process runs."""
         return self._process.poll()
 
+    def last_words(self) -> str:
+        """Return the error output of a process that has ended, if it was captured."""
+        return self._process.stderr.read().decode(errors="replace").strip() if self._process.stderr else ""
+
     def stop(self) -> None:
         """Terminate the process and wait for it to exit. Kill it after 10 s."""
         if self._process.poll() is None:

@@ -180,7 +180,8 @@ class _BackingService:
             await asyncio.to_thread(self._restart)
         while (status := self.running.exit_status()) is None:  # noqa: ASYNC110 - it was started outside the event loop
             await asyncio.sleep(_POLL_S)
-        return self._name, status
+        said = await asyncio.to_thread(self.running.last_words)
+        return f"{self._name} ({said.splitlines()[-1]})" if said else self._name, status
 
     def _restart(self) -> None:
         self.running.stop()  # waits until the chain's last state is saved

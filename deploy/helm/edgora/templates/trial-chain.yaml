@@ -11,30 +11,17 @@ spec: # compose's development chain, whose state survives a kill
     matchLabels: {{ include "edgora.selector" (list $ "chain") | nindent 6 }}
   {{- include "edgora.template" (list $ "chain") | nindent 2 }}
       initContainers:
-        - name: script
-          image: {{ include "edgora.node.image" $ }}
-          command:
-            - python
-            - -c
-            - import importlib.resources as r, shutil; shutil.copy(r.files("edgora.adapters") / "keep_anvil.sh", "/tmp")
+        - name: anvil # Foundry's image has no Python for the keeper
+          image: {{ .Values.images.chain }}
+          command: [sh, -c, 'cp "$(command -v anvil)" /tmp']
           resources: {{ include "edgora.resources" (list $ "chain") }}
           {{- include "edgora.container" $ | nindent 10 }}
           volumeMounts:
             - { name: tmp, mountPath: /tmp }
       containers:
         - name: chain
-          image: {{ .Values.images.chain }}
-          command: # anvil ends now and then to forget old blocks, and the kubelet would wait ever longer to restart it
-            - bash
-            - -c
-            - |
-              trap 'kill $!; wait; exit' TERM
-              while true; do
-                bash /tmp/keep_anvil.sh /chain/anvil.json anvil "$@" &
-                wait $! || exit
-                sleep 1
-              done
-            - chain
+          image: {{ include "edgora.node.image" $ }}
+          command: [python, -m, edgora.adapters.chain.keeper, /chain/anvil.json, /tmp/anvil]
           args: [--host=0.0.0.0, --port=8545, --chain-id=31337, --no-cors, --base-fee=0, --gas-price=0]
           env:
             - { name: HOME, value: /chain }

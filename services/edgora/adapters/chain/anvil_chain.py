@@ -16,8 +16,6 @@ __all__ = ["ANVIL_INSTALL_COMMAND", "Anvil", "find_anvil", "install_anvil", "sta
 _PACKAGE = "@foundry-rs/anvil@1.7.1"
 ANVIL_INSTALL_COMMAND = f"npm install --no-save {_PACKAGE}"
 """The command that installs anvil where `find_anvil` looks. Run it in the folder in which Edgora is used."""
-_KEEP_STATE_SCRIPT = Path(__file__).parent.with_name("keep_anvil.sh")  # installed compose files mount it from there
-"""A wrapper script that runs anvil, saves its state when that changes, and drops old blocks."""
 
 
 def find_anvil() -> Path | None:
@@ -68,8 +66,8 @@ def start_anvil(
 
     Transactions are always mined at once. With `block_time_s`, anvil also mines an empty block at that interval, so
     that chain time advances while the chain is idle. `timestamp_s` is the time of the genesis block. `state` is a file
-    that preserves the chain across restarts; anvil then ends from time to time to forget old blocks, and must be
-    started again. anvil joins the process group `group`; by default it ends with this process. With `has_door`, the
+    that preserves the chain across restarts and kills; a `keeper` then runs anvil, which forgets old blocks.
+    anvil joins the process group `group`; by default it ends with this process. With `has_door`, the
     port is that of a `Door` in this process, which keeps web pages out.
 
     Raises Unavailable if the port is taken, or with anvil's error output if anvil does not start.
@@ -85,7 +83,7 @@ def start_anvil(
         if timestamp_s is not None:
             command += ["--timestamp", str(timestamp_s)]
         if state is not None:
-            command = ["/bin/sh", str(_KEEP_STATE_SCRIPT), str(state), *command]
+            command = [sys.executable, "-P", "-m", "edgora.adapters.chain.keeper", str(state), *command]
         return command
 
     return start_chain(
@@ -96,5 +94,4 @@ def start_anvil(
         timeout_s=timeout_s,
         group=group,
         has_door=has_door,
-        saves_at_exit=state is not None,
     )

@@ -63,8 +63,6 @@ class LocalChain(ServiceProcess):
         if self.door is not None:
             self.door.close()
         super().stop()
-        if self._process.stdout is not None:
-            self._process.stdout.read()  # returns when the process that copies the state has exited
 
 
 def _is_up(url: str) -> bool:
@@ -85,12 +83,11 @@ def start_chain(
     timeout_s: float,
     group: ChildGroup | None,
     has_door: bool,
-    saves_at_exit: bool = False,
 ) -> LocalChain:
     """Run `command(host, port)` and wait until the chain answers. `fix` says how to install its program.
 
     The chain joins the process group `group`; by default it ends with this process. With `has_door`, the port is that
-    of a `Door` in this process. With `saves_at_exit`, stopping waits for the end of the command's output.
+    of a `Door` in this process.
 
     Raises Unavailable if the port is taken, or with the program's error output if it does not start.
     """
@@ -102,9 +99,10 @@ def start_chain(
         listen_port = port or free_port()
         host, own_port = (hidden_address(), free_port()) if has_door else ("127.0.0.1", listen_port)
         options = (group or default_group()).popen_options
-        stdout = subprocess.PIPE if saves_at_exit else subprocess.DEVNULL
         try:
-            process = subprocess.Popen(command(host, own_port), stdout=stdout, stderr=subprocess.PIPE, **options)
+            process = subprocess.Popen(
+                command(host, own_port), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, **options
+            )
         except OSError as error:  # EDGORA_ANVIL may name anything
             raise Unavailable(f"{name} cannot be started: {error.strerror}", fix=fix) from None
         chain = LocalChain(process, f"http://127.0.0.1:{listen_port}")
@@ -121,7 +119,7 @@ def start_chain(
                 return chain
             time.sleep(0.02)
         chain.stop()
-        error_text = process.stderr.read().decode(errors="replace").strip() if process.stderr else ""
+        error_text = chain.last_words()
         # Retry only with a port chosen here: another process may have taken it before the chain bound it.
         if port is not None:
             break
