@@ -1,6 +1,7 @@
 """Where a user's own policies come from: the folder `policies` in the working directory, and training jobs.
 
-Only a scenario leads here. No name that a request or a vote may bring has these forms.
+Only a scenario leads here. No name that a request or a vote may bring has these forms. A paper that is installed in
+the folder counts as any installed one.
 """
 
 import os

@@ -16,11 +16,13 @@ import importlib.metadata
 import logging
 import sys
 from collections.abc import Container, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
+from edgora.allocator import own_policies
 from edgora.wire import extras
 from edgora.wire.errors import NotFound, Refused
 
@@ -34,6 +36,7 @@ __all__ = [
     "Part",
     "UnusablePaper",
     "add_cwd_to_path",
+    "bundled",
     "load_part",
     "names",
     "names_offering",
@@ -138,6 +141,8 @@ class Paper:
     """The paper's tables and figures."""
     growth: GrowthBenchmark | None = None
     environments: tuple[EnvBenchmark, ...] = ()
+    solvers: tuple[str, ...] = ()
+    """A bundled paper's solvers, so that a name can be checked where they cannot be imported."""
     compared: tuple[str, ...] = ()
     """The paper's own algorithm and our solver, for `edgora bench solvers`."""
     about: str = ""
@@ -161,6 +166,7 @@ class Paper:
 @cache
 def _registered() -> Mapping[str, str]:
     """Map each paper's name to the import path of its `Paper`. Among duplicates, the first on `sys.path` wins."""
+    own_policies.add_folder_to_path()  # a paper may be installed there
     entries = reversed(list(importlib.metadata.entry_points(group=ENTRY_POINT_GROUP)))  # its own indexes are names
     return {entry.name: entry.value.partition("[")[0].strip() for entry in entries}  # without "[extras]"
 
@@ -168,6 +174,16 @@ def _registered() -> Mapping[str, str]:
 def names() -> tuple[str, ...]:
     """All registered papers, in alphabetical order."""
     return tuple(sorted(_registered()))
+
+
+def bundled() -> dict[str, Paper]:
+    """Return our own papers, as far as they can be imported. Nobody else's code runs."""
+    found = {}
+    for name, path in _registered().items():
+        if path.startswith("edgora."):
+            with suppress(UnusablePaper):
+                found[name] = paper(name)
+    return found
 
 
 def split_policy_name(name: str, default_paper: str) -> tuple[str, str]:

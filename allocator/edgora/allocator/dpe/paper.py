@@ -11,6 +11,7 @@ PAPER = Paper(
     problem="edgora.allocator.dpe.problem:DPE",
     plans="edgora.allocator.dpe.plans:DPE_PLANS",
     about="Choose each device's server, offloaded share and resources for the best processing efficiency.",
+    solvers=("aauco", "daur", "exact", "gucaa", "gucro", "priced", "rucaa"),
     compared=("daur", "priced"),
     live_solvers=("priced", "daur", "gucro", "aauco", "gucaa", "rucaa"),
     baseline="gucaa",

@@ -8,6 +8,7 @@ PAPER = Paper(
     problem="edgora.allocator.tcr.problem:TCR",
     plans="edgora.allocator.tcr.plans:TCR_PLANS",
     about="Choose each device's server, offloaded share and resources for the best trust per cost.",
+    solvers=("aauco", "dashf", "exact", "gucaa", "gucro", "gucro-exact", "priced", "rucaa"),
     compared=("dashf", "priced"),
     live_solvers=("priced", "dashf", "gucro", "aauco", "gucaa", "rucaa"),
     baseline="gucaa",

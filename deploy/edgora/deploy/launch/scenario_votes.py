@@ -33,10 +33,12 @@ def voting_for_edits(folder: Path, homes: Sequence[Path], report: Callable[[str]
             write_public(last, encode(wanted))
 
     def keep_voting(home: Path) -> None:
-        reported = ""
+        reported, voted_on = "", b""
         while not ended.wait(POLL_S):
             try:
-                vote_if_due(home)
+                if (stored := (folder / "scenario.json").read_bytes()) != voted_on:
+                    vote_if_due(home)
+                    voted_on = stored
             except Refused as error:
                 if reported != error.detail:
                     reported = error.detail

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from pathlib import Path
 
+from edgora.allocator.policy_names import check_policy_name
 from edgora.deploy.operate.approvals import TIMEOUT_S, request_json, submit_approval
 from edgora.deploy.setup.run_folder import read_endpoint
 from edgora.outbound.clients import http_client
@@ -69,6 +70,8 @@ def vote_on_sellers(home: Path, votes: Sequence[Permit]) -> rest.Consortium:
 
 def vote_on_preference(home: Path, policy: str | None, floor_bps: int | None, grants: str | None) -> rest.Consortium:
     """Vote as the node of `home`. None keeps a value, but a new `policy` decides alone unless it gets a floor."""
+    check_policy_name(policy or "", "policy")
+    check_policy_name(grants or "", "grants")
     url = read_endpoint(home).network_url
     held = _before_voting(url).preference
     if floor_bps is None:

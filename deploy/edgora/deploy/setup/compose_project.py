@@ -50,6 +50,12 @@ def write_project(checkout: Path, scenario: Path, validators: int | None, out: P
     for name, content in files.items():
         (out / name).write_text(content, "utf-8", newline="\n")
         (out / name).chmod(0o644)  # containers read them as other users
+    if (checkout / ".env").is_file():  # Compose reads only the one beside a project's file
+        lines = read_text(checkout / ".env", "folder").splitlines()
+        # Compose's own variables, and the numbers of replaced servers, belong to the checkout's project.
+        shared = (line for line in lines if not re.match(r"\s*(export\s+)?(COMPOSE_|EDGORA_NODE\d+_INDEX)", line))
+        (out / ".env").touch(0o600)
+        (out / ".env").write_text("".join(f"{line}\n" for line in shared), "utf-8", newline="\n")
     return out, count
 
 

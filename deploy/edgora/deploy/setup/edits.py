@@ -18,7 +18,12 @@ from edgora.contracts.sources import stale_contracts
 from edgora.decoding import prepared
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.scenario.effects import unused_keys
-from edgora.deploy.scenario.preference import founders_preference, is_founded_with_votes, preference_of
+from edgora.deploy.scenario.preference import (
+    check_policy_names,
+    founders_preference,
+    is_founded_with_votes,
+    preference_of,
+)
 from edgora.deploy.setup.run_folder import flat_settings, list_settings, read_genesis, read_scenario
 from edgora.deploy.setup.stakes import required_stake_gwei
 from edgora.wire.chain.region import region_code
@@ -57,6 +62,8 @@ def compare(folder: Path, wanted: Scenario, commands: Commands) -> Edits:
     genesis, stored, wanted = read_genesis(folder), read_scenario(folder).public(), wanted.public()
     wanted = replace(wanted, ports=replace(wanted.ports, api=stored.ports.api, api_step=stored.ports.api_step))
     edited = _with_possible_edits(stored, wanted)
+    if edited != stored:  # what an earlier release has stored still starts
+        check_policy_names(edited)
     taken, kept = list_settings(edited, unlike=stored), list_settings(edited, unlike=wanted)
     pending = [f"the ledger goes on with what it was founded with: {kept}"] if kept else []
     has_new_policies = preference_of(edited) != founders_preference(genesis)

@@ -20,6 +20,7 @@ import msgspec
 from edgora.compute.generations import founding_engine
 from edgora.crypto.sign import SigningKey, recover
 from edgora.deploy.scenario import Scenario, Server
+from edgora.deploy.scenario.preference import check_policy_names
 from edgora.deploy.setup.addresses import (
     LOOPBACK_LISTEN,
     ListenAddresses,
@@ -178,6 +179,7 @@ def found_consortium(scenario: Scenario, documents: Sequence[Path], folder: Path
         if len({getattr(member, name) for member in members}) < len(members):
             raise Refused(f"two members have the same {name}", field="members", fix="take one document of each member")
     check_reachable(members)
+    check_policy_names(scenario)
     scenario = _with_equal_asks(scenario)
     deployer = SigningKey(os.urandom(32))
     genesis = make_genesis(

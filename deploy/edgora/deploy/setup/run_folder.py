@@ -29,6 +29,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.decoding import prepared
 from edgora.deploy.scenario import NEW_CONTRACT, Scenario
 from edgora.deploy.scenario.files import read_scenario
+from edgora.deploy.scenario.preference import check_policy_names
 from edgora.deploy.setup.addresses import check_publishable
 from edgora.deploy.setup.stakes import required_stake_gwei
 from edgora.fsync import sync
@@ -253,6 +254,7 @@ def ensure_setup(
         if stored != setup.scenario:  # an earlier release stored the chain's URL whole
             write_scenario(folder, stored)
         return dataclasses.replace(setup, scenario=msgspec.structs.replace(stored, chain=scenario.chain))
+    check_policy_names(scenario)
     for endpoint in endpoints:
         check_publishable(endpoint.network_url, endpoint.public_url)
     homes = homes or folder

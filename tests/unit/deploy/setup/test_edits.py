@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from edgora.adapters.chain.chain_deploy import describe_deployment, write_deployment
+from edgora.allocator import papers, registry
 from edgora.cli import app
 from edgora.contracts import expected_code, released, settlement
 from edgora.deploy.launch.supervise import allocator_children
@@ -150,6 +151,51 @@ def test_compose_reads_the_project_for_ten_validators(tmp_path, monkeypatch):
         assert f"--public-url=http://127.0.0.1:{service['ports'][0]['published']}" in services["genesis"]["command"]
         assert f"http://node{node}:8000" in services["gateway"]["environment"]["EDGORA_NODE"]
     assert len({(server.x_m, server.y_m) for server in load(tmp_path / "scenario.toml").servers}) == 10
+
+
+@pytest.mark.parametrize(
+    ("setting", "meant"),
+    [
+        ("policy=q-learning", "qlearning"),
+        ("policy=dedline", "deadline"),
+        ("policy=ddqn", "baas:ddqn"),
+        ("work.prefer=bas:ddqn", "baas:ddqn"),
+        ("servers.1.policy=baas:pairq", "baas:pair-q"),
+        ("fleet.allocation=tcr:dashf, dpe:dauer", "dpe:daur"),
+        ("fleet.mining.policy=drlo", "DRLO"),
+    ],
+)
+def test_a_mistyped_policy_is_refused_before_anything_is_stored(folder, tmp_path, setting, meant):
+    for volumes in (folder, tmp_path / "new"):
+        error = json.loads(start(volumes, setting, status=2))["error"]
+        assert (error["field"], error["fix"]) == (setting.partition("=")[0], f"did you mean {meant}?")
+    assert load(folder) == load(Path("compose"))
+    assert not list(tmp_path.glob("new/**/*.*"))
+
+
+def test_nobody_votes_for_a_mistyped_policy(folder):
+    done = CliRunner().invoke(app, ["consortium", "prefer", "exakt", f"--home={folder}/node0", "--json"])
+    assert json.loads(done.stdout)["error"]["fix"] == "did you mean exact?"
+
+
+@pytest.mark.parametrize("policy", ["mta:exact", "mine:Policy", "regret:regret", "baas:mine.npz", "baas:job:01ab"])
+def test_a_policy_of_ones_own_is_stored(folder, policy):
+    start(folder, f"policy={policy}")
+    assert load(folder).policy == policy
+
+
+@pytest.mark.parametrize("name", papers.bundled())
+def test_the_check_of_names_knows_every_solver(name):
+    assert set(papers.paper(name).solvers) == set(registry.problem(name).solvers)
+
+
+def test_a_project_for_more_validators_has_the_checkouts_ports(tmp_path, monkeypatch):
+    for name in ("deploy", "docker-compose.yml"):
+        (tmp_path / name).symlink_to(ROOT / name)
+    (tmp_path / ".env").write_text("EDGORA_BOARD_PORT=9000\nEDGORA_NODE2_INDEX=4\nCOMPOSE_PROJECT_NAME=four\n")
+    monkeypatch.chdir(tmp_path)
+    assert CliRunner().invoke(app, ["compose", "--validators=7"]).exit_code == 0
+    assert (tmp_path / "compose-7/.env").read_text() == "EDGORA_BOARD_PORT=9000\n"
 
 
 def test_the_start_says_what_a_first_policy_or_a_higher_ask_cannot_change(tmp_path):
