@@ -28,7 +28,10 @@ def test_a_false_result_is_refunded(edgora_virtual):
     assert edge.finish(ticket.task).reason.code == "LOST_DISPUTE"
 
 
+@pytest.mark.edgora(allocators=True)
 def test_other_programs_reach_real_processes(edgora_processes):
+    solve = f"{edgora_processes.allocator_url}/problems/mta/solve"
+    assert httpx2.post(solve, json={"solver": "qlearning"}, timeout=300).json()["objective"] > 0
     subprocess.run(["edgora", "ledger", "blocks"], check=True)
     edgora_processes.stop_node(3)
     answer = httpx2.post(f"{edgora_processes.gateway_url}/v1/run/matmul", json={"a": [[6]], "b": [[7]]}, timeout=300)

@@ -47,6 +47,12 @@ def test_a_region_has_its_own_functions_and_a_server_its_owner(read):
     assert 21_000 < measured["movingTo"] < measured["unbond"]
 
 
+def test_rows_without_a_name_are_numbered(read):
+    calls = ['"head"', '"head"', '"head", name = "head #2"', '"withdraw", arguments = [0, "user"]']
+    rows = read("call = [" + ", ".join(f"{{function = {call}}}" for call in calls) + "]").rows
+    assert list(rows) == ["head", "head #3", "head #2", "withdraw #2"]
+
+
 @pytest.mark.parametrize(
     ("call", "field", "told"),
     [
@@ -61,8 +67,8 @@ def test_a_region_has_its_own_functions_and_a_server_its_owner(read):
         (f'"settle", arguments = [1, "0x{"00" * 32}", "0x", []]', "call[0].arguments[3]", "is not a list of"),
         ('"requestExit", value = "1 wei"', "call[0].value", "not payable"),
         ('"requestExit", sender = "me"', "call[0].sender", "server3"),
-        ('"withdraw", arguments = [0, "user"]', "call[0].name", "has a row 'withdraw'"),
-        ('"head"}, {function = "head"', "call[1].name", "has a row 'head'"),
+        ('"head", name = "withdraw"', "call[0].name", "has a row 'withdraw'"),
+        ('"head", name = "a"}, {function = "head", name = "a"', "call[1].name", "has a row 'a'"),
     ],
 )
 def test_a_wrong_call_is_refused(read, call, field, told):

@@ -185,6 +185,10 @@ def cli_command(needs_extra: str = "") -> Callable[[Callable[P, CommandResult | 
             as_json = bool(kwargs.get("as_json"))
             if not has_json_option:
                 kwargs.pop("as_json", None)
+            if needs_extra:  # only such commands run servers in this process
+                from edgora.telemetry.logs import explain_warnings
+
+                explain_warnings()
             try:
                 _refuse_dashes(kwargs, never_streams)
                 _check_exact_json()

@@ -4,6 +4,7 @@ import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from difflib import get_close_matches
+from itertools import chain, count
 from pathlib import Path
 from typing import Annotated, Any, NamedTuple
 
@@ -73,9 +74,13 @@ def read_calls(path: Path) -> OwnCalls:
         fix = f"write a [[call]] for each call; its keys are {', '.join(_Entry.__struct_fields__)}"
         raise Refused(f"{path}: {error}", field="--calls", fix=fix) from None
     rows: dict[str, OwnCall] = {}
+    taken = {*MEANINGS, *(entry.name for entry in file.call)}
     for number, entry in enumerate(file.call):
         field, name = f"call[{number}]", entry.name or entry.function
         call = _checked(entry, field, region=file.region)
+        if not entry.name:
+            numbered = chain([name], (f"{entry.function} #{n}" for n in count(2)))
+            name = next(each for each in numbered if each not in rows and each not in taken)
         if name in rows or name in MEANINGS:
             fix = 'give this call its own name, as in name = "second try"'
             raise Refused(f"the table has a row {name!r} already", field=f"{field}.name", fix=fix)

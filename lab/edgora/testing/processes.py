@@ -3,9 +3,10 @@
 import asyncio
 import tempfile
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
+import httpx2
 from rich.console import Console
 
 from edgora.adapters.chain.anvil_chain import find_anvil, install_anvil
@@ -16,6 +17,7 @@ from edgora.deploy.scenario import load
 from edgora.deploy.setup.runtimes import install_offered
 from edgora.lab.benchmarks.nodes import node_processes
 from edgora.node.lies import LieFile
+from edgora.outbound.clients import async_http_client
 from edgora.ports.faults import Lie
 from edgora.testing.keys import check_keys
 from edgora.testing.platform import Platform
@@ -25,6 +27,8 @@ from edgora.wire.errors import Refused, Unavailable
 __all__ = ["ProcessPlatform"]
 
 _KEYS = "market.*", "consensus.*", "consortium.*", "work.*", "servers", "servers.*", "paced", "policy", "seed"
+_ALLOCATOR_START_S = 300
+"""At its first start on a machine, it compiles its solvers."""
 _LOG_LINES = 20
 
 
@@ -52,13 +56,26 @@ class ProcessPlatform(Platform):
     async def _running(self) -> AsyncIterator[None]:
         with tempfile.TemporaryDirectory(prefix="edgora-") as name:  # pytest's paths are too long for sockets
             self.folder = Path(name)
-            nodes = node_processes(self._scenario, self._progress, allocators=self._has_allocators, folder=self.folder)
+            nodes = node_processes(
+                self._scenario, self._progress, allocators=self._has_allocators, folder=self.folder, accept_jobs=True
+            )
             try:
                 async with nodes as self._nodes:
+                    if self._has_allocators:
+                        await self._wait_for_allocator()
                     yield
             except Unavailable as error:
                 error.add_note(self.logs())
                 raise
+
+    async def _wait_for_allocator(self) -> None:
+        async with async_http_client() as http:
+            for _ in range(_ALLOCATOR_START_S * 5):
+                with suppress(httpx2.TransportError):
+                    if (await http.get(f"{self.allocator_url}/readyz")).is_success:
+                        return
+                await asyncio.sleep(0.2)
+        raise Unavailable(f"the allocator was not ready within {_ALLOCATOR_START_S} s")
 
     @property
     def urls(self) -> list[str]:

@@ -13,7 +13,7 @@ import time
 from edgora.wire.errors import Refused
 from edgora.wire.urls import redact
 
-__all__ = ["JsonFormatter", "configure"]
+__all__ = ["JsonFormatter", "configure", "explain_warnings"]
 
 _STANDARD_FIELDS = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 _MAX_VALUE_CHARS = 200
@@ -48,6 +48,20 @@ class JsonFormatter(logging.Formatter):
                 fields["error"] = _truncate(f"{type(error).__name__}: {error}")
                 fields["trace"] = redact(self.formatException(record.exc_info))
         return json.dumps(fields, ensure_ascii=True)
+
+
+class _LineFormatter(logging.Formatter):
+    """Formats a record for people: the event, and then its extra fields."""
+
+    def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - logging's name
+        fields = [f"{name}: {_truncate(value)}" for name, value in vars(record).items() if name not in _STANDARD_FIELDS]
+        return f"{record.message} ({', '.join(fields)})" if fields else record.message
+
+
+def explain_warnings() -> None:
+    """Show the extra fields in a process without `configure`, too. Python would print only the event's name."""
+    if logging.lastResort is not None:
+        logging.lastResort.setFormatter(_LineFormatter())
 
 
 def configure(level: str = "INFO") -> None:

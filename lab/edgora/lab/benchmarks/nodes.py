@@ -24,7 +24,7 @@ from edgora.decoding import prepared
 from edgora.deploy.launch.fork_server import ForkServer, start_fork_server
 from edgora.deploy.launch.link_relays import LinkRelays
 from edgora.deploy.launch.processes import Services, ensure_local_setup, start_services
-from edgora.deploy.launch.supervise import Process, keep_running, start_children, stop_children
+from edgora.deploy.launch.supervise import Process, start_children, stop_children
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.run_folder import Setup
 from edgora.lab.demo import wait_live
@@ -203,12 +203,14 @@ async def node_processes(
     allocators: bool = True,
     folder: Path | None = None,
     relays: LinkRelays | None = None,
+    accept_jobs: bool = False,
 ) -> AsyncIterator[NodeProcesses]:
     """Start the scenario's platform on free ports, and yield it once every server is live.
 
     `settings` holds environment variables that override the defaults of the started processes.
 
-    With `allocators=False` no allocator is started, and every round uses the nodes' own greedy plan.
+    With `allocators=False` no allocator is started, and every round uses the nodes' own greedy plan. With
+    `accept_jobs`, the first one also solves and trains by REST.
 
     `folder` keeps the ledgers and logs. With None, the ledgers go to a temporary folder and the logs to stderr.
 
@@ -229,6 +231,7 @@ async def node_processes(
             chain_port=free_port(),
             reroute=relays.reroute if relays else None,
             with_allocators=allocators,
+            accept_jobs=accept_jobs,
         )
         starting = asyncio.create_task(start)
         try:
@@ -238,10 +241,6 @@ async def node_processes(
         nodes = NodeProcesses(
             setup, folder, services, {"EDGORA_LOG_LEVEL": "WARNING", **(settings or {})}, logs=logs, forks=forks
         )
-        chain = services.backing.get("the chain")
-        restarts = BackgroundTasks()
-        if chain is not None:  # it ends from time to time, to forget old blocks
-            restarts.start(keep_running("the chain", chain.run, progress.print))
         async with relays or nullcontext():
             try:
                 parts = [part for part in services.child_factories if allocators or part.startswith("node")]
@@ -249,5 +248,4 @@ async def node_processes(
                 await wait_live(list(nodes.urls.values()))
                 yield nodes
             finally:
-                await restarts.stop()
                 await nodes.stop()

@@ -1,10 +1,12 @@
 """What stands in for the chain: a block a call, never reorganised, down when told so."""
 
 from collections.abc import Sequence
+from functools import cache
 from typing import Any
 
 import msgspec
 
+from edgora.contracts import gas_table
 from edgora.crypto.sign import SigningKey, recover
 from edgora.lab.platform_sim.idle_time import LoopClock
 from edgora.lab.protocol_sim.market.actors import Consortium, DevChain
@@ -20,6 +22,14 @@ __all__ = ["CODE", "STAKE", "FakeChain"]
 
 CODE = keccak(b"contract")
 STAKE = 10**18
+_GAS_ROWS = {
+    "Deposited": "deposit_first",
+    "OfferOpened": "open",
+    "OfferRefunded": "refund_by_another",
+    "Exited": "finish_exit_by_another",
+}
+"""The row of `edgora gas` for each fact whose transaction a node shows. A batch's gas depends on its lines."""
+_measured_gas = cache(gas_table)
 
 
 class FakeChain:
@@ -58,14 +68,16 @@ class FakeChain:
     def _hash(self, number: int) -> bytes:
         return keccak(b"chain block %d" % number)
 
-    def put(self, fact: ChainFact | None) -> Mined:
-        """Mine a fact of DevChain in a block of its own."""
+    def put(self, fact: ChainFact | None, gas: int | None = None) -> Mined:
+        """Mine a fact of DevChain in a block of its own. By default it uses the gas that was measured for such a call."""
         if fact is None:
             raise RuleRefused("reverted", rule="Reverted")
         self.number += 1
         placed = msgspec.structs.replace(fact, block_hash=self._hash(self.number), tx_index=0, log_index=0)
         self.found.append(FoundFact(self.number, placed))
-        mined = Mined(keccak(placed.block_hash), self.number, placed.block_hash, 0, 50_000, None, self.gas)
+        if gas is None:
+            gas = _measured_gas().get(_GAS_ROWS.get(type(fact.fact).__name__, ""), 0)
+        mined = Mined(keccak(placed.block_hash), self.number, placed.block_hash, 0, gas, None, self.gas)
         self._mined[placed.block_hash, 0] = mined
         return mined
 
@@ -151,10 +163,11 @@ class FakeChain:
 
     async def deposit_for(self, key: SigningKey, ue: bytes, wei: int, nonce: int | None = None) -> Mined:
         self._up()
-        return self.put(self.dev.deposit(ue, wei))
+        gas = _measured_gas()["deposit_later"] if ue in self.dev.accounts else None
+        return self.put(self.dev.deposit(ue, wei), gas)
 
     async def settle(self, key: SigningKey, batch_id: int, task_root: bytes, payload: bytes, proof: Any) -> Mined:
-        await self.settle_gas(batch_id, task_root, payload, proof)
+        gas = await self.settle_gas(batch_id, task_root, payload, proof)
         fact = self.dev.settle(batch_id, task_root, payload, self.clock.now_ms() // 1000, len(self.registered))
         if fact is None:
             raise RuleRefused("out of order", rule="SettlementOutOfOrder")
@@ -162,7 +175,7 @@ class FakeChain:
         self.payloads.append(payload)
         self.settled.append((batch_id, self.registered[key.address]))
         assert isinstance(fact.fact, BatchSettled)
-        return self.put(fact)
+        return self.put(fact, gas)
 
     async def open(self, key: SigningKey, offer: bytes, deadline_s: int, wei: int) -> Mined:
         self._up()
