@@ -229,6 +229,15 @@ def test_a_node_that_dies_is_left_and_one_that_comes_back_is_told_of(
     expect(mark).not_to_have_text("connecting")
 
 
+def test_the_banner_names_a_broken_part_once_and_as_text(own_platform: BoardPlatform, page: Page) -> None:
+    status = own_platform.json("/v1/status") | {"broken": {"chain": "the <b>chain</b> does not answer"}}
+    page.route(re.compile(r"/nodes/[12]/v1/status"), lambda route: route.fulfill(json=status))
+    shown(page, f"{own_platform.url}/#/ledger")
+    expect(page.locator("#banner")).to_contain_text("nodes 1, 2: the <b>chain</b> does not answer")
+    status["broken"] = {}
+    expect(page.locator("#banner")).not_to_contain_text("<b>chain</b>")
+
+
 def test_with_no_node_left_it_says_so_and_comes_back_by_itself(
     own_platform: BoardPlatform, page: Page, watched
 ) -> None:

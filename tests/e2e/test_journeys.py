@@ -165,6 +165,11 @@ def test_tasks_go_on_while_redis_hangs(up):
     bus.suspend()
     try:
         assert up.placed_by(up.multiply()) == "greedy"
+        until(lambda: "bus" in up.get("/v1/status")["broken"])
+        status = subprocess.run(
+            [*EDGORA, "status", f"--node={up.nodes[0]}"], capture_output=True, text=True, check=True
+        )
+        assert "the bus (Redis) does not answer" in status.stdout
     finally:
         bus.resume()
     until(lambda: up.placed_by(up.multiply()) == "qlearning")

@@ -52,7 +52,8 @@ __all__ = [
 ]
 
 IDLE_MS = 600_000
-"""Validators keep reporting the chain's newest block, its head, for this long after the last new task."""
+"""Validators keep reporting the chain's newest block, its head, for `margin_ms` after the last new task, and at most
+for this long. That only spares the next task a wait for their reports."""
 
 
 _AUDIT_BUDGETS = 4
@@ -306,7 +307,8 @@ def head_due(market: Market, server: int, now_ms: int, *, posted_ms: int = 0) ->
     heads = market.heads()
     own_ms = heads[server].filed_ms if server in heads else 0
     newest_ms = max((head.filed_ms for validator, head in heads.items() if validator != server), default=0)
-    is_busy = max(market.meta.last_task_ms, posted_ms) + IDLE_MS > now_ms or _has_unfinished_work(market)
+    idle_ms = min(IDLE_MS, market.params.margin_ms)
+    is_busy = max(market.meta.last_task_ms, posted_ms) + idle_ms > now_ms or _has_unfinished_work(market)
     interval_ms = market.params.margin_ms // 4
     is_behind_others = newest_ms - own_ms > interval_ms // 2
     return is_behind_others or (is_busy and now_ms - own_ms >= interval_ms)

@@ -29,6 +29,7 @@ __all__ = [
     "DECISIONS_TOPIC",
     "Answer",
     "Bus",
+    "CrewReport",
     "Delivery",
     "GrantsAnswer",
     "GrantsRequest",
@@ -40,6 +41,7 @@ __all__ = [
     "Shares",
     "Skipped",
     "answers_topic",
+    "crew_topic",
     "grants_topic",
     "policies_topic",
     "rounds_topic",
@@ -138,6 +140,13 @@ class PolicyNotice(msgspec.Struct, frozen=True, array_like=True, tag=7, forbid_u
     """Whether server 0 has stopped answering with the founders' sole policy, so that the others should."""
 
 
+class CrewReport(msgspec.Struct, frozen=True, array_like=True, tag=8, forbid_unknown_fields=True):
+    """An allocator's sign of life, in answer to each `PolicyNotice`."""
+
+    trouble: str = ""
+    """Why it does not run a policy that the ledger prefers, then "; " and the fix."""
+
+
 class Share(NamedTuple):
     """One UE's (user device's) share of a server's computing speed."""
 
@@ -176,6 +185,11 @@ def grants_topic(node: int) -> str:
 def policies_topic(node: int) -> str:
     """The topic on which a node publishes each `PolicyNotice`."""
     return f"node.{node}.policies"
+
+
+def crew_topic(node: int) -> str:
+    """The topic on which a node's allocator publishes each `CrewReport`."""
+    return f"node.{node}.crew"
 
 
 def shares_topic(node: int) -> str:

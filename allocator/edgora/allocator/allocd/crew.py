@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from edgora.allocator.allocd.worker import SOLE_NODE, AllocatorWorker, Role, WorkerStatus
 from edgora.allocator.policies import is_bundled
-from edgora.ports.bus import Bus, PolicyNotice, policies_topic
-from edgora.wire.encoding.codec import decode
+from edgora.ports.bus import Bus, CrewReport, PolicyNotice, crew_topic, policies_topic
+from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
 from edgora.wire.market.votes import Preference
 
@@ -50,6 +50,8 @@ class Crew:
         self._configured = [*self._sole, self._own] if node == SOLE_NODE else [self._own]
         self._workers = {assignment: make_worker(assignment) for assignment in self._configured}
         self._tasks: dict[Assignment, asyncio.Task[None]] = {}
+        self._failures: dict[Assignment, str] = {}
+        """Why each worker has last ended."""
 
     def status(self) -> WorkerStatus:
         """Return the status of the first worker."""
@@ -74,6 +76,7 @@ class Crew:
             except EdgoraError as error:
                 if assignment in self._configured and self._notice.voted is None:
                     raise
+                self._failures[assignment] = error.detail
                 # What the ledger asks for must not end the service, which also plans and runs jobs.
                 _log.warning("the preferred policy starts again in %d s: %s", _RESTART_S, error.detail)
             await asyncio.sleep(_RESTART_S)
@@ -83,12 +86,25 @@ class Crew:
         try:
             if deliveries := await self._bus.take(topic, _GROUP, _GROUP, limit=4_096, wait_ms=1_000):
                 await self._bus.ack(topic, _GROUP, [delivery.id for delivery in deliveries])
+                await self._bus.publish(crew_topic(self._node), encode(CrewReport(self._trouble())))
                 return decode(deliveries[-1].data, PolicyNotice)
         except Unavailable:  # the workers report that
             await asyncio.sleep(_RETRY_S)
         except WireError as error:
             _log.warning("a notice of the preferred policies is unreadable: %s", error.detail)
         return self._notice
+
+    def _trouble(self) -> str:
+        """Return why a policy that the ledger wants is not running, or ""."""
+        voted = self._notice.voted
+        for name in (voted.policy, voted.grants_policy) if voted else ():
+            if not self._is_allowed(name):
+                return f"the preferred policy {name} is not run; name it in the allocator's scenario"
+        for assignment, worker in self._workers.items():
+            if assignment in self._failures and not worker.status.engine_ready:
+                cause = f"the policy {assignment.policy} has failed: {self._failures[assignment]}"
+                return f"{cause}; mend it, or vote for another one"
+        return ""
 
     def _follow(self, notice: PolicyNotice) -> None:
         self._notice = notice
@@ -116,9 +132,12 @@ class Crew:
             return [rounds._replace(role="compete")]
         return [rounds, grants]
 
+    def _is_allowed(self, name: str) -> bool:
+        return not name or name in self._known or is_bundled(name)
+
     def _if_allowed(self, name: str) -> str:
         """Return the name, or "" if it is code that the operator has not named. A vote must cause no import."""
-        if not name or name in self._known or is_bundled(name):
+        if self._is_allowed(name):
             return name
         _log.warning("the ledger prefers the policy %r, which is not run; name it in this allocator's scenario", name)
         return ""

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated
 
@@ -92,7 +93,7 @@ def status(
         typer.Option(min=0, help="Exit with 1 unless the consortium is sure to survive this many more failures."),
     ] = None,
 ) -> CommandResult:
-    """Show what consensus is waiting for on each node, and how many more failures it can take.
+    """Show what consensus is waiting for on each node, what is broken, and how many more failures it can take.
 
     Nodes that you do not list are discovered through the ones that you do.
     """
@@ -112,10 +113,22 @@ def status(
     table = build_table("consensus", "node | height | view | why", rows)
     statuses = {probe.status.server: probe.status for probe in probes if probe.status is not None}
     if not statuses:
-        return CommandResult({"nodes": entries, "tolerance": None}, table, success=False)
+        return CommandResult({"nodes": entries, "tolerance": None, "broken": []}, table, success=False)
     found = tolerance_of(statuses)
     good = spare is None or found.spare - len(found.unconfirmed) >= spare
-    return CommandResult({"nodes": entries, "tolerance": found}, table, found.sentence, success=good)
+    broken = _broken_parts({server: one.broken for server, one in sorted(statuses.items())})
+    document = {"nodes": entries, "tolerance": found, "broken": broken}
+    return CommandResult(document, table, *broken, found.sentence, success=good)
+
+
+def _broken_parts(by_server: Mapping[int, Mapping[str, str]]) -> list[str]:
+    """Return a line for each part that some node finds broken, in the words of the first such node."""
+    lines = []
+    for part in dict.fromkeys(part for broken in by_server.values() for part in broken):
+        servers = [server for server, broken in by_server.items() if part in broken]
+        names = f"node{'s' * (len(servers) > 1)} {', '.join(map(str, servers))}"
+        lines.append(f"broken for {names}: {by_server[servers[0]][part]}")
+    return lines
 
 
 def app_commands(app: typer.Typer) -> None:

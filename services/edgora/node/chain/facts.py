@@ -26,7 +26,7 @@ from collections.abc import Sequence
 from edgora.market.duties import head_due
 from edgora.node.chain.memory import ChainMemory
 from edgora.node.chain.reader import FactReader
-from edgora.node.chain.rollback import cancelling_fact, describe_fatal_loss
+from edgora.node.chain.rollback import cancelling_fact, describe_fatal_loss, fatal_loss_fix
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member, wait_at_most
 from edgora.ports.chain import Chain, ChainBlock, FoundFact, HistoryExpired, LogsMissing, check_development
@@ -53,6 +53,8 @@ MAX_BACKOFF_S = 15.0
 """The cap of the exponential backoff while the chain is unreachable. The node is not ready until its next poll."""
 PASSING_FAILURES = 2
 """So many polls in a row may fail before the chain counts as not seen."""
+SILENCE_MS = 10_000
+"""A chain that owes an answer for so long is reported, although its requests have not timed out yet."""
 STALLED_S = 60
 """A chain has stalled if its newest block is older than this plus ten block intervals."""
 RECENT_BLOCKS = 128
@@ -67,6 +69,7 @@ BLOCKS_PER_QUERY = 1_000
 """The maximum number of blocks in one query for events."""
 MAX_IN_FLIGHT = 32
 """The maximum number of attestations in flight. It is smaller than the gap that the ledger allows in a lane."""
+_RPC_FIX = "check the Ethereum node, and the --rpc that this node was given"
 LOGS_DISAGREE = "the chain's logs disagree with the contract"
 LOGS_FIX = "the node reads them again. If this lasts, give it the --rpc of another provider"
 
@@ -93,6 +96,8 @@ class ChainFacts:
         """Why this node does not see the chain, then "; " and what to do. Empty while it does."""
         self._failures = 0
         """The number of polls in a row that the chain has failed."""
+        self._asked_ms: int | None = None
+        """Since when the chain has not said what its newest block is."""
         self._first_seen: dict[int, tuple[bytes, int]] = {}
         """For each block number, the block's hash and when we first saw it. Unused where blocks become final."""
         self._head_requested_ms = 0
@@ -125,6 +130,12 @@ class ChainFacts:
             return DEFAULT_CONFIRMATIONS * self._chain.block_ms // 1000
         return self._depth * self._chain.block_ms // 1000
 
+    def silence(self) -> str:
+        """Return that the chain does not answer, then "; " and what to do, or "" if it does."""
+        if self._asked_ms is None or self._member.clock.now_ms() - self._asked_ms < SILENCE_MS:
+            return ""
+        return f"the chain does not answer, so nobody is paid; {_RPC_FIX}"
+
     async def look(self) -> None:
         """Wake the duty to file a Head now, because a task is waiting until the validators see the chain."""
         self._head_requested_ms = self._member.clock.now_ms()
@@ -137,14 +148,14 @@ class ChainFacts:
             self._wake.set()
 
     def observe_block(self, applied: AppliedBlock) -> None:
-        """Look for a deposit as soon as another validator has attested it."""
-        if not self._confirms_by_age:
-            return
+        """Look at the chain as soon as another validator has attested a deposit, or filed a Head that a task waits for."""
         for signed, receipt in zip(applied.stored.block.txs, applied.stored.receipts, strict=True):
             if signed.tx.kind == Kind.CHAIN_FACT and not receipt.code:
                 fact = decode(signed.tx.payload, ChainFact)
                 if isinstance(fact.fact, Deposited) and not self._member.market.has_fact(fact, self._member.index):
                     self.expect_deposit()
+                elif isinstance(fact.fact, Head) and not self._member.market.chain_seen() and self._is_head_due():
+                    self._wake.set()
 
     async def run(self) -> None:
         """Poll the chain and attest new facts, until cancelled."""
@@ -189,7 +200,7 @@ class ChainFacts:
             return False
         except EdgoraError as error:
             self._failures += 1
-            cause, fix = "the chain is unreachable", "check the Ethereum node, and the --rpc that this node was given"
+            cause, fix = "the chain is unreachable", _RPC_FIX
             if isinstance(error, LogsMissing):
                 cause, fix = LOGS_DISAGREE, LOGS_FIX
             self.says = f"{cause}: {error.detail}"
@@ -205,7 +216,9 @@ class ChainFacts:
         if self._has_skipped_facts and self._member.market.execution.validator_index(self._member.index) is not None:
             self._has_skipped_facts = False
             self.review_wanted.set()
+        self._asked_ms = self._asked_ms or self._member.clock.now_ms()
         latest = await self._chain.latest()
+        self._asked_ms = None
         await check_development(self._chain, self._member.genesis)
         if not self._is_development:  # there each poll has a block or two to read, so roots would save nothing
             await self._reader.watch(latest, self.memory.last_read_block)
@@ -280,7 +293,7 @@ class ChainFacts:
         """Retract the facts that a chain rollback has undone.
 
         If the rollback goes beyond this node's log, or lost state that the contract needs to make payments, only set
-        `memory.trouble`. Development chains are exempt from this check.
+        `memory.trouble`. A development chain may go back beyond the log, and is then read again.
         """
         memory = self.memory
         if not self._confirms_by_age and await self._deep_enough(latest) < memory.lost_fact_block:
@@ -288,11 +301,9 @@ class ChainFacts:
         rollback = await memory.fact_log.find_rollback(self._chain)
         lost = () if rollback is None else rollback.lost
         lost_state = await describe_fatal_loss(self._chain, lost)
-        if not self._confirms_by_age and (rollback is None or lost_state):
+        if lost_state or (rollback is None and not self._confirms_by_age):
             memory.trouble = f"the chain was rolled back and lost {lost_state or 'more than this node remembers'}"
-            memory.fix = (
-                "restore a state of the chain that has it, or begin a new consortium; until then nothing is paid"
-            )
+            memory.fix = fatal_loss_fix(is_development=self._is_development)
             return
         retractions = [fact for fact in map(cancelling_fact, lost) if fact is not None]
         await self.attest(retractions)

@@ -28,7 +28,7 @@ from edgora.wire.market.transactions import (
     ServerRegistered,
 )
 
-__all__ = ["FactLog", "Rollback", "cancelling_fact", "describe_fatal_loss", "kept_block", "still_has"]
+__all__ = ["FactLog", "Rollback", "cancelling_fact", "describe_fatal_loss", "fatal_loss_fix", "kept_block", "still_has"]
 
 MAX_FACTS = 256
 """The number of recent facts in the log. A rollback that loses more facts cannot be reported to the ledger."""
@@ -92,6 +92,12 @@ async def describe_fatal_loss(chain: Chain, lost: Iterable[ChainFact]) -> str:
             case ServerRegistered(server) if await chain.server(server) is None:
                 return f"the registration of server {server}"
     return ""
+
+
+def fatal_loss_fix(*, is_development: bool) -> str:
+    """Return the way out of such a loss."""
+    how = " (`docker compose down --volumes`, or `edgora up` with another --folder)" if is_development else ""
+    return f"restore a state of the chain that has it, or begin a new consortium{how}; until then nothing is paid"
 
 
 class Rollback(NamedTuple):

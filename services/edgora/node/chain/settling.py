@@ -19,6 +19,7 @@ from contextlib import suppress
 from edgora.market.duties import SettlementDuty, refundable_locks, settlement_duty
 from edgora.market.model.records import BatchRecord, Lock
 from edgora.node.chain.facts import ChainFacts
+from edgora.node.chain.rollback import fatal_loss_fix
 from edgora.node.duties.turns import Turns
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.archive import CACHED_RECORDS
@@ -75,8 +76,8 @@ class Settle:
         self._gas_price = 0
         """The last known gas price in wei."""
         self._gas_queried_ms = 0
-        self._above_cap = ""
-        """Why the last attempt to settle was too expensive, then "; " and the cure. Empty if it was not."""
+        self._obstacle = ""
+        """Why the last attempt to settle could not succeed, then "; " and the cure. Empty if it could."""
 
     async def run(self) -> None:
         """File settlements, pay batches and refund locks, until cancelled."""
@@ -84,7 +85,7 @@ class Settle:
             self._alarm.clear()
             duty = settlement_duty(self._member.market)
             if duty is None:
-                self.says, self._above_cap = "no batch waits", ""
+                self.says, self._obstacle = "no batch waits", ""
                 self._turns.clear()
             elif duty.certify:
                 await self._certify(duty)
@@ -94,7 +95,7 @@ class Settle:
             await wait_at_most(POLL_S, self._alarm.wait())
 
     async def _certify(self, duty: SettlementDuty) -> None:
-        batch_id, self._above_cap = duty.payload.batch_id, ""
+        batch_id, self._obstacle = duty.payload.batch_id, ""
         self.says = f"batch {batch_id} is frozen and waits for its SETTLEMENT"
         if not self._turns.is_our_turn((duty.payload.batch_hash, "frozen"), duty.first):
             return
@@ -106,7 +107,7 @@ class Settle:
         if self._chain_facts.memory.trouble:  # the chain was rolled back
             self.says = f"batch {record.id} is not paid: {self._chain_facts.memory.trouble}"
             return
-        self.says = self._above_cap or f"batch {record.id} is certified and waits for the chain"
+        self.says = self._obstacle or f"batch {record.id} is certified and waits for the chain"
         if self._last_paid_id == record.id:
             self.says = f"batch {record.id} is paid, which the ledger learns when that block is deep enough"
         now = member.clock.now_ms()
@@ -129,12 +130,12 @@ class Settle:
     async def _send(self, record: BatchRecord, tasks: Sequence[bytes], proof: ReceiptProof, now: int) -> None:
         """Call `settle` on the contract to pay a batch."""
         member = self._member
-        self._sent_ms[record.id], self._above_cap = now, ""
+        self._sent_ms[record.id], self._obstacle = now, ""
         try:
             mined = await self._chain.settle(member.signer, record.id, record.task_root, record.payload, proof)
         except RuleRefused as error:
             if error.rule == "SettlementOutOfOrder":
-                self._last_paid_id = record.id  # another validator was faster
+                await self._learn_why_out_of_order(record.id)
             else:
                 _log.warning("settle reverted", extra={"batch": record.id, "rule": error.rule})
         except TooLarge as error:
@@ -143,7 +144,7 @@ class Settle:
         except Unknown as error:
             _log.warning("settle outcome unknown", extra={"batch": record.id, "detail": error.detail})
         except FeeAboveCap as error:
-            self.says = self._above_cap = f"fees are above this node's cap: {error.detail}; {error.fix}"
+            self.says = self._obstacle = f"fees are above this node's cap: {error.detail}; {error.fix}"
         except Unavailable as error:
             del self._sent_ms[record.id]
             self.says = f"the chain is unreachable: {error.detail}"
@@ -156,6 +157,15 @@ class Settle:
                     task, Stage.CHAIN, now, *span_key, batch=record.id, gas=mined.gas_used, lines=len(tasks)
                 )
             _log.info("batch settled", extra={"batch": record.id, "gas": mined.gas_used, "chain_tx": mined.tx_hash})
+
+    async def _learn_why_out_of_order(self, batch_id: int) -> None:
+        """Usually another validator was faster. But the contract says the same if it lacks an earlier batch."""
+        self._last_paid_id = batch_id
+        with suppress(Unavailable):
+            if (next_id := (await self._chain.head()).batch_id + 1) < batch_id:
+                fix = fatal_loss_fix(is_development=self._member.genesis.is_development)
+                self.says = self._obstacle = f"the chain was rolled back and lost the payment of batch {next_id}; {fix}"
+                self._last_paid_id = 0
 
     async def _gas_too_expensive(self, batch: BatchRecord, now: int) -> bool:
         """Whether the batch should wait because gas costs more than users pay for it."""

@@ -32,6 +32,8 @@ _LEDGER_MS = 30_000
 """A healthy ledger takes an advert, or a quorum's reports of the chain, well within this time."""
 _PAYMENT_MS = 120_000
 """The time for a batch to be certified and mined, with some validators missing their turns."""
+_USUAL_PAYMENT_MS = 20_000
+"""The same on a chain that mines at once. A slower chain gets its time to finality on top."""
 _MAX_FAILURES = 3
 """So many failures without a finished task between them are no accident."""
 _FAILURE_MS = 600_000
@@ -185,8 +187,11 @@ class Earnings:
 
     # ---- pay
 
-    def pay_trouble(self) -> str:
-        """Return why finished work is not paid, or "". Batches are paid in order, so one stuck batch stops all pay."""
+    def pay_trouble(self, *, is_early: bool = False) -> str:
+        """Return why finished work is not paid, or "". Batches are paid in order, so one stuck batch stops all pay.
+
+        With `is_early`, a batch counts as soon as it takes unusually long.
+        """
         if self._chain.review.trouble:
             return self._chain.review.trouble
         member, now = self._member, self._member.ledger_ms()
@@ -199,7 +204,8 @@ class Earnings:
                 "EDGORA_CONFIRMATIONS on all nodes to fewer blocks, or found a consortium with a longer margin"
             )
         cheaper_gas_ms = params.margin_ms // 2 if params.gas_price else 0  # `Settle` may wait so long on purpose
-        if batch is not None and now - batch.frozen_ms > cheaper_gas_ms + _PAYMENT_MS + lag_ms:
+        payment_ms = min(_PAYMENT_MS, _USUAL_PAYMENT_MS + lag_ms) if is_early else _PAYMENT_MS
+        if batch is not None and now - batch.frozen_ms > cheaper_gas_ms + payment_ms + lag_ms:
             return self._unpaid(f"batch {batch.id} has been unpaid for {(now - batch.frozen_ms) // 1000} s")
         if waited_ms := self._overdue_task_ms(now):
             return self._unpaid(f"a finished task has been unpaid for {waited_ms // 1000} s")

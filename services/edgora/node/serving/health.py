@@ -10,6 +10,7 @@ from edgora.node.chain.facts import ChainFacts
 from edgora.node.chain.gas_meter import GasMeter
 from edgora.node.chain.gas_money import GasMoney
 from edgora.node.chain.memory import ChainMemory
+from edgora.node.duties.allocator_watch import AllocatorWatch
 from edgora.node.duties.duty import Duty
 from edgora.node.duties.own_reach import OwnReach
 from edgora.node.serving.earnings import Earnings
@@ -78,7 +79,19 @@ class Health:
             pay_trouble=pay_trouble,
             standing_trouble=self._earnings.standing_trouble() if self._earnings else "",
             reach_trouble=next((duty.unreached for duty in self._duties if isinstance(duty, OwnReach)), ""),
+            broken=self._broken(),
         )
+
+    def _broken(self) -> dict[str, str]:
+        """Return the failing parts. People read this, so it speaks sooner than /readyz and the alerts."""
+        silence = next((duty.silence() for duty in self._duties if isinstance(duty, ChainFacts)), "")
+        found = {"chain": self._chain_trouble() or self._chain_unseen() or silence}
+        if self._earnings and not found["chain"]:
+            found["payments"] = self._earnings.pay_trouble(is_early=True)
+        for duty in self._duties:
+            if isinstance(duty, AllocatorWatch):
+                found |= duty.broken()
+        return {part: trouble for part, trouble in found.items() if trouble}
 
     def _earning_troubles(self) -> tuple[str, str]:
         return (self._earnings.sales_trouble(), self._earnings.pay_trouble()) if self._earnings else ("", "")

@@ -413,6 +413,8 @@ class Status:
     """Why it sells only what other servers leave, until when, and what to do. Empty unless it comes last."""
     reach_trouble: str = ""
     """That the validators get no answer at this node's URL, and what to do. Empty unless they have said so."""
+    broken: dict[str, str] = field(default_factory=dict)
+    """What is wrong and what to do, for each failing part: `chain`, `payments`, `bus`, `allocator` or `policy`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

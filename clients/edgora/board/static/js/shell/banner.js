@@ -19,9 +19,22 @@ function consensusTrouble(quorum, status, now) {
   return `consensus waits since ${formatClockSeconds(now - status.waiting_since_ms)}: ${status.sentence.replace(/; since \d+ ms$/, "")}`;
 }
 
+// Return a line for each part that some node finds broken, such as the chain, in the words of the first such node.
+function brokenParts(statuses) {
+  const parts = new Map();
+  for (const [index, { status }] of statuses) {
+    for (const [part, sentence] of Object.entries(status?.broken ?? {})) {
+      if (!parts.has(part)) parts.set(part, { sentence, nodes: [] });
+      parts.get(part).nodes.push(index);
+    }
+  }
+  return [...parts.values()].map(({ sentence, nodes }) => `${nodes.length > 1 ? "nodes" : "node"} ${nodes.join(", ")}: ${sentence}`);
+}
+
 export function mountBanner(platform, indicator, banner) {
   let hideTimer = 0;
   let trouble = null;
+  let broken = [];
   const tracker = new QuorumTracker();
 
   const paint = () => {
@@ -33,8 +46,9 @@ export function mountBanner(platform, indicator, banner) {
     if (kind === "lost" || kind === "switched") lines.push(sentence);
     if (kind === "back" && hideTimer) lines.push(sentence);
     if (trouble && !VIEWS_WITH_CONSENSUS.has(document.getElementById("view").dataset.view)) lines.push(trouble);
+    lines.push(...broken);
     banner.hidden = lines.length === 0;
-    banner.dataset.kind = trouble || kind === "lost" ? "bad" : kind === "switched" ? "warn" : "good";
+    banner.dataset.kind = trouble || broken.length || kind === "lost" ? "bad" : kind === "switched" ? "warn" : "good";
     if (lines.join("\n") !== banner.dataset.lines) {
       banner.dataset.lines = lines.join("\n");
       banner.replaceChildren(...lines.map((line) => h("p", {}, line)));
@@ -50,6 +64,7 @@ export function mountBanner(platform, indicator, banner) {
   });
   platform.on("status", (statuses) => {
     tracker.update(statuses);
+    broken = brokenParts(statuses);
     trouble = consensusTrouble(tracker.quorum(statuses), statuses.get(platform.node.index).status, platform.now());
     paint();
   });
