@@ -24,7 +24,7 @@ from edgora.decoding import prepared
 from edgora.deploy.launch.fork_server import ForkServer, start_fork_server
 from edgora.deploy.launch.link_relays import LinkRelays
 from edgora.deploy.launch.processes import Services, ensure_local_setup, start_services
-from edgora.deploy.launch.supervise import Process, start_children, stop_children
+from edgora.deploy.launch.supervise import Process, keep_running, start_children, stop_children
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.run_folder import Setup
 from edgora.lab.demo import wait_live
@@ -241,6 +241,10 @@ async def node_processes(
         nodes = NodeProcesses(
             setup, folder, services, {"EDGORA_LOG_LEVEL": "WARNING", **(settings or {})}, logs=logs, forks=forks
         )
+        chain = services.backing.get("the chain")
+        restarts = BackgroundTasks()
+        if chain is not None:
+            restarts.start(keep_running("the chain", chain.run, progress.print))
         async with relays or nullcontext():
             try:
                 parts = [part for part in services.child_factories if allocators or part.startswith("node")]
@@ -248,4 +252,5 @@ async def node_processes(
                 await wait_live(list(nodes.urls.values()))
                 yield nodes
             finally:
+                await restarts.stop()
                 await nodes.stop()
