@@ -98,7 +98,7 @@ class Platform(SimulatedPlatform):
         self.beside(AllocatorWorker(self.bus, 0, _Engine(SolePolicy(COMPOSE.policy)), role="sole").run())
 
     def withdrawn(self):
-        return [server.id for server in self.ledger.market.servers() if server.has_withdrawn]
+        return [server.id for server in self.ledger.market.servers() if server.advert.capacity <= 1]
 
     async def add_node(self, index):
         true, self.clock = self.clock, self.clocks[index]
@@ -123,7 +123,7 @@ class Platform(SimulatedPlatform):
         try:
             servers, error = (await asyncio.wait_for(user.run(program), 1000)).servers, ""
         except (EdgoraError, TimeoutError) as failure:
-            servers, error = (), f"{type(failure).__name__}: {failure}"[:200]
+            servers, error = (), f"{type(failure).__name__}: {failure}"
         return Call(now() - began, tuple(servers), error)
 
 

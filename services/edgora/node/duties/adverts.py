@@ -28,11 +28,11 @@ from edgora.node.view.member import Member, wait_at_most
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import Event, FactApplied, ServerNotLive
 from edgora.wire.market.terms import LongAdvert
-from edgora.wire.market.transactions import Advert, Reason, code_name, refusal_numbers, refusal_sentence
+from edgora.wire.market.transactions import Advert, Reason, TaskState, code_name, refusal_numbers, refusal_sentence
 from edgora.wire.reasons import reason_sentence
 from edgora.wire.units import whole_price
 
-__all__ = ["Adverts"]
+__all__ = ["TOKEN_CAPACITY", "Adverts"]
 
 _log = logging.getLogger("edgora.duty.adverts")
 POLL_S = 1.0
@@ -43,6 +43,10 @@ MAX_BACKOFF_S = 60.0
 """The cap of that backoff. The backoff grows because every refused advert takes up space in a block."""
 MIN_DRAWS_LEFT = 64
 """The audit chain is renewed when it has fewer values left than this."""
+TOKEN_CAPACITY = 1
+"""It keeps a server live, and has no room for any real task."""
+_SOURCE_MS = 60_000
+"""How long a source expects more tasks from its users. Clients keep their list of servers for so long."""
 _TROUBLE_POLLS = 30
 """Trouble with an engine is logged once it has lasted this long. At a start, no engine counts until others advertise."""
 
@@ -77,9 +81,10 @@ class Adverts:
         self._troubled_polls = 0
         self._withdrawn = False
         self._barred = ""
+        self._source_until_ms = 0
         self._fine_ask: int | None = None
         self.withheld = withheld
-        """While this returns a reason, as "cause; fix", the advert is withdrawn. It is asked about once a second."""
+        """While this returns a reason, as "cause; fix", the advert offers no room. It is asked about once a second."""
         self.refusal = ""
         """Why the ledger refused the last advert. Empty if it took it."""
         self.sent_ms: int | None = None
@@ -183,14 +188,17 @@ class Adverts:
         wanted = self._priced(await self._wanted(server.credit))
         now = member.ledger_ms()
         new_tip = self._tip(server)
-        withheld = self._why_barred() or self.withheld()
-        capacity = 0 if self._withdrawn or withheld else wanted.capacity
+        withheld, capacity = self._why_barred() or self.withheld(), wanted.capacity
+        if self._withdrawn or self._barred:
+            capacity = 0
+        elif withheld:
+            capacity = min(capacity, TOKEN_CAPACITY * self._is_source(now))
         advert = replace(wanted, capacity=capacity, until_ms=now + settings.valid_ms, tip=new_tip)
         changed = server.advert is not None and (_terms(server.advert) != _terms(advert) or self._has_new_terms(advert))
         due = advert_due(member.market, member.index, now, lead_ms=settings.valid_ms // 2)
         if not (due or changed or new_tip):
             self.says = f"live until {server.advert.until_ms if server.advert else 0}"
-            if not advert.capacity:
+            if withheld or not advert.capacity:
                 self.says = "this server takes no tasks" + (f": {withheld}" if withheld else "")
             self.refusal = ""
             self._log_trouble()
@@ -212,6 +220,13 @@ class Adverts:
             self._backoff_s, self.refusal = FIRST_BACKOFF_S, ""
             _log.log(level, "advert filed", extra={"until_ms": advert.until_ms, "new_tip": new_tip is not None})
         return True
+
+    def _is_source(self, now_ms: int) -> bool:
+        """Whether users send their inputs here. The ledger places no task whose source is not live."""
+        tasks = self._member.market.tasks(TaskState.OPEN, TaskState.ASSIGNED)
+        if any(task.offer.source == self._member.index for task in tasks):
+            self._source_until_ms = now_ms + _SOURCE_MS
+        return now_ms < self._source_until_ms
 
     def _tip(self, server: Server) -> bytes | None:
         """Return the audit chain tip for the next advert. None if the chain need not or cannot be replaced now."""

@@ -29,7 +29,7 @@ class TokenBuckets:
         """
         now = self._clock()
         tokens, updated_s = self._buckets.pop(key, (float(self._burst), now))  # put back below, as the newest entry
-        tokens = min(float(self._burst), tokens + (now - updated_s) * self._rate)
+        tokens = min(float(self._burst), tokens + max(0, now - updated_s) * self._rate)  # a clock may be set back
         required = min(count, self._burst)
         self._buckets[key] = (tokens - count if tokens >= required else tokens, now)
         if tokens < required:

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 
 from edgora.market.duties import audits_owed, runs_owed
 from edgora.node.data.peers import Peers
+from edgora.node.duties.adverts import TOKEN_CAPACITY
 from edgora.node.runs.self_tests import NEVER_MS, SelfTests
 from edgora.node.view.member import Member
 from edgora.wire.errors import Unavailable
@@ -49,7 +50,8 @@ class Fitness:
 
     def _other_sellers(self) -> list[int]:
         execution = self._member.market.execution
-        return [each.id for each in execution.live() if each.id != self._member.index and execution.counts(each.id)]
+        selling = (each.id for each in execution.sellers() if each.capacity > TOKEN_CAPACITY)
+        return [server for server in selling if server != self._member.index and execution.counts(server)]
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as watchers:

@@ -23,7 +23,7 @@ export function mount(root, platform) {
 // fuel that the market lets it hold at once (market.md 4).
 function loadPercent({ advert, credit, used }) {
   const limit = advert ? Math.min(advert.capacity, credit) : 0;
-  if (limit > 0) return (100 * used) / limit;
+  if (limit > 0) return Math.min(100, (100 * used) / limit);
   return used > 0 ? 100 : 0;
 }
 
@@ -110,7 +110,7 @@ class ServersView {
   }
 
   #ownReason({ id, advert }) {
-    if (advert?.capacity !== 0) return "";
+    if (!advert || advert.capacity > 1) return ""; // a capacity of 1 only keeps a source live
     return [...this.platform.statuses.values()].find(({ status }) => status?.server === id)?.status.sales_trouble ?? "";
   }
 
