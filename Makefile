@@ -108,7 +108,7 @@ $(VENV)/.references: $(VENV)/.dev
 	$(TORCH)
 	@# By their names: to install edgora again would take it away for a moment from what runs beside this.
 	$(INSTALL) stable-baselines3 sb3-contrib sentence-transformers ipython==9.19.1 ziglang
-	$(INSTALL) onnx-ir onnxscript skl2onnx
+	$(INSTALL) onnx-ir onnxscript skl2onnx opencv-python-headless==4.14.0.94
 	@# Apart, for one test: beside a torch for the CPU, the index's torchvision would keep transformers from importing.
 	$(INSTALL) --no-deps --target $(VENV)/timm timm==1.0.32 torchvision==0.28.0
 	@touch $@
