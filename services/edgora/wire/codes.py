@@ -119,7 +119,7 @@ class Code(_ReceiptCode):
     VOUCHER_TOO_EARLY = 53, "the voucher ends at {0} s, the task may be payable until {1} s; sign a later validUntil"
     VOUCHER_TOO_LATE = (
         54,
-        "the voucher ends at {0} s, after an exit could be over; sign a validUntil of at most {1} s, and check the node's clock",
+        "the voucher ends at {0} s, after an exit could be over, as when a clock is ahead; sign a validUntil of at most {1} s",
     )
     VOUCHER_UNEXPECTED = 55, "payment by lock takes no voucher; leave it out or clear flag 2"
     LOCK_UNKNOWN = 56, "the validators have seen no lock for this offer; open it and wait for the confirmations"
