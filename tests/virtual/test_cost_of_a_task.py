@@ -4,13 +4,17 @@ Virtual time has an instant ledger, so real replicas order the same number of tr
 """
 
 import asyncio
+import io
+import re
 from collections import Counter
 
 import msgspec
 import pytest
 import wallycore
+from PIL import Image
 
 from edgora.adapters.disk.blob_files import BlobFiles
+from edgora.client.tools import KernelInput, KernelWork
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.scenario import Scenario
@@ -103,6 +107,36 @@ def test_around_the_ledger(count, load):
     with python_offered(), Virtual(params=params) as platform:
         assert platform.run(use()) == list(range(CALLS))
         check(count.sums, CALLS, AROUND_THE_LEDGER[load])
+
+
+def test_a_rest_request_costs_what_a_call_does_and_keeps_its_events(count):
+    count(network._Transport, "handle_async_request", lambda *_: {"requests": 1})
+    count(SealingKey, "unwrap", lambda *_: {"RSA": 1})
+    with Virtual() as platform, platform.gateway(is_play=True) as http:
+        for number in range(-8, 20):
+            if number == 0:
+                count.sums.clear()
+            answer = http.post("/v1/run/matmul", json={"a": [[number]], "b": [[2]]})
+            assert answer.json()["c"] == [[2 * number]]
+        check(count.sums, 20, {"requests": 4.5, "RSA": 0.5})
+        events = http.get(f"/v1/jobs/{answer.headers['Edgora-Job']}/events").text
+    assert re.search(r"queued.*running.*ordered.*assigned.*verified.*succeeded", events, re.DOTALL)
+
+
+def test_a_quote_for_many_tiles_fetches_the_servers_once(count):
+    async def ask():
+        async with platform.async_client() as edge:
+            await edge.most_fuel()
+            count.sums.clear()
+            await edge.quote_kernel(KernelWork("sobel"), given)
+
+    Image.new("L", (3200, 2400)).save(photo := io.BytesIO(), "PNG")
+    given = KernelInput("sobel", photo.getvalue(), {})
+    count(network._Transport, "handle_async_request", lambda _, sent: [sent.url.path])
+    with Virtual() as platform:
+        platform.run(ask())
+    assert len(given) > 2
+    assert count.sums["/v1/servers"] == 2, "one list, from f + 1 nodes"
 
 
 @pytest.mark.parametrize("users", IN_THE_LEDGER)

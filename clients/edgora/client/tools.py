@@ -21,6 +21,7 @@ from edgora.client.models import require_libraries
 from edgora.client.models.cards import CARD, DEFAULTS, purpose_of, read_card
 from edgora.client.models.results import Found, Photo
 from edgora.client.models.sources import locate, ready_folder
+from edgora.client.network.nodes import SILENCE_MESSAGE
 from edgora.client.network.steps import OpenLock
 from edgora.client.programs.environments import SANDBOX
 from edgora.client.programs.program import MAX_MODULE_FILE, read_file
@@ -37,6 +38,7 @@ __all__ = [
     "LIMITS",
     "MAX_MODULE_FILE",
     "SANDBOX",
+    "SILENCE_MESSAGE",
     "Check",
     "Found",
     "Header",

@@ -78,13 +78,14 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Job
             with _within_limit(jobs, asked):
                 result = await jobs.channels.call(output.in_channel, key, kernel, given)
         else:
-            quote = (await jobs.client.quote_kernel(kernel, given)).within(asked)
-            kernel.keep_to(quote)
-            # One task cannot stop half way, and if it is shared it would hold the money again.
-            job = jobs.current()
-            is_first_attempt = not (job.is_resumed or job.bill.promised or job.bill.costs)
-            if len(given) > 1 and is_first_attempt:
-                jobs.budget.promise(quote.maximum)
+            if len(given) > 1 or asked is not None:  # a quote fetches the list of servers anew
+                quote = (await jobs.client.quote_kernel(kernel, given)).within(asked)
+                kernel.keep_to(quote)
+                # One task cannot stop half way, and if it is shared it would hold the money again.
+                job = jobs.current()
+                is_first_attempt = not (job.is_resumed or job.bill.promised or job.bill.costs)
+                if len(given) > 1 and is_first_attempt:
+                    jobs.budget.promise(quote.maximum)
             result = await jobs.client.run(kernel, given, max_cost=asked, share=True)
         output.media_type = "image/png" if is_picture else "application/json"
         await asyncio.to_thread(_keep_kernel_result, result, output)

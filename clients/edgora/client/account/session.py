@@ -107,6 +107,8 @@ class Session(Nodes):
     """Whether to use the nodes' addresses inside the deployment's own network."""
     reports_progress: bool = False
     """Whether there is a progress callback. Without one, `client.tasks.delivery` does not follow a task's events."""
+    follows_quick_tasks: bool = True
+    """If False, progress has the ledger's own events only of a task that outlasts the first poll for its result."""
     opens_locks: bool = False
     """Whether the client was given a way to call the contract."""
     budget: Budget | None = None

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from edgora.client.account.orders import Order, Price, Quote, exact_limit, most_fuel, quote
+from edgora.client.account.orders import Order, Price, Quote, compute_quote, exact_limit, most_fuel, quote
 from edgora.client.account.readers import checked_servers, members_or_all
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
@@ -300,7 +300,9 @@ def quote_kernel(session: Session, work: KernelWork, given: KernelInput) -> Flow
     yield from work.open(session, given)
     orders, quotes = work.orders(given), []
     while (order := (yield from in_thread(lambda: next(orders, None)))) is not None:
-        quotes.append((yield from quote(session, replace(order, spread=len(given) > 2))))
+        tile = replace(order, spread=len(given) > 2)
+        # The first quote has fetched the servers for all.
+        quotes.append((yield from compute_quote(session, tile, CACHE_TTL_MS) if quotes else quote(session, tile)))
     return replace(
         quotes[0],
         fuel_limit=sum(one.fuel_limit for one in quotes),

@@ -18,6 +18,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import lru_cache
 from hashlib import sha256
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -186,7 +187,13 @@ class ResultFolder:
         """Remove this map's results, unless its client does when it closes, and those that were given up long ago."""
         if not is_held(self._journal, self._folder.name):
             shutil.rmtree(self._folder, ignore_errors=True)
-        with suppress(OSError):
-            for other in list(self._folder.parent.iterdir()):
-                if time.time() - other.stat().st_mtime > RESULTS_KEPT_MS / 1000:
-                    shutil.rmtree(other, ignore_errors=True)
+        _remove_old(self._folder.parent, time.time() // 3600)
+
+
+@lru_cache(16)
+def _remove_old(maps: Path, _hour: float) -> None:
+    """Each call ends here, so the cache lets a folder be searched only once an hour."""
+    with suppress(OSError):
+        for other in list(maps.iterdir()):
+            if time.time() - other.stat().st_mtime > RESULTS_KEPT_MS / 1000:
+                shutil.rmtree(other, ignore_errors=True)

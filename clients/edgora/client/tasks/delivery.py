@@ -192,7 +192,9 @@ def _await_delivery(session: Session, ticket: Ticket, patience_ms: int, *, follo
 def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: bool) -> Flow[Delivery]:
     start_ms = yield TimeOnline()
     last_why = ""
-    if follows and session.reports_progress:  # follow the task's events first, to report them as progress
+    follows = follows and session.reports_progress
+    follows_later = follows and not session.follows_quick_tasks
+    if follows and not follows_later:  # follow the task's events first, to report them as progress
         last_why = (yield from watch(session, ticket.task, PAST_ASSIGNED, patience_ms)).why
     path = f"/v1/tasks/{hex0x(ticket.task)}"
     end_reports = EndReports(session)
@@ -206,7 +208,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
         """Poll for the task. If no node knows it, or the polls reach too few nodes, resubmit it once and poll again."""
         nonlocal resubmitted
         try:
-            answer = yield from _poll_delivery(session, path, polls)
+            answer = yield from _poll_delivery(session, path, polls, is_brief=follows_later)
         except NotFound:
             if resubmitted:
                 raise
@@ -223,7 +225,11 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
     while True:
         answer = yield from retry_not_found(poll, patience_ms)
         state, sender = answer.task, session.nodes[session.preferred]
-        if state.why != last_why:
+        if follows_later and state.state in PAST_ASSIGNED:
+            follows_later = False
+            if state.executor is not None:
+                yield Tell("assigned", f"server {state.executor} has it")
+        if state.why != last_why and not follows_later:
             last_why = state.why
             yield Tell(state.state.lower(), last_why)
         if answer.result is not None:
@@ -266,6 +272,11 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
             yield from upload_to_executor(session, state)  # only if an executor could not fetch the input
             if state.state in PAST_ASSIGNED:
                 yield Pause(100)  # this node cannot reach the servers that hold the result
+            elif follows_later:
+                follows_later = False
+                last_why = (yield from watch(session, ticket.task, PAST_ASSIGNED, patience_ms)).why
+                responders.clear()
+                continue
         polls += 1
         session.prefer_next()
     if ticket.offer.runtime_kind.is_paid_by_time and delivery.log is not None and state.done_ms and state.assigned_ms:
@@ -304,12 +315,13 @@ def _resubmit(session: Session, ticket: Ticket) -> Flow[None]:
         yield from ask_several(session, request, lambda _: None, enough=weak_quorum_size(session), single_pass=True)
 
 
-def _poll_delivery(session: Session, path: str, polls: int) -> Flow[rest.TaskDelivery]:
+def _poll_delivery(session: Session, path: str, polls: int, *, is_brief: bool = False) -> Flow[rest.TaskDelivery]:
     """Long-poll for the task's state, proofs and result. The node answers once it has a certified result or times out.
 
     The duration doubles with each earlier poll (`polls`), so that busy nodes are not polled constantly.
+    A client's only node is polled for long, unless `is_brief`.
     """
-    if len(session.nodes) == 1:
+    if len(session.nodes) == 1 and not is_brief:
         long_poll_ms = _HELD_WITH_STANDBY_MS if session.standby else _HELD_ALONE_MS
     else:
         usual_ms = max(_FIRST_POLL_MS, 3 * min(session.latency_ms, _FIRST_POLL_MS))

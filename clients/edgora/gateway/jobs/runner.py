@@ -12,7 +12,7 @@ from functools import partial
 from typing import NamedTuple
 
 from edgora.client import AsyncClient, Budget, BudgetSpent, Tell
-from edgora.client.tools import format_money
+from edgora.client.tools import SILENCE_MESSAGE, format_money
 from edgora.gateway.channels import Channels
 from edgora.gateway.jobs.folder import GatewayFolder
 from edgora.gateway.jobs.job import GatewayJob, Output, unix_ms
@@ -79,6 +79,7 @@ class Jobs:
             on_progress=self._tell,
             inside=inside,
         )
+        self.client.session.follows_quick_tasks = False
         self.channels = Channels(self.client, by_default=settings.channels)
         self.quorum = QuorumWatch(self.client)
         self.planners: dict[str, Callable[[JobRequest], Awaitable[JobPlan]]] = {}
@@ -163,6 +164,7 @@ class Jobs:
             if spent != self.budget.spent:
                 spent = self.budget.spent
                 self.table.update_costs()
+            self.client.journal.trim(_KEPT_TASKS, {task for one in self.table.resumable() for task in one.bill.costs})
             self.table.forget_oldest()
 
     def max_cost(self, asked: int | None) -> int:
@@ -233,6 +235,8 @@ class Jobs:
         """
         clock = asyncio.get_running_loop().time
         until_s, earlier_tasks = clock() + _MAX_OFFLINE_S, set(job.bill.costs)
+        if self.client.session.link.is_offline:
+            job.tell("waiting", SILENCE_MESSAGE)
         while True:
             try:
                 return await work()
@@ -240,8 +244,7 @@ class Jobs:
                 has_signed = isinstance(error, NoAnswer) and job.bill.costs.keys() - earlier_tasks
                 if has_signed or job.output.in_channel.has_begun or not self._is_connected or clock() >= until_s:
                     raise
-                silence = "no node answers; it goes on by itself once one does"
-                job.tell("waiting", error.detail if isinstance(error, NoQuorum) else silence)
+                job.tell("waiting", error.detail if isinstance(error, NoQuorum) else SILENCE_MESSAGE)
             await asyncio.sleep(_POLL_S)
 
     def _end(self, job: GatewayJob, plan: JobPlan | None) -> None:
@@ -263,8 +266,7 @@ class Jobs:
         self.table.update(job)
         if request is not None:
             request.body.remove()
-        self.client.journal.trim(_KEPT_TASKS, {task for one in self.table.resumable() for task in one.bill.costs})
-        self.table.forget_oldest(job)
+        self.table.keep_to_limits(job)
 
     async def _await_cancellation(self, job: GatewayJob, patience_s: float) -> None:
         """Wait for an interrupted job and its own tasks. Closing the client would give them only two seconds."""
@@ -321,7 +323,10 @@ class Jobs:
             self._is_connected = True
 
     def _tell(self, update: Tell) -> None:
-        if update.sentence and (job := _job.get(None)) is not None:
+        if update.sentence.startswith(SILENCE_MESSAGE):  # the client says so once, to whichever job notices it
+            for each in self.table.active():
+                each.tell(update.stage, update.sentence)
+        elif update.sentence and (job := _job.get(None)) is not None:
             job.tell(update.stage, self._own_paths.sub("", update.sentence))
 
 

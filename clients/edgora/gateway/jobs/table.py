@@ -2,14 +2,16 @@
 
 import logging
 import secrets
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
+from itertools import takewhile
 from pathlib import Path
 
 from msgspec import structs
 
 from edgora.client import Journal
 from edgora.client.tools import bills_with_tasks
+from edgora.gateway.jobs.ended import EndedJobs
 from edgora.gateway.jobs.job import GatewayJob, JobRecord, Need, Output, unix_ms
 from edgora.gateway.jobs.request import JobRequest
 from edgora.gateway.jobs.store import Store
@@ -33,6 +35,8 @@ class JobTable:
         self._store, self._spool = store, spool
         self.all: dict[str, GatewayJob] = {}
         """By id, oldest first."""
+        self._ended = EndedJobs()
+        self._unended: dict[str, GatewayJob] = {}
         self._last_number = 0
         jobs = store.jobs()
         _find_payments([record for record, _ in jobs], journal)
@@ -40,6 +44,7 @@ class JobTable:
             record = stored if is_whole else structs.replace(stored, output=None, ended_ms=None, may_run_again=False)
             job = self.all[record.id] = GatewayJob(record, record.output or Output(spool.folder()))
             self._last_number = record.number
+            self._file(job)
             if not is_whole:
                 job.end("failed", problem_of(Gone("the job's files are missing or damaged on the gateway's disk")))
                 self.update(job)
@@ -52,7 +57,7 @@ class JobTable:
         return self.all[job_id]
 
     def active(self) -> list[GatewayJob]:
-        return [job for job in self.all.values() if job.is_active]
+        return [job for job in self._unended.values() if job.is_active]
 
     def resumable(self) -> list[GatewayJob]:
         """Return the jobs that may still need their tasks in the journal."""
@@ -94,7 +99,19 @@ class JobTable:
         job = GatewayJob(record, Output(self._spool.folder()))
         self._store.save(record, digest)
         self.all[job.id] = job
+        self._file(job)
         return job
+
+    def _file(self, job: GatewayJob) -> None:
+        """Put a job where it belongs now."""
+        if self.all.get(job.id) is not job:
+            return
+        if job.has_ended:
+            self._unended.pop(job.id, None)
+            self._ended.put(job)
+        else:
+            self._ended.discard(job.id)
+            self._unended[job.id] = job
 
     def begin(self, job: GatewayJob) -> None:
         """Note that a job may pay from now on. Raises NoSpace."""
@@ -126,6 +143,7 @@ class JobTable:
         if (proof := job.output.proof) is not None and proof.name not in job.output.folder.digests:
             with suppress(NoSpace):
                 job.output.folder.record_digest(proof)  # the SDK writes these files itself
+        self._file(job)
         try:
             self._store.save(job.record)
         except NoSpace as error:
@@ -140,35 +158,45 @@ class JobTable:
     def forget(self, job: GatewayJob) -> None:
         job.output.folder.remove()  # first, since the database may need the space
         self.all.pop(job.id, None)
+        self._unended.pop(job.id, None)
+        self._ended.discard(job.id)
         with suppress(NoSpace):
             self._store.forget(job.record)
 
-    def forget_oldest(self, newest: GatewayJob | None = None) -> None:
-        """Forget the jobs that are too old, and then keep to the other limits: fetched jobs go first, oldest first."""
+    def forget_oldest(self) -> None:
+        """Forget the jobs and keys that are too old, and then keep to the other limits."""
         due_ms = unix_ms() - _KEPT_MS
-        ended = sorted((job for job in self.all.values() if job.has_ended), key=lambda job: job.record.ended_ms or 0)
-        idle = [job for job in ended if not job.callers and not job.readers]
-        while idle and (idle[0].record.ended_ms or 0) < due_ms:
-            self._evict(idle.pop(0))
-        spared = _last_fetched(idle)
-        others = [job for job in idle if job not in spared]
-        if not self._make_room(ended, (job for job in others if job.need is Need.NOTHING), newest):
-            # Jobs that are being answered, or just were, do not count here: they must push out nothing unfetched.
-            self._make_room(others, sorted(others, key=lambda job: job.need), newest)
+        for need in Need:
+            old = takewhile(lambda job: (job.record.ended_ms or 0) < due_ms, self._ended.oldest_first(need))
+            for job in list(filter(_is_idle, old)):
+                self._evict(job)
+        self.keep_to_limits()
         with suppress(NoSpace):
             self._store.forget_keys(due_ms)
 
-    def _make_room(self, counted: list[GatewayJob], in_turn: Iterable[GatewayJob], newest: GatewayJob | None) -> bool:
-        """Evict jobs in turn, but none from `newest` on, until the `counted` fit the limits. Return whether they do."""
-        sizes = [job.output.folder.size for job in counted if job.id in self.all]
-        count, size = len(sizes), sum(sizes)
-        candidates = (job for job in in_turn if job.id in self.all)
-        while count > 1 and (count > _KEPT_JOBS or size > _KEPT_BYTES):
-            if (job := next(candidates, None)) is None or job is newest:
-                return False
-            count, size = count - 1, size - job.output.folder.size
-            self._evict(job)
-        return True
+    def keep_to_limits(self, newest: GatewayJob | None = None) -> None:
+        """Forget jobs, but none from `newest` on, until number and size fit: fetched jobs go first, oldest first."""
+        if self._fits():
+            return
+        spared = _last_fetched(filter(_is_idle, self._ended.newest_first(Need.NOTHING, Need.SOME)))
+
+        def make_room(needs: Collection[Need], uncounted: Collection[GatewayJob]) -> bool:
+            while not self._fits(uncounted):
+                in_turn = (job for need in needs for job in self._ended.oldest_first(need))
+                job = next((job for job in in_turn if _is_idle(job) and job not in spared), None)
+                if job is None or job is newest:
+                    return False
+                self._evict(job)
+            return True
+
+        if not make_room([Need.NOTHING], ()):
+            # Jobs that are being answered, or just were, do not count here: they must push out nothing unfetched.
+            make_room(sorted(Need), spared | {job for job in self.all.values() if not _is_idle(job) and job.has_ended})
+
+    def _fits(self, uncounted: Collection[GatewayJob] = ()) -> bool:
+        count = len(self._ended) - len(uncounted)
+        size = self._ended.size - sum(job.output.folder.size for job in uncounted)
+        return count <= 1 or (count <= _KEPT_JOBS and size <= _KEPT_BYTES)
 
     def _evict(self, job: GatewayJob) -> None:
         if job.need is Need.ALL:
@@ -176,16 +204,20 @@ class JobTable:
         self.forget(job)
 
 
-def _last_fetched(ended: list[GatewayJob]) -> set[GatewayJob]:
+def _is_idle(job: GatewayJob) -> bool:
+    return not job.callers and not job.readers
+
+
+def _last_fetched(newest_first: Iterable[GatewayJob]) -> set[GatewayJob]:
     """Return the newest jobs that were answered. They stay, and may exceed the limits by a tenth.
 
     Otherwise a table full of unfetched results would leave no time for a retry, a proof or a second file.
     """
     last, room = set[GatewayJob](), _KEPT_BYTES // 10
-    for job in reversed(ended):
+    for job in newest_first:
         if len(last) >= _KEPT_JOBS // 10:
             break
-        if job.output.folder.size <= room and job.need is not Need.ALL:
+        if job.output.folder.size <= room:
             last.add(job)
             room -= job.output.folder.size
     return last
