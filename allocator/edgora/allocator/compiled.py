@@ -16,13 +16,19 @@ compiled functions in other files call, delete the callers' `*.nbi` cache files.
 """
 
 import importlib
+import time
 from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
 __all__ = ["COMPILED", "compiled"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+_COMPILING_S = 120
+"""A process that takes longer for one function is not waited for."""
 
 _numba: Any
 try:
@@ -43,8 +49,37 @@ def compiled(kernel: Callable[P, T]) -> Callable[P, T]:
         dispatcher = _numba.njit(cache=True)(kernel)
     except RuntimeError:  # no writable cache folder: compile again in each process
         dispatcher = _numba.njit(kernel)
+    else:
+        _compile_in_one_process(dispatcher)
     _ignore_literal_values(dispatcher)
     return dispatcher
+
+
+def _compile_in_one_process(dispatcher: Any) -> None:
+    """Let processes that start together, as a platform's allocators do, take the first one's code from the cache."""
+    original, source = dispatcher.compile, dispatcher.py_func
+
+    def compile_first(signature: Any) -> Any:
+        dispatcher.compile = original
+        folder, name = Path(dispatcher.stats.cache_path), f"{Path(source.__code__.co_filename).stem}.{source.__name__}"
+        changed = Path(source.__code__.co_filename).stat().st_mtime
+        with ExitStack() as turn:
+            with suppress(OSError, ImportError):  # it is then compiled twice
+                if not any(index.stat().st_mtime >= changed for index in folder.glob(f"{name}-*.nbi")):
+                    _await_lock(turn.enter_context((folder / f"{name}.lock").open("a")).fileno())
+            return original(signature)
+
+    dispatcher.compile = compile_first
+
+
+def _await_lock(descriptor: int) -> None:
+    import fcntl  # Windows lacks it, and runs no platform
+
+    for _ in range(10 * _COMPILING_S):
+        with suppress(BlockingIOError):
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return
+        time.sleep(0.1)
 
 
 def _ignore_literal_values(dispatcher: Any) -> None:

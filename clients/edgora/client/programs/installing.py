@@ -1,13 +1,17 @@
 """Have a local platform install a runtime that none of its servers has yet, and wait for it."""
 
+from collections.abc import Callable
+
 from edgora.client.account.session import Listing, Session, get_listing
 from edgora.client.network.nodes import ask, decode_reply
 from edgora.client.network.steps import Flow, Pause, Tell, TimeOnline
+from edgora.client.programs.environments import Wanted, choose_class
 from edgora.wire import rest
-from edgora.wire.errors import NoRuntime, Refused
+from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused
+from edgora.wire.tasks.environments import SCIENCE, approved_environments
 from edgora.wire.tasks.runtimes import kind_of
 
-__all__ = ["with_runtime"]
+__all__ = ["with_environment", "with_runtime"]
 
 _POLL_MS = 1_000
 _PATIENCE_MS = 20 * 60_000
@@ -18,13 +22,47 @@ def with_runtime(session: Session, platform: Listing, runtime: str, deadline_ms:
     """Return a listing in which servers have the runtime. Raises NoRuntime. Nothing is paid meanwhile."""
     if not kind_of(runtime).is_installed or platform.offers(runtime):
         return platform
-    end_ms, told = (yield TimeOnline()) + min(deadline_ms or _PATIENCE_MS, _PATIENCE_MS), ""
-    while not (platform.offers(runtime) and any(one.name == runtime and one.engine for one in platform.info.runtimes)):
+
+    def is_offered(listing: Listing) -> bool:
+        return listing.offers(runtime) and any(one.name == runtime and one.engine for one in listing.info.runtimes)
+
+    platform = yield from _await_installation(session, platform, runtime, deadline_ms, is_offered)
+    if not platform.offers(runtime):
+        fix = f"ask their operators to run `edgora runtime install {runtime}`"
+        raise NoRuntime(f"no server has the runtime {runtime}", field="runtime", fix=fix)
+    return platform
+
+
+def with_environment(
+    session: Session, platform: Listing, wanted: Wanted, deadline_ms: int | None, *, verify: bool
+) -> Flow[Listing]:
+    """Wait for `science` if a program needs an environment, and a local platform still installs it. Raises NoRuntime."""
+
+    def is_decided(listing: Listing) -> bool:
+        try:
+            choose_class(session, listing, wanted, verify=verify)
+        except NoLiveRuntime:
+            return False
+        except Refused:  # at the very start, no approval counts yet
+            return bool(approved_environments({one.name: one.engine for one in listing.info.runtimes if one.engine}))
+        return True
+
+    if wanted.is_optional or not session.known()[0].genesis.is_development:
+        return platform
+    return (yield from _await_installation(session, platform, SCIENCE, deadline_ms, is_decided))
+
+
+def _await_installation(
+    session: Session, platform: Listing, runtime: str, deadline_ms: int | None, is_done: Callable[[Listing], bool]
+) -> Flow[Listing]:
+    """Return a listing once `is_done`, or once the node does not install that runtime. Raises NoRuntime."""
+    end_ms = (yield TimeOnline()) + min(deadline_ms or _PATIENCE_MS, _PATIENCE_MS)
+    told = ""
+    while not is_done(platform):
         try:
             state = decode_reply((yield from ask(session, "POST", f"/v1/dev/runtimes/{runtime}")), rest.Installation)
         except Refused:
-            fix = f"ask their operators to run `edgora runtime install {runtime}`"
-            raise NoRuntime(f"no server has the runtime {runtime}", field="runtime", fix=fix) from None
+            break
         if state.failure:
             detail = f"the runtime {runtime} cannot be installed: {state.failure}"
             raise NoRuntime(detail, field="runtime", fix=state.fix)

@@ -24,7 +24,7 @@ from edgora.client.network.nodes import is_reachable
 from edgora.client.network.steps import Flow, ReadJournal, UnixTime
 from edgora.client.programs.environments import choose_class, tell_class
 from edgora.client.programs.history import Known
-from edgora.client.programs.installing import with_runtime
+from edgora.client.programs.installing import with_environment, with_runtime
 from edgora.client.programs.ladder import NATIVE_MS, AttemptLimits, Ladder, Needs
 from edgora.client.programs.program import Program
 from edgora.client.programs.tops import Bounds
@@ -132,6 +132,7 @@ def _placed_plan(session: Session, program: Program, platform: Listing, budget: 
     """Choose between the sandbox and an environment."""
     if (wanted := program.wanted) is None:
         return (yield from _plan(session, program, platform))
+    platform = yield from with_environment(session, platform, wanted, program.patience_ms, verify=program.verify)
     native = copy(program)
     try:
         environment, native.runtime = choose_class(

@@ -394,9 +394,9 @@ def run_platform(
             ensure_ganache(report)
         elif not _external_chain_url(setup.scenario) and find_anvil() is None:
             install_anvil(report)
-        stack.enter_context(runtimes_offered(progress))
+        stack.enter_context(runtimes_offered(progress, meanwhile=True))
         is_private = lan is None and not _external_chain_url(setup.scenario)
-        stack.enter_context(science_offered(progress, is_private=is_private, packages=packages))
+        stack.enter_context(science_offered(progress, is_private=is_private, packages=packages, meanwhile=not packages))
         cards = install_for_scenario(setup.scenario, scenario_folder(setup.scenario, folder), progress)
         if edits.applied:  # only now, so that a refused edit is not kept
             write_scenario(folder, setup.scenario)

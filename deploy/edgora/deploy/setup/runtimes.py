@@ -4,7 +4,7 @@ import os
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 from rich.console import Console
@@ -99,9 +99,27 @@ def python_meanwhile(progress: Console) -> Iterator[Future[None] | None]:
 
 
 @contextmanager
-def runtimes_offered(progress: Console) -> Iterator[None]:
-    """Like `install_offered`. Nodes that start meanwhile install what they still lack when it is first needed."""
-    install_offered(progress)
+def runtimes_offered(progress: Console, *, meanwhile: bool = False) -> Iterator[None]:
+    """Like `install_offered`, or `meanwhile` beside the block. Its nodes install what they lack when it is first needed."""
+    is_running = True
+
+    def tell_failure(ended: Future[None]) -> None:
+        if is_running and isinstance(error := ended.exception(), Unavailable):
+            tell_missing(PYTHON, error, progress)
+
+    if not meanwhile:
+        install_offered(progress)
+    with _installed_on_request(), python_meanwhile(progress) if meanwhile else nullcontext() as python:
+        if python is not None:
+            python.add_done_callback(tell_failure)
+        try:
+            yield
+        finally:
+            is_running = False
+
+
+@contextmanager
+def _installed_on_request() -> Iterator[None]:
     is_chosen = _ON_REQUEST in os.environ
     os.environ.setdefault(_ON_REQUEST, "true")
     try:

@@ -91,7 +91,7 @@ def create_app(
             services.health.ready,
             metrics_text,
             services.faucet,
-            services.builds,
+            services.installers,
             development=chain.is_development,
             why_not_voting=services.health.why_not_voting,
         ),

@@ -5,22 +5,31 @@ import logging
 import os
 from pathlib import Path
 
+import msgspec
+
 from edgora.compute.runtimes.environments.lock import SHIPPED, read_lock
 from edgora.compute.runtimes.environments.messages import Hello
 from edgora.compute.runtimes.environments.runtime import greet, try_out
 from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.compute.stop import Stop
+from edgora.decoding import prepared
 from edgora.node.host.settings import NodeSettings, listed_paths
 from edgora.node.view.member import Member
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.terms import MAX_RUNTIMES
+from edgora.wire.rest import Installation
 from edgora.wire.tasks.environments import SCIENCE, Environment, is_environment
 
-__all__ = ["Environments"]
+__all__ = ["Environments", "progress_file"]
 
 _log = logging.getLogger("edgora.duty.environments")
 _POLL_S = 1.0
 _PATIENCE_S = 10.0
+
+
+def progress_file(socket: Path) -> Path:
+    """Return where a local platform keeps an `Installation` while it installs the environment of this socket."""
+    return socket.with_name(f"{socket.name}.installing")
 
 
 class Environments:
@@ -37,6 +46,16 @@ class Environments:
         self._served: set[tuple[str, Path]] = set()
         """Each class and socket that answered at the last look, and has run a task for this node."""
         self.says = "not started"
+
+    def request(self, name: str) -> Installation | None:
+        """Return how far the platform is with installing an environment, or None if nobody need wait for that."""
+        sockets = {path.name: path for path in map(Path, listed_paths(self._settings.environments))}
+        if not self._settings.install_on_request or name not in sockets:
+            return None
+        try:
+            return msgspec.json.decode(progress_file(sockets[name]).read_bytes(), type=prepared(Installation))
+        except (OSError, msgspec.DecodeError):
+            return None
 
     async def run(self) -> None:
         self._list({})  # before anything is awaited, so that the first advert has the approvals

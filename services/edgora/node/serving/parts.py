@@ -12,6 +12,7 @@ from edgora.node.host.settings import LimitSettings
 from edgora.node.limits.load_shedding import LoadShedder
 from edgora.node.limits.rate_limits import TokenBuckets
 from edgora.node.runs.builds import Builds
+from edgora.node.runs.environments import Environments
 from edgora.node.runs.runs import Runs
 from edgora.node.serving.development import Faucet
 from edgora.node.serving.earnings import Earnings
@@ -49,7 +50,7 @@ class Services:
         self.progresses = Progresses(member, self.queries, data.peers, runs.progress_of)
         self.proofs = Proofs(follower)
         self.runs = runs
-        self.builds = next((duty for duty in duties if isinstance(duty, Builds)), None)
+        self.installers = [duty.request for duty in duties if isinstance(duty, Builds | Environments)]
         self.decisions = next(duty for duty in duties if isinstance(duty, DecisionLog))
         self.gateway = Gateway(member.genesis, follower, consensus, tx_limits)
         data.peer_answers.file_head = chain.facts.look

@@ -1,6 +1,6 @@
 """Routes for health, readiness, metrics and device positions, and the faucet of development chains."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Annotated
 
 from fastapi import APIRouter, Query, Response
@@ -9,7 +9,6 @@ from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.lists import PAGING, known_query, page_if_asked
 from edgora.node.api.routes.parameters import Cursor, IdempotencyKey, OptionalLimit
-from edgora.node.runs.builds import Builds
 from edgora.node.serving.development import Faucet, Positions
 from edgora.node.serving.roll_call import RollCall
 from edgora.wire import rest
@@ -29,7 +28,7 @@ def router(
     check_readiness: Callable[[], Awaitable[rest.Health]],
     render_metrics: Callable[[], Awaitable[bytes]],
     faucet: Faucet | None,
-    builds: Builds | None = None,
+    installers: Sequence[Callable[[str], rest.Installation | None]] = (),
     *,
     development: bool = False,
     why_not_voting: Callable[[], Awaitable[str]] | None = None,
@@ -102,7 +101,7 @@ def router(
     @routes.post("/v1/dev/runtimes/{name}", responses=errors(404))
     async def install_runtime(name: str) -> rest.Installation:
         """Have the node of a local platform install a runtime. Ask again to see how far it is."""
-        if builds is None or (installation := builds.request(name)) is None:
+        if (installation := next(filter(None, (request(name) for request in installers)), None)) is None:
             raise NotFound("this node does not install that runtime on request", fix="ask its operator")
         return installation
 
