@@ -42,7 +42,7 @@ def has_anybody_withdrawn(platform):
 @pytest.mark.parametrize(
     ("sicken", "degree", "reason"),
     [
-        (slow_worker, 20, "a second of computing takes"),
+        (slow_worker, 20, "of the processor time that it sells"),
         (slow_disk, 2, "a small write takes 2 s"),
         (full_disk, 0, "No space left on device"),
         (stale, 5, "applies blocks 5 s late"),
@@ -129,7 +129,7 @@ async def test_only_given_nodes_keeps_a_client_with_its_sick_node(sicken, degree
         await sicken(platform, FIRST, degree)
         user = await platform.funded_user(urls=1, only_given_nodes=True)
         call = await platform.call(user)
-        assert "check the node's clock" in call.error if sicken is clock else not call.error
+        assert "a clock is ahead" in call.error if sicken is clock else not call.error
         assert user.session.nodes == platform.urls[:1]
 
 

@@ -36,6 +36,8 @@ T = TypeVar("T")
 
 HOLD_PATIENCE_S = 1.0
 """If no server confirms its copy of a result within this time, one more server is asked."""
+_SLOW_HOLDER_MS = 60_000
+"""A server that was overtaken in that way is asked last for so long."""
 HOLD_BYTES_PER_S = 32 * 2**20
 """A result that travels as a file adds to that patience, at this rate."""
 MAX_LINK_MODULE = 256 * 1024
@@ -78,6 +80,7 @@ class Bulk:
         self.builds: dict[bytes, Path] = {}
         """The builds of installed runtimes that other members may fetch like modules, by digest."""
         self.snippets = SnippetCache()
+        self._slow_until_ms: dict[int, int] = {}
         self._large_reads = asyncio.Semaphore(MAX_LARGE_READS)
         self._fetching: dict[tuple[bytes, bytes], asyncio.Future[tuple[Envelope, int]]] = {}
         """Pending fetches of results, by (offer id, cipher digest). Concurrent requests share one fetch."""
@@ -305,9 +308,11 @@ class Bulk:
             [server for server in self._candidate_holders(result.offer_id) if server not in confirmations]
         )
         pending: set[asyncio.Task[HeldPart]] = set()
+        asked: list[int] = []
 
         def request_copies(count: int) -> None:
             for server in islice(candidates, count):
+                asked.append(server)
                 pending.add(asyncio.ensure_future(self._hold(server, result)))
 
         request_copies(needed - len(confirmations))
@@ -325,6 +330,8 @@ class Bulk:
                         confirmations[part.server] = part
                 on_progress(len(confirmations), needed)
                 request_copies(failures if done else 1)  # `done` is empty after a timeout
+            overtaken = (server for server in asked[:needed] if pending and server not in confirmations)
+            self._slow_until_ms |= dict.fromkeys(overtaken, self._member.clock.now_ms() + _SLOW_HOLDER_MS)
         finally:
             for task in pending:
                 task.cancel()
@@ -349,4 +356,6 @@ class Bulk:
 
     def _candidate_holders(self, offer_id: bytes) -> list[int]:
         member = self._member
-        return holders_in_order(member.market.execution, offer_id, member.index)
+        execution, now_ms = member.market.execution, member.clock.now_ms()
+        holders = holders_in_order(execution, offer_id, member.index)
+        return sorted(holders, key=lambda i: (not execution.is_trusted(i), self._slow_until_ms.get(i, 0) > now_ms))

@@ -1,13 +1,14 @@
 """Stops a server's sales while it cannot work in time, and the others can (market.md 4).
 
 A slow task proves nothing, because its user or its source may be the cause. It only makes the server test a part of its
-host (`self_tests`). That part is *sick* if it is slow, and a quorum of other members are far quicker at the same moment.
+host (`self_tests`). That part is *sick* if it is slow, and a quorum of other members are far quicker at that time.
 So hosts that are all overloaded keep selling, and the quickest quorum always does.
 """
 
 import asyncio
 import logging
 from collections.abc import Mapping
+from math import ceil
 
 from edgora.market.duties import audits_owed, runs_owed
 from edgora.node.data.peers import Peers
@@ -21,8 +22,8 @@ from edgora.wire.tasks.peer import TestedPart
 __all__ = ["Fitness"]
 
 _log = logging.getLogger("edgora.duty.fitness")
-_SLOW_MS: Mapping[TestedPart, int] = {"processor": 5_000, "disk": 1_000, "blocks": 2_000}
-_FAR_QUICKER = 5
+_SLOW_MS: Mapping[TestedPart, int] = {"processor": 2_500, "disk": 1_000, "blocks": 2_000}
+_FAR_QUICKER = 4
 _CONFIRMING_S = 2.0
 """A finding counts only if it is made again this much later."""
 _REST_S = 10.0
@@ -82,9 +83,8 @@ class Fitness:
         """Return what ails the part, or "". The others are troubled only if a first test is slow."""
         if await self._own_ms(part) < _SLOW_MS[part]:
             return ""
-        own_ms, bars_ms = await asyncio.gather(
-            self._own_ms(part), asyncio.gather(*(self._bar_ms(server, part) for server in self._other_sellers()))
-        )
+        own_ms, bars_ms = await asyncio.gather(self._own_ms(part), self._bars_ms(part))
+        _log.info("host compared", extra={"part": part, "took_ms": own_ms, "sick_above_ms": bars_ms})
         is_sick = sum(own_ms > bar_ms for bar_ms in bars_ms) >= self._member.market.execution.q
         return self._describe(part, own_ms) if is_sick else ""
 
@@ -100,10 +100,15 @@ class Fitness:
         """The part of a core that is left for a test. A paced server promises none."""
         market, index = self._member.market, self._member.index
         offers = [run.offer for run in runs_owed(market, index)] + [audit.offer for audit in audits_owed(market, index)]
-        terms = market.terms(index)
-        if terms is None:
-            return 0
-        return min(1, terms.cores / WHOLE_CORE / (1 + sum(offer.cores for offer in offers)))
+        return min(1, self._cores_of(index) / (1 + sum(offer.cores for offer in offers)))
+
+    def _cores_of(self, server: int) -> float:
+        terms = self._member.market.terms(server)
+        return terms.cores / WHOLE_CORE if terms else 0
+
+    async def _bars_ms(self, part: TestedPart) -> list[int]:
+        """Ask one after another, because servers that share a host would slow each other's tests."""
+        return [await self._bar_ms(server, part) for server in self._other_sellers()]
 
     async def _bar_ms(self, server: int, part: TestedPart) -> int:
         """Return the time above which this server is far slower than another."""
@@ -113,12 +118,13 @@ class Fitness:
             return NEVER_MS
         # By a clock that is ahead, punctual blocks look old.
         ahead_ms = max(0, self._member.clock.now_ms() - timing.now_ms) if part == "blocks" else 0
-        return max(_SLOW_MS[part], _FAR_QUICKER * timing.took_ms) + ahead_ms
+        share = min(1, self._cores_of(server) or 1) if part == "processor" else 1
+        return max(_SLOW_MS[part], round(_FAR_QUICKER * timing.took_ms * share)) + ahead_ms
 
     def _describe(self, part: TestedPart, took_ms: int) -> str:
         took = f"{took_ms / 1000:.0f} s"
         if part == "processor":
-            return f"a second of computing takes {took} here; stop what else loads its host, or sell fewer cores"
+            return f"it gets at most {ceil(100_000 / took_ms)} % of the processor time that it sells; relieve its host"
         if part == "blocks":
             return f"it applies blocks {took} late; check its host's load, its disk and its links"
         if took_ms == NEVER_MS:
