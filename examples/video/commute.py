@@ -1,65 +1,118 @@
-"""Follow a slow camera through a commute, and draw commute.png: where each frame ran, beside the link's rate.
+"""Find the faces in a video on a slow device that commutes, and draw commute.png: where each frame ran.
 
-An argument shortens the commute to so many seconds. Without EDGORA_NODE, the program starts its own platform.
+Without --video it makes clip.avi from a photo. Without EDGORA_NODE, it starts its own platform, which offers OpenCV.
 """
 
+import argparse
 import asyncio
+import functools
 import os
-import sys
 import tempfile
 import time
-from collections.abc import Sequence
-from itertools import accumulate
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import accumulate, takewhile
 from pathlib import Path
+from typing import Any, NamedTuple
 
+import cv2
+from matplotlib.cbook import get_sample_data
 from matplotlib.figure import Figure
 from rich.console import Console
 
-from edgora import Placement
+from edgora import AsyncClient, Placement
 from edgora.deploy.scenario import load
+from edgora.deploy.setup.environments import await_environments, science_offered
 from edgora.lab.benchmarks.nodes import node_processes
-from edgora.lab.benchmarks.work.commutes import COMMUTE, LINKS, Leg, SlowDevice, commuter, leg_at, picture
+from edgora.lab.benchmarks.work.commutes import COMMUTE, LINKS, Leg, SlowDevice, commuter, leg_at
 
-WIDTH = 200
+WIDTH, HEIGHT, FRAME_S = 240, 180, 0.3
 
-
-def detect(frame: bytes) -> tuple[int, int, int, int]:
-    """Return the box around all bright patches of three by three pixels."""
-    bright = [
-        divmod(at, WIDTH)
-        for at in range(WIDTH + 1, len(frame) - WIDTH - 1)
-        if sum(sum(frame[row - 1 : row + 2]) for row in (at - WIDTH, at, at + WIDTH)) > 9 * 128
-    ]
-    rows, columns = zip(*bright, strict=True)
-    return min(columns), min(rows), max(columns), max(rows)
+# ---- the app
 
 
-async def film(urls: Sequence[str], legs: Sequence[Leg]) -> list[tuple[float, Placement]]:
-    """Return when each frame was taken, and where it ran."""
+class Seen(NamedTuple):
+    at_s: float
+    faces: list[list[int]]
+    decision: Placement
+
+
+@functools.cache
+def detector() -> Any:
+    """It cannot be sent, so the device and each server load their own."""
+    return cv2.CascadeClassifier(cv2.data.haarcascades + "haarcascade_frontalface_default.xml")
+
+
+def detect(frame: Any) -> list[list[int]]:
+    """Return x, y, width and height of each face. They are sorted, because OpenCV's threads find them in any order."""
+    return sorted(box.tolist() for box in detector().detectMultiScale(frame, scaleFactor=1.05, minNeighbors=5))
+
+
+def frames_of(path: Path) -> Iterator[Any]:
+    """Yield small grey frames, which travel faster."""
+    video = cv2.VideoCapture(str(path))
+    if not video.isOpened():
+        raise SystemExit(f"{path} is no video that OpenCV can read")
+    while (frame := video.read()[1]) is not None:
+        scale = WIDTH / frame.shape[1]
+        yield cv2.resize(cv2.cvtColor(frame, cv2.COLOR_BGR2GRAY), None, fx=scale, fy=scale)
+
+
+async def watch(edge: AsyncClient, frames: Iterable[Any]) -> list[Seen]:
+    seen, began_s = [], time.monotonic()
+    async with edge.offload(detect, within=2.0) as detect_fast:
+        for frame in frames:
+            at_s = time.monotonic() - began_s
+            faces, _ = await asyncio.gather(detect_fast(frame), asyncio.sleep(FRAME_S))
+            seen.append(Seen(at_s, faces, detect_fast.decisions[-1]))
+    return seen
+
+
+# ---- its video, device and link
+
+
+def write_clip(path: Path, frames: int = 200) -> Path:
+    """Pan over the portrait of Grace Hopper that comes with matplotlib."""
+    photo: Any = cv2.imread(str(get_sample_data("grace_hopper.jpg", asfileobj=False)))
+    writer = cv2.VideoWriter(str(path), cv2.VideoWriter.fourcc(*"MJPG"), 1 / FRAME_S, (WIDTH, HEIGHT))
+    for number in range(frames):
+        left, top = abs(number % 64 - 32), abs(number % 100 - 50)
+        writer.write(cv2.resize(photo[top : top + 2 * HEIGHT, left : left + 2 * WIDTH], (WIDTH, HEIGHT)))
+    writer.release()
+    return path
+
+
+async def commute(urls: Sequence[str], legs: Sequence[Leg], video: Path) -> list[Seen]:
+    cv2.setNumThreads(1)
     asyncio.get_running_loop().set_default_executor(SlowDevice())
-    times: list[float] = []
-    async with commuter(urls, legs) as edge, edge.offload(detect, within=2.0) as detect_fast:
-        began = time.monotonic()
-        while (now := time.monotonic() - began) < sum(leg.seconds for leg in legs):
-            times.append(now)
-            await asyncio.gather(detect_fast(picture(len(times))), asyncio.sleep(0.3))
-    return list(zip(times, detect_fast.decisions, strict=True))
+    async with commuter(urls, legs) as edge:
+        end_s = time.monotonic() + sum(leg.seconds for leg in legs)
+        return await watch(edge, takewhile(lambda _: time.monotonic() < end_s, frames_of(video)))
 
 
-async def film_on_own_platform(legs: Sequence[Leg]) -> list[tuple[float, Placement]]:
-    with tempfile.TemporaryDirectory() as folder:
-        async with node_processes(load(None, []), Console(stderr=True), allocators=False, folder=Path(folder)) as nodes:
-            return await film(list(nodes.urls.values()), legs)
+async def commute_on_own_platform(legs: Sequence[Leg], video: Path) -> list[Seen]:
+    progress = Console(stderr=True)
+    with tempfile.TemporaryDirectory() as folder, science_offered(progress, packages=["opencv-python-headless"]):
+        async with node_processes(load(None, []), progress, allocators=False, folder=Path(folder)) as nodes:
+            await await_environments(urls := list(nodes.urls.values()))
+            return await commute(urls, legs, video)
 
 
 def main() -> None:
-    scale = float(sys.argv[1]) / sum(leg.seconds for leg in COMMUTE) if sys.argv[1:] else 1
-    legs, urls = [Leg(leg.link, scale * leg.seconds) for leg in COMMUTE], os.environ.get("EDGORA_NODE", "").split()
-    frames = asyncio.run(film(urls, legs) if urls else film_on_own_platform(legs))
+    parser, whole_s = argparse.ArgumentParser(description=__doc__), sum(leg.seconds for leg in COMMUTE)
+    parser.add_argument("seconds", nargs="?", type=float, default=whole_s, help="the length of the commute")
+    parser.add_argument("--video", type=Path)
+    options, urls = parser.parse_args(), os.environ.get("EDGORA_NODE", "").split()
+    legs = [Leg(leg.link, leg.seconds * options.seconds / whole_s) for leg in COMMUTE]
+    video = options.video or write_clip(Path("clip.avi"))
+    seen = asyncio.run(commute(urls, legs, video) if urls else commute_on_own_platform(legs, video))
     for link in LINKS:
-        places = [decision.place for at, decision in frames if leg_at(legs, at).link == link]
+        places = [each.decision.place for each in seen if leg_at(legs, each.at_s).link == link]
         print(f"{link}: {places.count('edge')} of {len(places)} frames ran on the server")
+    print(f"{sum(bool(each.faces) for each in seen)} of {len(seen)} frames show a face")
+    draw(legs, seen)
 
+
+def draw(legs: Sequence[Leg], seen: Sequence[Seen]) -> None:
     figure = Figure(figsize=(8, 4), layout="constrained")
     rates, waits = figure.subplots(2, 1, sharex=True, height_ratios=(1, 2))
     edges = list(accumulate((leg.seconds for leg in legs), initial=0.0))
@@ -68,7 +121,7 @@ def main() -> None:
     for leg, start in zip(legs, edges, strict=False):
         rates.text(start + leg.seconds / 2, 0.04, leg.link, ha="center", size="small")
     for place, label, marker in ("edge", "on the server", "o"), ("here", "on the device", "^"):
-        chosen = {at: 1000 * decision.seconds for at, decision in frames if decision.place == place}
+        chosen = {at: 1000 * decision.seconds for at, _, decision in seen if decision.place == place}
         waits.plot(list(chosen), list(chosen.values()), marker, label=label, markersize=4)
     waits.set(xlabel="seconds", ylabel="wait for a frame, ms", ylim=(0, None))
     waits.legend()

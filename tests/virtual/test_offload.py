@@ -2,26 +2,29 @@
 
 import asyncio
 import functools
+import hashlib
+import random
 import subprocess
 import sys
 import threading
 from types import SimpleNamespace
 from unittest import mock
 
+import msgspec
 import numpy as np
 import pytest
 
-from edgora import AsyncOffloaded, Refused, Untrusted
+from edgora import Refused, Untrusted
 from edgora.city.choices import Decision
-from edgora.lab.platform_sim.device_link import DeviceLink
 from edgora.lab.policy_sim.device_env import DeviceAgent, DeviceEnv
 from edgora.node.runs.channels.executor import OpenPack
 from edgora.wire.market.events import ResultFiled, TaskOpened
 from python_runtime import INSTALL_S, python_offered
 from virtual import Virtual
+from virtual.phones import HOME_S, away, paid_in_vain, phone_on, warnings_in
 
 pytestmark = pytest.mark.timeout(INSTALL_S)
-HOME_S, FRAME = 2.0, bytes(30_000)
+FRAME = bytes(30_000)
 WEAK_BITS_S = 64e3
 OFFSET = {"by": 0}
 
@@ -37,20 +40,13 @@ def platform():
 
 
 def on_a_phone(test):
-    """Run a test with a link and a client. The virtual clock does not see a run at home, so that waits `HOME_S`."""
-
-    async def slowly(_, run):
-        await asyncio.sleep(HOME_S)
-        return run()
-
     async def use(platform, **given):
-        async with platform.simulated.user(wrap=(link := DeviceLink(0.02, 2e7, 2e7))) as edge:
-            await test(SimpleNamespace(link=link, edge=edge, servers=platform.simulated), **given)
+        async with phone_on(platform) as phone:
+            await test(phone, **given)
 
     @functools.wraps(test)
     def run(phone, **given):
-        with mock.patch.object(AsyncOffloaded, "_compute", slowly):
-            phone.run(use(phone, **given))
+        phone.run(use(phone, **given))
 
     return run
 
@@ -139,21 +135,73 @@ async def test_a_changed_variable_or_file_is_sent_anew_within_one_budget(phone, 
     assert fast.cost >= sum(int(task.cost or 0) for task in filed) > 0
 
 
-@pytest.mark.parametrize("what", ["argument", "state"])
+@pytest.mark.parametrize("varies", [False, True])
 @on_a_phone
-async def test_a_function_that_changes_something_only_now_and_then_stays_at_home_from_then_on(phone, what):
-    def note(items, what):
-        if what:
-            (items if what == "argument" else state).append(1)
+async def test_random_results_leave_only_if_they_are_said_to_vary(phone, caplog, varies):
+    async with phone.edge.offload(lambda: random.getrandbits(60), varies=varies) as fast:
+        assert len({await fast() for _ in range(6)}) == 6
+    assert (away(fast) > 0, "varies=True" in caplog.text) == (varies, not varies)
 
-    items, state = [], []
-    async with phone.edge.offload(note) as fast:
+
+@on_a_phone
+async def test_a_server_is_compared_again_and_its_caller_may_change_a_result(phone, caplog):
+    def system(is_asked):
+        return [is_asked and sys.platform]
+
+    async with phone.edge.offload(system) as fast:
         for _ in range(5):
-            await until_it_runs("edge", fast, items, "")
-        await fast(items, what)
-        await fast(items, "")
-        assert items + state == [1]
-        assert "it changes" in fast.decisions[-1].reason
+            (await fast(False)).clear()
+        assert away(fast)
+        assert [await fast(True) for _ in range(20)][16:] == [[sys.platform]] * 4
+    assert "has 'wasi' for" in caplog.text
+
+
+@pytest.mark.slow
+@on_a_phone
+async def test_one_call_a_minute_leaves_and_old_packs_are_forgotten(phone, monkeypatch):
+    monkeypatch.setattr("edgora.client.offload.remote._KEPT_PACKS", 2)
+    phone.home_s = 20
+    async with phone.edge.offload(size) as fast:
+        for _ in range(6):
+            await asyncio.gather(fast(FRAME), asyncio.sleep(60))
+    assert away(fast) >= 4
+    assert len(phone.edge.journal.tasks()) <= 4
+
+
+@pytest.mark.slow
+@on_a_phone
+async def test_calls_are_back_within_ten_seconds_of_each_reset(phone):
+    phone.home_s, now = 0.5, asyncio.get_running_loop().time
+    async with phone.edge.offload(size) as fast:
+        await until_it_runs("edge", fast, FRAME)
+        for seconds in (1, 0.1, 5, 40):
+            phone.link.cut(seconds, "reset")
+            while now() < phone.link.back_at_s:
+                await fast(FRAME)
+            await until_it_runs("edge", fast, FRAME)
+            assert now() - phone.link.back_at_s < 10, seconds
+
+
+@on_a_phone
+async def test_too_tight_a_within_is_explained_and_costs_few_trials(phone, caplog):
+    phone.home_s = 0.45
+    async with phone.edge.offload(size, within=0.5) as fast:
+        for _ in range(60):
+            await fast(FRAME)
+    (warning,) = warnings_in(caplog)
+    assert "fix: give a `within`" in warning
+    assert paid_in_vain(fast) <= 5
+
+
+@on_a_phone
+async def test_what_cannot_be_sent_or_run_is_explained(phone, caplog):
+    session = hashlib.sha256()
+    with pytest.raises(Refused) as refusal:
+        phone.edge.offload(lambda: session.name)
+    assert "@functools.cache" in refusal.value.fix
+    async with phone.edge.offload(lambda: msgspec.json.encode(1)) as fast:
+        assert await fast() == b"1"
+    assert "`edgora up --with msgspec`" in caplog.text
 
 
 @pytest.mark.slow
@@ -186,7 +234,7 @@ async def test_a_variable_that_changes_with_each_call_opens_few_packs_and_a_late
         model = model or [1]
         return size(frame) + model[0]
 
-    monkeypatch.setitem(globals(), "HOME_S", 0.05)
+    phone.home_s = 0.05
     model, before = None, len(phone.servers.events(TaskOpened))
     async with phone.edge.offload(loading) as fast:
         for number in range(20):
@@ -194,7 +242,7 @@ async def test_a_variable_that_changes_with_each_call_opens_few_packs_and_a_late
             assert await fast(b"") == number + 1
             await asyncio.sleep(2)
         assert len(phone.servers.events(TaskOpened)) - before <= 4
-        monkeypatch.setitem(globals(), "HOME_S", 2)
+        phone.home_s = 2
         assert await until_it_runs("edge", fast, b"") == 20
 
 
@@ -241,7 +289,14 @@ async def test_a_policy_that_a_real_device_cannot_follow_is_refused_by_name(phon
         for words, policy.decide in wrong.items():
             with pytest.raises(Refused, match=f"the policy SimpleNamespace .*{words}"):
                 await until_it_runs("edge", fast, FRAME)
-    for field, value in ("policy", "cloud"), ("within", 0), ("compute_w", "2 W"), ("verify", True), ("outputs", ["a"]):
+    for field, value in (
+        ("policy", "cloud"),
+        ("within", 0),
+        ("varies", "no"),
+        ("compute_w", "2 W"),
+        ("verify", True),
+        ("outputs", ["a"]),
+    ):
         with pytest.raises(Refused) as refusal:
             phone.edge.offload(size, **{field: value})
         assert refusal.value.field == field
@@ -287,7 +342,7 @@ def test_the_blocking_client_offloads_and_skips_frames(platform):
             for _ in range(40):
                 assert fast(FRAME) == 30_000
                 platform.sleep(0.5)
-    assert "edge" in {decision.place for decision in fast.decisions}
+    assert "edge" in {decision.place for decision in fast.decisions}, fast.decisions
 
 
 @pytest.mark.slow

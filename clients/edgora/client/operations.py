@@ -355,11 +355,13 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         compute_w: float | None = None,
         radio_w: float | None = None,
         joule_cost: float = 0,
+        varies: bool = False,
         **options: Any,
     ) -> OffloadedT:
         """Return a function that runs at home or through a `channel`, wherever each call is expected to end first.
 
-        Without a link, a server or money it runs at home. So it does if it changes its arguments or its state.
+        Without a link, a server or money it runs at home. So does a call that fails on a server, changes its arguments or
+        its state, or writes a file. A server's answers are used only after one has agreed with that at home.
         A call may run in both places: as a trial of the server, or because that answer is late. Use it in a `with` block.
 
         within: The seconds that a call may take. If the server's answer is late, the call starts at home in time.
@@ -369,13 +371,13 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         compute_w: The device's power while it computes, in watts, for estimates of energy.
         radio_w: Its power while it sends or receives.
         joule_cost: For a policy: what a joule adds to a call's score, to which a call that takes all of `within` adds 1.
+        varies: Its results differ by design, as with random numbers or a measured time. Only their type is compared.
         options: Those of `channel`.
         """
 
         def new_work() -> FunctionWork:
             work, _ = self._channel_work(function, max_cost, options, audit=audit)
             assert isinstance(work, FunctionWork)
-            work.is_watched = True
             return work
 
         with fix_shown():
@@ -394,6 +396,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
                 OffloadSettings(
                     function=function,
                     new_work=new_work,
+                    forget=self.journal.forget,
+                    varies=varies,
                     budget=budget_within(max_cost, self.limits),
                     within=within,
                     given_policy=policy,

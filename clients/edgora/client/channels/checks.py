@@ -25,6 +25,7 @@ class Checks:
     def __init__(self, packs: Packs, fail: Callable[[Exception], None]) -> None:
         self._packs, self._fail = packs, fail
         self.proof = ChannelProof(packs.name)
+        self.keeps_proof = True
         self.latest: Pack | None = None
         """The last pack that has answered a call of the user."""
         self._watching: set[asyncio.Task[None]] = set()
@@ -61,7 +62,8 @@ class Checks:
         return has_answered
 
     def _accept(self, filed: Filed) -> None:
-        self.proof.add(self._packs.client.session.known()[0], filed)
+        if self.keeps_proof:
+            self.proof.add(self._packs.client.session.known()[0], filed)
         if self._note(filed.pack) and filed.pack.kind.is_repeatable and not filed.delivery.confirmed_by:
             watch = asyncio.ensure_future(self._watch(filed.pack.ticket.task, filed.pack.server))
             self._watching.add(watch)

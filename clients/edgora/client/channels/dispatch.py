@@ -324,7 +324,8 @@ class Dispatcher:
             await self.packs.ask_last(pack.server)
         self._schedule.order_ahead(slot)
         self._dispatch()
-        may_run_on = ending == "outage" and slot.owes_wanted
+        # A traced call runs at home meanwhile, and to wait for its server would only hold up the next ones.
+        may_run_on = ending == "outage" and slot.owes_wanted and slot.sent[0][0].trace is None
         result = await self.packs.result(pack, is_lost=ending != "closed", may_run_on=may_run_on)
         if not isinstance(result, NoResult):
             await self.checks.filed(pack, result)

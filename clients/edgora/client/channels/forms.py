@@ -26,7 +26,7 @@ __all__ = ["GROUP_BYTES", "FreshRuns", "ResidentFunction", "form_of", "piece_spa
 
 GROUP_BYTES = 2**16
 """The most input of the calls under one signature, and the most output that is expected of them."""
-_GROUP, _WATCHED = b"\2", b"\3"
+_GROUP = b"\2"
 
 
 class _Uncertified(Delivery):
@@ -85,14 +85,13 @@ class ResidentFunction(FreshRuns):
     batch: Batch
     group: Hashable
     stages: int
-    is_watched: bool = False
 
     def start(self) -> bytes:
         return self.draft.order(self.uploaded).plaintext
 
     def encode(self, unit: Unit, rung: AttemptLimits, unix_ms: int) -> bytes | None:  # noqa: ARG002 - they are the pack's
         function, arguments = unit.payload
-        head = (_WATCHED if self.is_watched else bytes((function.is_generator,))) + unix_ms.to_bytes(6)
+        head = bytes((function.is_generator,)) + unix_ms.to_bytes(6)
         return head + arguments if self._takes(unit) else None
 
     def encode_group(self, units: Sequence[Unit], unix_ms: int) -> tuple[int, bytes] | None:
@@ -132,12 +131,5 @@ def form_of(work: Computation, unit: Unit, rung: AttemptLimits) -> FreshRuns:
     if isinstance(work, FunctionWork):
         batch = work.resident(unit)
         draft = Draft(partial(work.planned_for(unit).order, batch.program, rung), batch.program.files, {"run": ""})
-        return ResidentFunction(
-            work,
-            draft,
-            batch=batch,
-            group=unit.group,
-            stages=stages_of(unit.payload.arguments),
-            is_watched=work.is_watched,
-        )
+        return ResidentFunction(work, draft, batch=batch, group=unit.group, stages=stages_of(unit.payload.arguments))
     return FreshRuns(work, work.draft([unit], rung, ""))

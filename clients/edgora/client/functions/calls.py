@@ -264,6 +264,8 @@ class Function:
         self._calls, self._is_called_once, self._has_encoded = calls, calls == "one", False
         self._function, self._runtime, self._cause = function, runtime, ""
         self._data = tuple(data)
+        self.offload_choices: dict[str, Any] = {}
+        """With these, `guest.effects` answers its channel."""
         self._named = [packages] if isinstance(packages, str) else list(packages)
         self._capture_function()
         inner = getattr(inner, "__func__", inner)
@@ -520,7 +522,7 @@ class Function:
         if self._has_arrays or is_resident:  # a later call of a channel may bring the first array
             names += "arrays", "scalars", "rare_scalars"
         if is_resident:
-            names, items = [*names, "channel", "states"], []
+            names, items = [*names, *(("effects", "lasting") if self.offload_choices else ("channel",)), "states"], []
         elif calls > 1:
             names += "packs", "states"
         common = [each for stage in stages for each in stage.stream if isinstance(each, InMemory)]
@@ -536,6 +538,8 @@ class Function:
             names.append("outputs")
         if common or own or choices:
             names.append("files")
+        if is_resident and self.offload_choices:
+            choices["offload"] = self.offload_choices
         if self._unpickle:
             choices["unpickle"] = True
         if is_native and not _has_pyarrow():

@@ -15,8 +15,9 @@ import random
 import re
 import sys
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import nullcontext, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass, field, is_dataclass
 from datetime import date
 from enum import Enum
@@ -65,11 +66,14 @@ from edgora.client.functions.settings import assigned_settings, known_settings, 
 from edgora.client.functions.sharing import SentObjects
 from edgora.client.functions.sources import Definition, Source, definition_of, with_callers_maxsize, without_salted_hash
 from edgora.client.functions.surroundings import check_surroundings, warn
+from edgora.client.raising import contextmanager
 from edgora.wire.errors import Refused
 
-__all__ = ["PROTOCOL", "Capture", "capture"]
+__all__ = ["PROTOCOL", "UNSENDABLE_FIX", "Capture", "capture", "sent_as_none"]
 
 PROTOCOL = 5
+UNSENDABLE_FIX = "make it inside the function, or pass plain data"
+_withheld = ContextVar[Collection[int]]("withheld", default=())
 _CACHED = type(functools.cache(print))
 _SIMPLE = (type(None), int, float, str, bytes, FunctionType)
 """Global variables that go with their function. Others follow later: they might lead to a class that is half made."""
@@ -128,6 +132,16 @@ class _Sent:
         return _Sent(*(each.copy() for each in vars(self).values()))
 
 
+@contextmanager
+def sent_as_none(ids: Collection[int]) -> Iterator[None]:
+    """A function that is captured meanwhile has None in the place of these objects. Arguments keep them."""
+    token = _withheld.set(ids)
+    try:
+        yield
+    finally:
+        _withheld.reset(token)
+
+
 def capture(
     value: object,
     label: str,
@@ -180,6 +194,8 @@ class Capture(pickle.Pickler):
         self.functions: dict[str, FunctionType] = {}
         """The same for functions, by what the guest calls them."""
         self.sources: list[Source] = []
+        self.caches: list[object] = []
+        """The user's functions with `functools.cache`, which arrive empty."""
         self.identities: list[int] = []
         """The ids of the instances that equal only themselves."""
         self.has_arrays = False
@@ -199,6 +215,7 @@ class Capture(pickle.Pickler):
         self._changed_sets: dict[int, object] = {}
         self._unchanged: set[int] = set()
         self._is_taken_apart: dict[type, bool] = {}
+        self._withheld = () if self.streams else _withheld.get()
         self._user = ""
         self._value: object = None
         self._has_shared_memory = False
@@ -343,8 +360,7 @@ class Capture(pickle.Pickler):
         try:
             self.dump(value)
         except (pickle.PicklingError, TypeError, AttributeError, ValueError, RuntimeError) as error:
-            fix = "make it inside the function, or pass plain data"
-            raise Refused(f"{label} cannot be sent: {error}", field="function", fix=fix) from None
+            raise Refused(f"{label} cannot be sent: {error}", field="function", fix=UNSENDABLE_FIX) from None
         self._records.append(self._written.copy())
         self._written.clear()
 
@@ -354,6 +370,8 @@ class Capture(pickle.Pickler):
 
     def persistent_id(self, value: Any) -> Any:
         """Refer to an object that was sent before, or sort a set. Pickle has no other hook for these."""
+        if self._withheld and id(value) in self._withheld:
+            return None, None
         if type(value) in _SIMPLE:
             return None
         for stream, objects in enumerate(self.streams):
@@ -432,6 +450,7 @@ class Capture(pickle.Pickler):
         if issubclass(kind, random.Random | Iterator) and not issubclass(kind, io.IOBase):
             self.used_up.append((self._user, value))
         if kind is _CACHED and not self._is_importable(value):
+            self.caches.append(value)
             return classes.cached, (value.__wrapped__, value.cache_parameters())
         if kind in {MethodType, BuiltinFunctionType}:
             return self._method(value)

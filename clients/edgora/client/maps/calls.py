@@ -47,8 +47,6 @@ class CallWork:
     """What all calls may cost. If that is little, calls that only prefer an environment stay in the sandbox."""
     is_channel = is_audited = False
     """A native channel can have neither audits nor spot checks, so these keep such calls in the sandbox too."""
-    is_watched = False
-    """Whether the server reports at once if a call of a channel changes its arguments or a variable."""
 
     def __init__(self, limits: Mapping[str, Any]) -> None:
         self._limits = limits

@@ -52,6 +52,7 @@ class AsyncOffloaded(OffloadedBase):
         """See `Offloaded.close`."""
         self._open_channels.discard(self)
         await self._remote.close(is_interrupted=is_interrupted)
+        self._judge_trials()
 
     async def __aenter__(self) -> Self:
         return self

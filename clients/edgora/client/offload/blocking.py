@@ -83,6 +83,7 @@ class Offloaded(OffloadedBase):
                 self._loop.start(end()).result()
             finally:
                 self._loop.stop()
+            self._judge_trials()
 
     def __enter__(self) -> Self:
         return self

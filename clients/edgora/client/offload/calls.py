@@ -3,44 +3,50 @@
 import asyncio
 import inspect
 import logging
+import math
+import sys
+import threading
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Coroutine, Mapping
-from dataclasses import dataclass
+from contextlib import nullcontext
+from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Literal, NamedTuple
+from pathlib import PurePath
+from typing import Any, Literal
 
 from edgora.client.account.session import url_of
 from edgora.client.channels.carrier import CallTrace
 from edgora.client.channels.packs import ClientAccess
 from edgora.client.deadlines import now_s
 from edgora.client.functions.calls import Outcome, size_of
-from edgora.client.functions.changes import ChangeWatch, WatchedValue
-from edgora.client.functions.guest.channel import STATE_MARK
-from edgora.client.functions.opaque import Opaque
-from edgora.client.maps.calls import Call, FunctionWork
+from edgora.client.functions.guest.lasting import Noted
+from edgora.client.maps.calls import Call
+from edgora.client.offload.comparing import Expected
 from edgora.client.offload.estimates import Estimates, Forecast
+from edgora.client.offload.pacing import Pacing
 from edgora.client.offload.remote import Remote
+from edgora.client.offload.reports import STATE_FIX, Cause, flaw_of, without_report
 from edgora.client.offload.settings import OffloadSettings
+from edgora.client.offload.versions import Version, Versions, is_without_grad
 from edgora.wire.errors import Refused
 
 __all__ = ["OffloadedBase", "Placement"]
 
 _log = logging.getLogger("edgora.offload")
 _KEPT_DECISIONS = 10_000
-_TRIAL_PAUSE_S, _TRIAL_CALLS = 2.0, 4
-"""The least time, and the fewest calls at home, between two trials of the server."""
-_HOPELESS_PAUSE_S = 60.0
-"""That time if the server would lose at any rate of the link."""
 _SURPRISE = 2
 """An answer is late once it has taken so many times its forecast, and longer than a run at home."""
 _LEAST_AWAY_S = 0.002
-_HOME_TRIAL_SHARE = 0.02
-"""The share of their time that calls on the server give up for trials at home."""
 _HOME_MARGIN, _WAKE_S = 1.2, 0.01
 """With `within`, a run at home gets this much more than the longest of the recent ones."""
-_OPENING_BACKOFF, _MAX_UNUSED_OPENINGS = 4, 6
-"""After each pack that was opened in vain, the next waits four times as long, up to about an hour."""
+_MAX_CHANGES = 2
+"""If more looks in a row have found a change, the function is not sent until it has settled."""
+_CHECK = "the server is compared with home again"
+_DIFFERENCE_FIX = (
+    "name the files that it reads in files=, and keep no state in a library's objects; "
+    "if its results vary by design, give varies=True"
+)
 
 
 @dataclass(slots=True)
@@ -64,13 +70,22 @@ class Placement:
     """An estimate from the powers that you stated. Nothing measures energy."""
 
 
-class _Version(NamedTuple):
-    """The function as it was captured, and what notices that its variables or files have changed since."""
+@dataclass(slots=True, eq=False)
+class _Attempt:
+    """A call that goes to a server."""
 
-    work: FunctionWork
-    watch: ChangeWatch
-    unset: frozenset[str]
-    """The labels of its variables that were None. To load a model into one is no change of state."""
+    version: Version
+    call: Call
+    texts: list[str]
+    """Those of its arguments that may be paths."""
+    patience_s: float | None
+    """How long its answer is waited for. None for a trial."""
+    is_check: bool
+    trace: CallTrace = field(default_factory=CallTrace)
+    answer: Any = None
+    """The future of the server's outcome."""
+    expected: Expected | None = None
+    """What it has returned at home. None if it has raised there."""
 
 
 class OffloadedBase(ABC):
@@ -78,21 +93,22 @@ class OffloadedBase(ABC):
 
     def __init__(self, settings: OffloadSettings, client: ClientAccess, open_channels: set[Any]) -> None:
         self._settings, self._session = settings, client.session
-        self._version = self._capture()
-        self.work = self._version.work
+        self._versions = Versions(settings.new_work)
+        self.work = self._versions.current.work
         if self.work.is_generator or inspect.iscoroutinefunction(settings.function):
             fix = "give a plain function; `channel` takes a generator"
             raise Refused(f"{self.work.name} does not return its result at once", field="function", fix=fix)
-        self._remote, self._estimates = Remote(client, settings.budget, self._notify), Estimates()
+        self._remote, self._estimates = Remote(client, settings, self._notify), Estimates()
+        self._pacing, self._lock = Pacing(), threading.Lock()
         self._decisions = deque[Placement](maxlen=_KEPT_DECISIONS)
         self._dropped = 0
         self._stays_home = ""
         """Why no call may leave any more."""
         self._notices: set[str] = set()
         self._under_way: set[CallTrace] = set()
-        self._last_trial_s = -_HOPELESS_PAUSE_S
-        self._calls_since_trial, self._home_credit_s = 0, 0.0
-        self._is_trial_due, self._unused_openings = True, 0
+        self._unjudged: list[_Attempt] = []
+        """Those that have ended at home, and whose answers are yet to be compared."""
+        self._latest_miss, self._changes, self._best_away_s = "", 0, math.inf
         self._open_channels = open_channels
         open_channels.add(self)
 
@@ -125,91 +141,136 @@ class OffloadedBase(ABC):
         if self not in self._open_channels:
             raise Refused(f"{self.work.name} is closed", field="offload", fix="call it inside its `with` block")
         self._remote.raise_if_untrusted()
-        began_s, placement, trace = now_s(), Placement("here", ""), CallTrace()
-        call = self._encode(args, kwargs, placement)
-        size, version, outcome = size_of(call.arguments) if call else 0, self._version, None
+        began_s, placement, outcome = now_s(), Placement("here", ""), None
+        self._judge_trials()
+        with self._lock:
+            size, attempt = self._plan(args, kwargs, placement)
+            if attempt is not None:
+                self._send(attempt, placement)
         try:
-            if call is not None:
-                forecast = self._forecast(size)
-                placement.here_s, placement.edge_s = self._estimates.home_s.usual(size), forecast and forecast.away_s
-                placement.place, placement.reason = self._choose(size, forecast)
-                if forecast is not None and placement.place == "edge":
-                    answer = self._send(version, call, trace, placement)
-                    await self._wait(answer, began_s + self._patience_s(forecast) - now_s())
-                    outcome = self._usable(answer, placement)
-                elif self._may_try_server(size, forecast):
-                    placement.reason += "; the server is tried too"
-                    self._send(version, call, trace, placement)
-                    # The channel's loop gets a turn, or a quick run at home would end before the trial has left.
-                    await self._wait(self._start(asyncio.sleep(0)), _WAKE_S)
+            if attempt is not None and attempt.patience_s is not None:
+                await self._wait(attempt.answer, began_s + attempt.patience_s - now_s())
+                attempt.trace.is_wanted = False
+                outcome = self._usable(attempt, placement)
+            elif attempt is not None:
+                # The channel's loop gets a turn, or a quick run at home would end before the trial has left.
+                await self._wait(self._start(asyncio.sleep(0)), _WAKE_S)
             if outcome is None:
-                trace.is_wanted &= placement.place == "here"  # a trial may leave until the run at home has ended
-                placement.place, home_began_s = "here", now_s()
-                outcome = await self._compute(partial(self._run_at_home, version if call else None, args, kwargs))
-                if call is not None and outcome.error is None:
+                placement.place, home_began_s, unset = "here", now_s(), self._versions.unset()
+                outcome = await self._compute(partial(self._run_at_home, args, kwargs, no_grad=is_without_grad()))
+                if size is not None and outcome.error is None:
                     self._estimates.home_s.add(size, now_s() - home_began_s)
                 _add_energy(placement, self._settings.compute_w, now_s() - home_began_s)
-                self._calls_since_trial += 1
+                self._note_run_at_home(outcome, attempt, unset)
         finally:
-            trace.is_wanted = False
+            if attempt is not None:  # a trial may leave until the run at home has ended
+                attempt.trace.is_wanted = False
+                attempt.version.is_spoilt |= outcome is None  # it was interrupted, so nobody reads its report
         placement.seconds = now_s() - began_s
         self._decisions.append(placement)
         return outcome
 
-    # ---- the function and its arguments
+    # ---- at home
 
-    def _capture(self) -> _Version:
-        work, watch = self._settings.new_work(), ChangeWatch()
-        watch.add_variables(work.function.captured)
-        watch.add_paths(path for _, path in work.function.files)
-        unset = frozenset(label for label, read in work.function.captured.variables() if read() is None)
-        return _Version(work, watch, unset)
-
-    def _encode(self, args: tuple[Any, ...], kwargs: Mapping[str, Any], placement: Placement) -> Call | None:
-        """Return the call as a server takes it, or None with the reason in `placement`."""
-        if self._stays_home:
-            placement.reason = self._stays_home
-            return None
+    def _run_at_home(self, args: tuple[Any, ...], kwargs: Mapping[str, Any], *, no_grad: bool) -> Outcome:
         try:
-            if self._version.watch.catch_up():
-                self._is_trial_due |= self._remote.is_open_for(self._version.work)
-                self._version = self._capture()
-            return Call(*self._version.work.function.route(args, kwargs))
-        except Refused as error:
-            placement.reason = error.detail
-            self._notify("arguments", error.detail)
-            return None
-
-    def _run_at_home(self, version: _Version | None, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Outcome:
-        given = args, kwargs
-        arguments = version and WatchedValue(lambda: given)
-        try:
-            outcome = Outcome(self._settings.function(*args, **kwargs))
+            with sys.modules["torch"].no_grad() if no_grad else nullcontext():  # each thread has its own mode
+                return Outcome(self._settings.function(*args, **kwargs))
         except Exception as error:  # the function's own; it is raised once the decision is recorded
-            outcome = Outcome(None, error)
-        if arguments and arguments.has_changed():
-            self._stay_home("it changes its arguments")
-        elif version and (changed := version.watch.catch_up()) and changed not in version.unset:
-            self._stay_home(f"{changed} has changed while it ran")
-        return outcome
+            return Outcome(None, error)
 
-    def _stay_home(self, reason: str) -> None:
-        self._stays_home = self._stays_home or reason
-        self._notify("for good", reason)
+    def _note_run_at_home(self, outcome: Outcome, attempt: _Attempt | None, unset: list[Noted]) -> None:
+        with self._lock:
+            self._pacing.ran_at_home()
+            has_loaded = not self._stays_home and self._versions.note_loads(unset)
+            if attempt is None:
+                return
+            if has_loaded and attempt.trace.sent_s is not None:
+                # Two new objects agree even if they keep state in C. Only a new one beside a used one shows that.
+                attempt.version.is_spoilt = True
+                self._pacing.found_open()
+            if outcome.error is None:
+                attempt.expected = Expected(self._compared(outcome))
+            self._unjudged.append(attempt)
 
-    def _notify(self, kind: str, reason: str) -> None:
+    def _stay_home(self, cause: Cause) -> None:
+        if cause.is_final:
+            self._stays_home = self._stays_home or cause.reason
+        else:
+            self._latest_miss = cause.reason
+            self._pacing.missed()
+        if cause.is_final or self._pacing.is_resting:
+            self._notify(cause.fix, cause.reason, cause.fix)
+
+    def _notify(self, kind: str, reason: str, fix: str | None) -> None:
         if kind not in self._notices:
             self._notices.add(kind)
-            _log.warning("edgora: %s runs at home: %s", self.work.name, reason)
+            _log.warning("edgora: %s runs at home: %s", self.work.name, f"{reason}; fix: {fix}" if fix else reason)
 
     # ---- the decision
+
+    def _plan(
+        self, args: tuple[Any, ...], kwargs: Mapping[str, Any], placement: Placement
+    ) -> tuple[int | None, _Attempt | None]:
+        """Fill in the placement. Return the call's size if it could be sent, and what to send if anything."""
+        if self._stays_home or self._pacing.is_resting:
+            placement.reason = self._stays_home or self._latest_miss
+            return None, None
+        try:
+            version, call = self._versions.current, self._versions.encode(args, kwargs)
+            forecast = self._forecast(size := size_of(call.arguments), is_open=self._is_open())
+        except Refused as error:
+            placement.reason = error.detail
+            self._notify("arguments", error.detail, error.fix)
+            return None, None
+        placement.here_s, placement.edge_s = self._estimates.home_s.usual(size), forecast and forecast.away_s
+        placement.place, placement.reason = self._choose(size, forecast)
+        is_check = placement.reason == _CHECK
+        if placement.place == "here" and not (is_check or self._may_try_server(size, forecast)):
+            return size, None
+        self._pacing.tried(now_s())
+        try:
+            if change := self._catch_up():
+                placement.place, placement.reason = "here", change
+                if self._stays_home or self._changes > _MAX_CHANGES:
+                    return size, None
+                version, call = self._versions.current, self._versions.encode(args, kwargs)
+        except Refused as error:
+            placement.place, placement.reason = "here", error.detail
+            self._stay_home(Cause(error.detail, error.fix or STATE_FIX))
+            return size, None
+        patience_s = self._patience_s(forecast) if forecast and placement.place == "edge" else None
+        placement.reason += "; the server is tried too" * (patience_s is None and not is_check)
+        texts = [str(each) for each in (*args, *kwargs.values()) if isinstance(each, str | PurePath)]
+        return size, _Attempt(version, call, texts, patience_s, is_check)
+
+    def _catch_up(self) -> str:
+        """Capture the function anew if that is needed, and return why. Raises Refused.
+
+        It reads all variables and files, so only a call that is about to leave does it.
+        """
+        began_s, version = now_s(), self._versions.current
+        if label := self._versions.changed_load():
+            self._stay_home(Cause(f"{label} has changed, and cannot be sent", STATE_FIX, is_final=True))
+            return self._stays_home
+        label = version.change()
+        self._estimates.add_look(now_s() - began_s)
+        self._changes = self._changes + 1 if label else 0
+        if self._changes > _MAX_CHANGES:
+            self._notify(STATE_FIX, f"{label} keeps changing", STATE_FIX)
+        if not (label or version.is_spoilt):
+            return ""
+        self._versions.renew()
+        return f"{label} has changed" if label else "the server needs a new copy of the function"
+
+    def _is_open(self) -> bool:
+        return self._remote.is_open_for(self._versions.current.work)
 
     def _round_trip_s(self, server: int | None = None) -> float:
         session = self._session
         return session.link.round_trip_ms(url_of(session, session.listing, server) or session.nearest_node) / 1000
 
-    def _forecast(self, size: int) -> Forecast | None:
-        is_open = self._remote.is_open_for(self._version.work)
+    def _forecast(self, size: int, *, is_open: bool) -> Forecast | None:
         return self._estimates.forecast(size, self._round_trip_s(), self._session.link.up_rate, is_open=is_open)
 
     def _obstacle(self) -> str:
@@ -225,6 +286,8 @@ class OffloadedBase(ABC):
             return "here", "no node answers"
         if obstacle := self._obstacle():
             return "here", obstacle
+        if self._changes > _MAX_CHANGES:
+            return "here", "what it reads keeps changing"
         if forecast is None or not self._estimates.home_s.has(size):
             return "here", "its times are not measured yet"
         policy = self._settings.policy
@@ -234,13 +297,12 @@ class OffloadedBase(ABC):
             return "here", "it is expected to end first here"
         if forecast.away_s > self._patience_s(forecast):
             return "here", "`within` leaves no time to wait for the server"
-        if policy is not None:
-            return "edge", "the policy says so"
-        if self._home_credit_s >= forecast.home_s:
-            self._home_credit_s = 0
-            return "here", "the time at home is measured again"
-        self._home_credit_s += _HOME_TRIAL_SHARE * forecast.away_s
-        return "edge", "it is expected to end first there"
+        if not self._versions.current.agreed:
+            self._pacing.is_trial_due = True
+            return "here", "no server has agreed with home yet"
+        if self._pacing.take_check(forecast):
+            return "here", _CHECK
+        return "edge", "it is expected to end first there" if policy is None else "the policy says so"
 
     def _patience_s(self, forecast: Forecast) -> float:
         """Return how long to wait for the server. If home is too slow for `within`, starting there early is no help."""
@@ -254,36 +316,35 @@ class OffloadedBase(ABC):
         home_s = self._estimates.home_s.usual(size)
         if self._under_way or self._obstacle() or not self._settings.tries_server:
             return False
-        may_open = now_s() - self._last_trial_s >= _OPENING_BACKOFF**self._unused_openings - 1
-        if not (may_open or self._remote.is_open_for(self._version.work)):
-            return False
         least_s = _LEAST_AWAY_S + (forecast.server_s if forecast else 0)
         is_hopeless = self._settings.policy is None and home_s is not None and home_s <= least_s
-        has_paused = now_s() - self._last_trial_s >= (_HOPELESS_PAUSE_S if is_hopeless else _TRIAL_PAUSE_S)
-        return (self._is_trial_due and not is_hopeless) or (has_paused and self._calls_since_trial >= _TRIAL_CALLS)
+        return self._pacing.may_try(now_s(), is_open=self._is_open(), is_hopeless=is_hopeless)
 
     # ---- the server
 
-    def _send(self, version: _Version, call: Call, trace: CallTrace, placement: Placement) -> Any:
+    def _send(self, attempt: _Attempt, placement: Placement) -> None:
+        work, call, trace = attempt.version.work, attempt.call, attempt.trace
+
         async def ask() -> Outcome | None:
-            began_s, was_open = now_s(), self._remote.is_open_for(version.work)
+            began_s, was_open, outages = now_s(), self._remote.is_open_for(work), self._session.link.outages
             try:
-                outcome = await self._remote.call(version.work, call, trace)
+                outcome = await self._remote.call(work, call, trace)
                 self._learn(size_of(call.arguments), trace, outcome, placement)
+                self._pacing.is_trial_due |= outcome is None and self._remote.retry_at_s < began_s
                 if was_open:
-                    self._unused_openings = 0
-                elif self._remote.retry_at_s < began_s:
-                    self._unused_openings = min(self._unused_openings + 1, _MAX_UNUSED_OPENINGS)
-                    self._is_trial_due |= outcome is None  # only now is there a pack to measure
+                    self._pacing.found_open()
+                elif self._remote.retry_at_s < began_s and not self._session.link.was_down_since(outages):
+                    self._pacing.opened()
                     if trace.sent_s is not None:
-                        self._estimates.opening_s = now_s() - began_s - trace.server_s
+                        transfer_s = max(0, now_s() - trace.sent_s - trace.server_s)
+                        self._estimates.add_opening(trace.sent_s - began_s, transfer_s)
             finally:
                 self._under_way.discard(trace)
             return outcome
 
-        self._last_trial_s, self._calls_since_trial, self._is_trial_due = now_s(), 0, False
+        self._pacing.sent(now_s())
         self._under_way.add(trace)
-        return self._start(ask())
+        attempt.answer = self._start(ask())
 
     def _learn(self, size: int, trace: CallTrace, outcome: Outcome | None, placement: Placement) -> None:
         placement.cost, placement.server = trace.cost, trace.server
@@ -293,25 +354,72 @@ class OffloadedBase(ABC):
         server_s = min(trace.server_s, took_s)
         transfer_s = max(0, took_s - server_s - self._round_trip_s(trace.server))
         _add_energy(placement, self._settings.radio_w, transfer_s)
-        if STATE_MARK in outcome.stderr:
-            self._stay_home("it changes its arguments or its state")
-        elif isinstance(outcome.value, Opaque):
-            self._stay_home("its result comes back only as an Opaque")
-        elif outcome.error is None:
-            self._estimates.add_answer(size, trace.output_bytes, server_s, None if trace.was_starting else transfer_s)
+        if outcome.error is None:
+            self._estimates.add_answer(size, trace.output_bytes, server_s, transfer_s, was_starting=trace.was_starting)
+            self._best_away_s = min(self._best_away_s, took_s)
             # A slow answer may be an outlier, or may have met a gap, so it is checked at once.
             was_surprise = placement.edge_s is not None and took_s > _SURPRISE * placement.edge_s
-            self._is_trial_due = trace.was_starting or was_surprise
+            self._pacing.is_trial_due = trace.was_starting or was_surprise
 
-    def _usable(self, answer: Any, placement: Placement) -> Outcome | None:
+    def _usable(self, attempt: _Attempt, placement: Placement) -> Outcome | None:
         """Return the server's outcome, or None with the reason in `placement`. Raises Untrusted."""
         self._remote.raise_if_untrusted()
-        outcome: Outcome | None = None
-        if not answer.done() or answer.cancelled():
-            placement.reason = "the server's answer is late"
-        elif (outcome := answer.result()) is None or self._stays_home:
-            placement.reason, outcome = self._stays_home or self._remote.trouble, None
-        return outcome
+        with self._lock:
+            if not attempt.answer.done() or attempt.answer.cancelled():
+                placement.reason = "the server's answer is late"
+            elif (outcome := attempt.answer.result()) is None or self._stays_home:
+                placement.reason = self._stays_home or self._remote.trouble
+            elif flaw := self._flaw(attempt, outcome):
+                placement.reason = flaw.reason
+            elif attempt.version.is_spoilt or attempt.trace.server not in attempt.version.agreed:
+                placement.reason = "this server has not agreed with home yet"
+            else:
+                self._pacing.used()
+                return without_report(outcome)
+        return None
+
+    def _flaw(self, attempt: _Attempt, outcome: Outcome) -> Cause | None:
+        flaw = flaw_of(outcome, self._versions, attempt.version, attempt.texts)
+        attempt.version.is_spoilt |= flaw is not None and flaw.spoils
+        return flaw
+
+    # ---- calls that ran in both places
+
+    def _judge_trials(self) -> None:
+        with self._lock:
+            for attempt in [each for each in self._unjudged if each.answer.done()]:
+                self._unjudged.remove(attempt)
+                if not attempt.answer.cancelled() and (theirs := attempt.answer.result()) is not None:
+                    if cause := self._verdict(attempt, theirs):
+                        self._stay_home(cause)
+                elif attempt.is_check:  # or a server could dodge every check
+                    attempt.version.agreed.clear()
+
+    def _compared(self, outcome: Outcome) -> object:
+        return type(outcome.value) if self._settings.varies else outcome.value
+
+    def _verdict(self, attempt: _Attempt, theirs: Outcome) -> Cause | None:
+        """Return why the answer was of no use, or else note that its server has agreed."""
+        version, expected = attempt.version, attempt.expected
+        if flaw := self._flaw(attempt, theirs):
+            is_own = expected is None and theirs.error is not None and not flaw.is_final
+            return Cause("it raises both here and on a server", "return a value instead") if is_own else flaw
+        found = expected.difference(self._compared(theirs)) if expected else "stands for an exception at home"
+        if not found:
+            version.agreed.add(attempt.trace.server)
+            return self._lack_of_time(size_of(attempt.call.arguments))
+        version.agreed.clear()
+        # If a variable has changed meanwhile, the two may have computed from different values.
+        is_final = not (self._settings.varies or version.change())
+        return Cause(f"a server's result {found}", _DIFFERENCE_FIX, is_final=is_final)
+
+    def _lack_of_time(self, size: int) -> Cause | None:
+        """Return a cause if `within` rules out a quicker server even on the best link so far."""
+        forecast = self._forecast(size, is_open=True)
+        if forecast is None or not self._patience_s(forecast) < self._best_away_s < forecast.home_s:
+            return None
+        reason = f"`within` leaves no time to wait for the server, and then to run {forecast.home_s:.2g} s at home"
+        return Cause(reason, "give a `within` of more than twice that time, or none")
 
 
 def _add_energy(placement: Placement, watts: float | None, seconds: float) -> None:

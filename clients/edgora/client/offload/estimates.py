@@ -23,7 +23,7 @@ class Forecast(NamedTuple):
     rate: float
     """The link's bytes a second."""
     delay_s: float
-    """The round trip, and the opening of a pack if none is open."""
+    """The look for changes, the round trip, and the opening of a pack if none is open."""
 
     @property
     def transfer_s(self) -> float:
@@ -63,23 +63,35 @@ class Estimates:
         self.home_s, self.server_s = BySize(), BySize()
         self.opening_s = _FIRST_OPENING_S
         self._output_bytes = BySize()
+        self._looks_s = deque([0.0], maxlen=_SAMPLES)
+        """What it takes to look for changes before a call leaves."""
+        self._is_rate_exact = False
         self._rate: float | None = None
         """That of the latest call alone, because a moving device's link changes in steps."""
 
-    def add_answer(self, size: int, output_bytes: int, server_s: float, transfer_s: float | None) -> None:
-        """`transfer_s` is None if the call also waited for its pack to start."""
-        if transfer_s is not None:
+    def add_answer(
+        self, size: int, output_bytes: int, server_s: float, transfer_s: float, *, was_starting: bool
+    ) -> None:
+        """`was_starting`: The transfer includes the wait for its pack's start. Rare calls never measure a better rate."""
+        if not (was_starting and self._is_rate_exact):
             self._rate = (size + output_bytes + _MESSAGE_BYTES) / max(transfer_s, 1e-4)
+            self._is_rate_exact = not was_starting
         self._output_bytes.add(size, output_bytes)
         self.server_s.add(size, server_s)
+
+    def add_look(self, seconds: float) -> None:
+        self._looks_s.append(seconds)
+
+    def add_opening(self, until_sent_s: float, transfer_s: float) -> None:
+        self.opening_s = until_sent_s + (transfer_s if self._is_rate_exact else 0)
 
     def forecast(self, size: int, round_trip_s: float, link_rate: int | None, *, is_open: bool) -> Forecast | None:
         """Return None until both places are measured. `link_rate` stands in until a call has measured the rate."""
         home_s, server_s = self.home_s.usual(size), self.server_s.usual(size)
-        rate = self._rate or link_rate
+        rate = link_rate if link_rate and is_open and not self._is_rate_exact else self._rate
         if home_s is None or server_s is None or not rate:
             return None
-        delay_s = round_trip_s + _MESSAGE_BYTES / rate + (0 if is_open else self.opening_s)
+        delay_s = median_low(self._looks_s) + round_trip_s + _MESSAGE_BYTES / rate + (0 if is_open else self.opening_s)
         return Forecast(home_s, server_s, size, round(self._output_bytes.usual(size) or 0), rate, delay_s)
 
 

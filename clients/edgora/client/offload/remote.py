@@ -12,22 +12,26 @@ from edgora.client.channels.packs import ClientAccess
 from edgora.client.functions.calls import Outcome
 from edgora.client.keys.trust import Untrusted
 from edgora.client.maps.calls import Call, FunctionWork
-from edgora.wire.errors import EdgoraError, Refused
+from edgora.client.offload.settings import OffloadSettings
+from edgora.wire.errors import EdgoraError
 
 __all__ = ["Remote"]
 
 _log = logging.getLogger("edgora.offload")
 _FIRST_PAUSE_S, _MAX_PAUSE_S = 2.0, 30.0
-_SERVERS_ERRORS = (ImportError, OSError, MemoryError, Refused)
-"""These may come from what a server lacks. The function's own would be raised again at home."""
+_KEPT_PACKS = 32
+"""Older ones have long been checked, and no user has their ids. So an app that runs for weeks can forget them."""
 
 
 class Remote:
     """Its coroutines run on one event loop. Any thread may read its attributes."""
 
-    def __init__(self, client: ClientAccess, budget: int | None, notify: Callable[[str, str], None]) -> None:
-        self._client, self._notify = client, notify
-        self.spending = Spending(budget)
+    def __init__(
+        self, client: ClientAccess, settings: OffloadSettings, notify: Callable[[str, str, str | None], None]
+    ) -> None:
+        self._client, self._notify, self._forget = client, notify, settings.forget
+        self._tasks: list[bytes] = []
+        self.spending = Spending(settings.budget)
         self.trouble = ""
         """Why the latest call has failed."""
         self.retry_at_s = 0.0
@@ -53,6 +57,9 @@ class Remote:
         if task := asyncio.current_task():
             self._calls.add(task)
             task.add_done_callback(self._calls.discard)
+        while len(self._tasks) > _KEPT_PACKS:
+            self._forget(oldest := self._tasks.pop(0))
+            self._client.session.sealed_inputs.pop(oldest, None)
         try:
             outcome = await self._answer(self._channel_for(work), call, trace)
         except NotSent:
@@ -61,9 +68,11 @@ class Remote:
             self._lie = lie
             return None
         except EdgoraError as error:
+            if trace.server is not None and error.field == "result":  # it has answered, but not with a result
+                return Outcome(None, error)
             self.trouble, self.retry_at_s = error.detail, asyncio.get_running_loop().time() + self._pause_s
             self._pause_s = min(2 * self._pause_s, _MAX_PAUSE_S)
-            self._notify(error.field or "", error.detail)
+            self._notify(error.field or "", error.detail, error.fix)
             return None
         self._pause_s = _FIRST_PAUSE_S
         return outcome
@@ -89,18 +98,15 @@ class Remote:
         if not channel.is_open:
             await channel.open(call)
         (outcome,) = await channel.call(list(channel.work.units(0, call)), trace=trace)
-        if not isinstance(outcome, Outcome):  # it has met a limit
-            raise outcome
-        if isinstance(outcome.error, _SERVERS_ERRORS):
-            raise Refused(f"on a server it raises {type(outcome.error).__name__}", field="function")
-        return outcome
+        return outcome if isinstance(outcome, Outcome) else Outcome(None, outcome)  # it has met a limit
 
     def _channel_for(self, work: FunctionWork) -> Dispatcher:
         if self._channel is None or self._channel.work is not work or self._channel.has_failed:
             if self._channel is not None:
                 self._retired[self._channel] = asyncio.ensure_future(self._retire(self._channel))
             self._channel = Dispatcher(self._client, work, self.spending.limit, audits_all=work.is_audited)
-            self._channel.packs.spending = self.spending
+            self._channel.packs.spending, self._channel.packs.tasks = self.spending, self._tasks
+            self._channel.checks.keeps_proof = False
         return self._channel
 
     async def _retire(self, channel: Dispatcher) -> None:

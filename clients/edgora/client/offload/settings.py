@@ -23,6 +23,9 @@ class OffloadSettings:
     function: Callable[..., Any]
     new_work: Callable[[], FunctionWork]
     """Captures the function as it is now."""
+    forget: Callable[[bytes], None]
+    """Frees the journal's memory of a task."""
+    varies: bool
     budget: int | None
     within: float | None
     given_policy: object
@@ -33,6 +36,8 @@ class OffloadSettings:
     tries_server: bool = field(init=False, default=True)
 
     def __post_init__(self) -> None:
+        if type(self.varies) is not bool:
+            raise Refused(f"varies is {self.varies!r:.60}", field="varies", fix="give True or False")
         for name in ("within", "compute_w", "radio_w", "joule_cost"):
             value = getattr(self, name)
             number = float(value) if type(value) is not bool and isinstance(value, Real) else math.nan

@@ -30,6 +30,7 @@ __all__ = [
 SANDBOX, NATIVE = "sandbox", "native"
 ONE_SERVERS_WORD = "a native result that is not verified rests on its server's word"
 _IN_SCIENCE = frozenset(("numpy", "scipy", "pandas", "scikit-learn", "pillow", "pyarrow", "matplotlib"))
+_OPERATORS_PAGE = "(docs/selling.md#native-environments)"
 _log = logging.getLogger("edgora.runtime")
 
 
@@ -135,11 +136,16 @@ def _fitting(approved: Sequence[Environment], wanted: Wanted) -> list[Environmen
     lacks = [f"{each.name} lacks {', '.join(sorted(wanted.required - each.packages.keys()))}" for each in named]
     detail = f"the environment {' and '.join(lacks)}" if named else "the servers have no native environment"
     fix = f"ask the operators to run `edgora runtime install {SCIENCE}` and `edgora runtime serve {SCIENCE}`"
+    fix += f" {_OPERATORS_PAGE}"
     if approved and not named:
         detail = f"the servers have no environment {wanted.name!r}"
         fix = f"name one of: {', '.join([SANDBOX, NATIVE, *(each.name for each in approved)])}"
     elif not wanted.required <= _IN_SCIENCE:
-        fix = f"ask the operators for a lock file with {', '.join(sorted(wanted.required))}: `edgora runtime install FILE`"
+        options = " ".join(f"--with {name}" for name in sorted(wanted.required - _IN_SCIENCE))
+        fix = (
+            f"start your own platform with `edgora up {options}`, or ask the operators for a lock file with "
+            f"{', '.join(sorted(wanted.required))}: `edgora runtime install FILE` {_OPERATORS_PAGE}"
+        )
     raise NoRuntime(
         ", and ".join(filter(None, (wanted.cause, detail))), field="packages" if wanted.required else "runtime", fix=fix
     )

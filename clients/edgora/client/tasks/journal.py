@@ -49,6 +49,10 @@ class MemoryJournal:
         """Like `tasks`, to search with the functions of `records`."""
         return cast("Entries", self.tasks())
 
+    def forget(self, task: bytes) -> None:
+        """Free the memory of one task. A journal on disk keeps it."""
+        self._tasks.pop(task, None)
+
     def trim(self, kept: int, in_use: Container[bytes] = ()) -> None:
         """Free the memory of all tasks but those in use and the newest `kept` others."""
         for task in [task for task in reversed(self._tasks) if task not in in_use][kept:]:

@@ -169,7 +169,7 @@ class Loader(pickle.Unpickler):
             referred.append(objects_of(key)[members])
             return referred[-1]
         if key is None:
-            return frozenset(members)
+            return None if members is None else frozenset(members)
         made.setdefault(key, set()).update(members)
         return made[key]
 
@@ -238,6 +238,8 @@ def main() -> None:
     sys.stdout, sys.stderr = stdout, stderr
     if len(items) > 1:
         part("packs").Pack(stop_ns, stop_bytes).run(items, writes=writes)
+    if "offload" in choices:
+        part("effects").serve()
     load_function()
     if "channel" in parts:
         part("channel").serve()

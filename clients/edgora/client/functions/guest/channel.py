@@ -1,7 +1,7 @@
 """Answers the calls of a channel, as a resident program.
 
-A call is its kind, the caller's time, and an item. The kinds are a plain call, that of a generator, a group, which has
-a pickled list of items, and a watched call, after which its arguments and all variables are compared.
+A call is its kind, the caller's time, and an item. The kinds are a plain call, that of a generator, and a group, which
+has a pickled list of items.
 Its output is frames: whether it is one of several, a length, and the answer to one item.
 """
 
@@ -31,7 +31,7 @@ STATE_MARK = "\x1cchanged\x1c"
 _SANDBOX_BYTES, _NATIVE_BYTES = 2**18, 2**22
 """Of a larger variable, only the identity and the length are compared."""
 _BYTES_PER_CALL, _MAX_STRIDE = 256, 32
-_GENERATOR, _GROUP, _WATCHED = 1, 2, 3
+_GENERATOR, _GROUP = 1, 2
 _NO_ARGUMENTS = pickle.dumps(((), {}))
 
 
@@ -73,8 +73,7 @@ class Given:
         self._own = self._noted(
             [*(call.__defaults__ or ()), *(call.__kwdefaults__ or {}).values()] if is_plain else [call]
         )
-        self._arguments = self._watched = self._noted([])
-        self.is_watching = False
+        self._arguments = self._noted([])
 
     def _noted(self, values: list[Any]) -> tuple[list[Any], Any]:
         data = part("states").changeable(values) if values else []
@@ -82,16 +81,10 @@ class Given:
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         self._arguments = self._noted(referred)
-        if self.is_watching:
-            self._watched = self._noted([*args, *kwargs.values()])
         return self._call(*args, **kwargs)
 
     def has_changed(self) -> bool:
         return any(data and part("states").checksum(data) != before for data, before in (self._own, self._arguments))
-
-    def has_changed_arguments(self) -> bool:
-        data, before = self._watched
-        return bool(data and before[0] and part("states").checksum(data) != before)
 
     def changed_label(self) -> str:
         """Return what the function has changed of its own, if anything. What cannot be pickled only may have changed."""
@@ -170,9 +163,6 @@ class Reporter:
         self._has_told, self._variables = True, []
         return _with_mark(outcome, label)
 
-    def any_changed(self) -> bool:
-        return any(variable.has_changed() for variable in self._variables)
-
     def _changed_variable(self) -> str:
         self._count = count = self._count + 1
         for variable in self._variables if count.bit_count() == 1 or count % _MAX_STRIDE == 0 else ():
@@ -196,14 +186,11 @@ def serve() -> None:
         given = b"".join(iter(lambda: os.read(0, 2**18), b""))
         set_clock(int.from_bytes(given[1:7]))
         frames, is_group = [], given[0] == _GROUP
-        call.is_watching = given[0] == _WATCHED
         for item in pickle.loads(given[7:]) if is_group else (given[7:],):  # noqa: S301 - from the task's owner
             if given[0] == _GENERATOR and callable(loaded[0]):
                 outcome = stream(call, item, reporter)
             else:
                 outcome = answer(call if callable(loaded[0]) else loaded[0], item)
-            if call.is_watching and (call.has_changed_arguments() or reporter.any_changed()):
-                outcome = _with_mark(outcome, "")
             has_changed = call.has_changed()
             frames.append(frame(reporter.marked(outcome, call if has_changed else None), more=is_group))
             if has_changed:

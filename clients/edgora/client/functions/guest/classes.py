@@ -10,7 +10,7 @@ import types
 import typing
 from typing import Any
 
-from edgora.client.functions.guest.calls import library, made, when_loaded
+from edgora.client.functions.guest.calls import choices, library, made, when_loaded
 
 _filled: set[type] = set()
 _callers: list[type] = []
@@ -145,7 +145,8 @@ def _generate_methods(kind: Any, options: dict[str, bool], fields: Any) -> None:
 
 
 def cached(function: Any, settings: dict[str, Any]) -> Any:
-    return functools.lru_cache(**settings)(function)
+    """Under `offload`, `effects` makes it, to watch its results."""
+    return choices["cached"](function, settings) if "cached" in choices else functools.lru_cache(**settings)(function)
 
 
 def cached_property(function: Any, name: str) -> Any:

@@ -116,6 +116,11 @@ def _is_of_its_class(method: MethodType) -> bool:
     return any(held is method.__func__ for kind in type(method.__self__).__mro__ for held in vars(kind).values())
 
 
+def standard_fields(value: object) -> list[Any] | None:
+    read = _FIELDS.get(_name_of(type(value)))
+    return None if read is None else list(read(value))
+
+
 def _standard(value: Any, depth: int) -> Any:
     name = _name_of(type(value))
     return {name: each(_FIELDS[name](value), depth)}

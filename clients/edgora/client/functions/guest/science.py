@@ -101,6 +101,7 @@ NAMED = {
     "sklearn.model_selection": "KFold StratifiedKFold",
 }
 """The constants, functions and classes that a result may hold."""
+TENSOR_TYPES = "bool uint8 int8 int16 int32 int64 bfloat16 float16 float32 float64 complex64 complex128"
 BIT_GENERATORS = "MT19937 PCG64 PCG64DXSM"
 POLYNOMIALS = ("poly1d", "Polynomial", "Chebyshev", "Hermite", "HermiteE", "Laguerre", "Legendre")
 MAX_STEPS = 10_000
@@ -137,10 +138,21 @@ def encode(value: Any, depth: int) -> Any:
         place := _place(NAMED, value)
     ):
         return {"science": ["named", *place]}
+    if "offload" in choices and kind is getattr(sys.modules.get("torch"), "Tensor", None):
+        return _of_tensor(value)  # elsewhere it is an `Opaque`, which released programs load
     if not is_theirs:
         return None
     is_changeable = kind.__name__ in SHARED or hasattr(kind, "fit")
     return shared(value, "science", depth, _encoded) if is_changeable else _encoded(value, depth)
+
+
+def _of_tensor(value: Any) -> Any:
+    torch, name = sys.modules["torch"], str(value.dtype).removeprefix("torch.")
+    if value.requires_grad or value.is_nested or value.layout != torch.strided or name not in TENSOR_TYPES.split():
+        return None
+    flat = torch.empty(value.numel(), dtype=value.dtype).copy_(value.reshape(-1))
+    blobs.append(flat.view(torch.uint8).numpy().tobytes())
+    return {"science": ["tensor", name, list(value.shape), {"bytes": len(blobs[-1])}]}
 
 
 def fields_of(value: Any) -> list[Any] | None:

@@ -7,6 +7,7 @@ the answer's allowance. Each builder raises whatever it likes for wrong values.
 """
 
 import re
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
@@ -38,6 +39,7 @@ from edgora.client.functions.guest.science import (
     POLYNOMIALS,
     SHARED,
     SPARSE_PARTS,
+    TENSOR_TYPES,
     is_offset_field,
 )
 from edgora.client.functions.science import tables
@@ -51,7 +53,7 @@ _PANDAS_TYPE = re.compile(
 )
 _SPARSE = re.compile(r"(csr|csc|bsr|coo|dia|lil|dok)_(array|matrix)")
 _MERSENNE_WORDS = 624
-_MAX_RANGE = 2**24
+_MAX_RANGE, _MAX_RANK = 2**24, 64
 _BYTES_PER_ROW, _BYTES_PER_ENTRY, _BYTES_PER_DISTRIBUTION = 160, 256, 2**14
 """What scipy takes for a row of a list of lists, for an entry there or in a dict of keys, and for a distribution."""
 _LABELS = frozenset(
@@ -462,6 +464,15 @@ def _image(
     return image
 
 
+def _tensor(name: str, shape: list[int], data: bytes) -> Any:
+    torch = sys.modules["torch"]  # a server must not make its user import it
+    dtype = getattr(torch, name)
+    require(len(shape) <= _MAX_RANK and prod(shape) * dtype.itemsize == len(data), "a tensor of another size")
+    require(name != "bool" or not data.translate(None, b"\0\1"), "a tensor with elements that its type does not have")
+    flat = torch.frombuffer(bytearray(data), dtype=dtype) if data else torch.empty(0, dtype=dtype)
+    return flat.reshape(shape).clone()
+
+
 class _Builder(NamedTuple):
     make: Callable[..., Any]
     forms: Sequence[Form]
@@ -475,6 +486,7 @@ _BUILDERS: Mapping[str, _Builder] = {
     "named": _Builder(lambda module, name: _listed(NAMED, module, name), (_TEXT, _TEXT)),
     "array": _Builder(_array, (_matching(_DTYPE), _SHAPE, _among("C", "F"), exactly(memoryview))),
     "scalar": _Builder(_scalar, (array_of(f"{_PLAIN_KINDS}V", 0),), _among("q", "Q")),
+    "tensor": _Builder(_tensor, (_among(*TENSOR_TYPES.split()), _SHAPE, _BYTES)),
     "dtype": _Builder(_dtype, (_TEXT,)),
     "objects": _Builder(_objects, (_among("O", "T"), _SHAPE, exactly(list))),
     "records": _Builder(_records, (_SHAPE, list_of(_is_field_name), _SHAPE, _is_size, _FLAG), _ARRAY, allocates=True),

@@ -1,0 +1,162 @@
+"""What outlasts a call of an offloaded function: its variables, and what it has loaded. Home and server watch it alike."""
+
+import copyreg
+import gc
+import pickle
+import sys
+import zlib
+from collections.abc import Callable, Collection, Iterable, Iterator
+from functools import cached_property, partial
+from types import BuiltinFunctionType, FunctionType, MappingProxyType, MethodType, ModuleType
+from typing import Any
+
+from edgora.client.functions.guest.states import STATELESS, changeable
+
+Reader = Callable[[], Any]
+
+
+class _Reading(pickle.Pickler):
+    """A checksum of all that Python can see of a value. It is the same in each pack, because it has no addresses."""
+
+    def __init__(self, value: object, own: Collection[type]) -> None:
+        super().__init__(self, 5)
+        self._own, self.crc = own, 0
+        self.unread: list[object] = []
+        """Its code and its hidden parts, which are compared by identity."""
+        self.has_hidden = False
+        """Whether pickle refuses a part of it, as it does most objects of C libraries."""
+        try:
+            self.dump(value)
+        except Exception:
+            self.unread.append(object())  # so it equals no other reading
+        self.clear_memo()
+
+    def write(self, data: Any) -> None:
+        self.crc = zlib.crc32(pickle.PickleBuffer(data).raw(), self.crc)
+
+    def reducer_override(self, value: Any) -> Any:
+        kind = type(value)
+        if value is slice:
+            return NotImplemented
+        if issubclass(kind, type | FunctionType | ModuleType) or kind.__name__ in STATELESS:
+            self.unread.append(value)
+            is_closure = kind is FunctionType and value.__closure__
+            return slice, (), gc.get_referents(*value.__closure__) if is_closure else None
+        # As a state, the parts may refer to their holder.
+        return slice, (), (kind, self._parts_of(value))
+
+    def _parts_of(self, value: Any) -> object:
+        kind = type(value)
+        if kind is BuiltinFunctionType:
+            return value.__name__, value.__self__
+        if kind in {MethodType, MappingProxyType} or kind.__name__.startswith("dict_"):
+            return gc.get_referents(value)
+        if kind is memoryview:
+            return value.tobytes()
+        try:
+            if isinstance(value, getattr(sys.modules.get("torch"), "Tensor", ())) and not value.is_quantized:
+                data = value.detach().cpu().to_dense().contiguous().view(-1).view(sys.modules["torch"].uint8).numpy()
+                return str(value.dtype), tuple(value.shape), data, value.grad if value.is_leaf else None
+            reduced = copyreg.dispatch_table[kind](value) if kind in copyreg.dispatch_table else value.__reduce_ex__(5)
+        except Exception:  # a class may refuse pickle with any exception
+            self.has_hidden = True
+            self.unread.append(object() if hasattr(kind, "__next__") else value)  # to use an iterator is to change it
+            return getattr(value, "__dict__", None)
+        if isinstance(reduced, str):
+            return reduced
+        _, arguments, state, items, pairs, *_ = *reduced, None, None, None
+        if kind in self._own:  # its `__getstate__` may leave out just what changes
+            state = state, getattr(value, "__dict__", None)
+        else:
+            state = _without_derived(kind, state)
+        return arguments, state, list(items or ()), list(pairs or ())
+
+
+def _without_derived(kind: type, state: Any) -> object:
+    """Leave out what a library's object has computed from its other fields, and merely keeps."""
+    is_pandas = str(kind.__module__).startswith("pandas")
+    if is_pandas and type(state) is tuple and state and type(state[-1]) is dict:
+        fields = _without_derived(kind, state[-1])
+        return (*state[:-1], fields) if fields else state[:-1]
+    if type(state) is not dict:
+        return state
+    return {
+        name: held
+        for name, held in state.items()
+        if not (is_pandas and name == "_cache") and type(getattr(kind, str(name), None)) is not cached_property
+    }
+
+
+class Noted:
+    """A value as it was when this was made. `own` are the user's classes."""
+
+    def __init__(self, label: str, read: Reader, own: Collection[type]) -> None:
+        self.label, self.read, self.value, self._own = label, read, read(), own
+        reading = _Reading(self.value, own)
+        self.crc, self.has_hidden, self._unread = reading.crc, reading.has_hidden, reading.unread
+        self._is_constant = not changeable([self.value])
+
+    @property
+    def is_filled(self) -> bool:
+        """Whether it was None, and is no longer."""
+        return self.value is None and self.read() is not None
+
+    def has_changed(self) -> bool:
+        if (value := self.read()) is self.value and self._is_constant:
+            return False
+        now = _Reading(value, self._own)
+        return now.crc != self.crc or list(map(id, now.unread)) != list(map(id, self._unread))
+
+
+def with_attributes(variables: Iterable[tuple[str, Reader]], own: Collection[type]) -> Iterator[tuple[str, Reader]]:
+    """Take the user's plain objects apart, because an attribute may be loaded late just as a variable may."""
+    for label, read in variables:
+        value = read()
+        owner = value.__self__ if type(value) is MethodType else value
+        bases = type(owner).__mro__[:-1]
+        if bases and all(base in own and "__slots__" not in vars(base) for base in bases):
+            yield label, partial(_outline, read, owner)
+            yield from ((f"the attribute {name}", partial(vars(owner).get, name)) for name in vars(owner))
+        else:
+            yield label, read
+
+
+def _outline(read: Reader, owner: object) -> object:
+    return id(read()), list(vars(owner))
+
+
+class Cache:
+    """The changeable results that a function with `functools.cache` or `lru_cache` holds."""
+
+    def __init__(self, function: Any, own: Collection[type]) -> None:
+        self.label = f"what {getattr(function, '__name__', 'a function')} has cached"
+        self._function, self._own = function, own
+        self._noted: dict[int, Noted] = {}
+        self._counts: object = None
+
+    def note(self, value: object) -> None:
+        if id(value) not in self._noted and changeable([value]):
+            self._noted[id(value)] = Noted(self.label, lambda: value, self._own)
+
+    def catch_up(self) -> bool:
+        """Note its new results, and forget those that it has dropped. Return whether a new one has a hidden part."""
+        if (counts := self._function.cache_info()[1:]) == self._counts:
+            return False
+        held, known, self._counts = changeable(self._results()), set(self._noted), counts
+        for value in held:
+            self.note(value)
+        self._noted = {id(value): self._noted[id(value)] for value in held}
+        return any(self._noted[key].has_hidden for key in self._noted.keys() - known)
+
+    def has_changed(self) -> bool:
+        self.catch_up()
+        return any(each.has_changed() for each in self._noted.values())
+
+    def _results(self) -> list[Any]:
+        """Only the garbage collector is shown them: each key with its result if there is a limit, and then the table."""
+        parts = gc.get_referents(self._function)
+        table = next(each for each in reversed(parts) if type(each) is dict and each is not vars(self._function))
+        if self._function.cache_info().maxsize is None:
+            return list(table.values())
+        keys, rest = set(map(id, table)), iter(parts)
+        return [next(rest) for each in rest if id(each) in keys]

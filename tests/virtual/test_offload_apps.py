@@ -1,0 +1,145 @@
+"""Apps give the same results, exceptions, state and files with `offload` as without, for longer than several packs."""
+
+import asyncio
+import functools
+import runpy
+import sysconfig
+import tempfile
+import tomllib
+from contextlib import chdir, closing, nullcontext
+from importlib.metadata import version
+from itertools import islice
+from pathlib import Path
+
+import numpy as np
+import pytest
+from matplotlib.cbook import get_sample_data
+from PIL import Image
+
+from edgora.compute.runtimes.environments.lock import read_lock
+from edgora.compute.runtimes.environments.service import Service
+from python_runtime import python_offered
+from science import MARKS
+from sizes import sized
+from virtual import Virtual
+from virtual.phones import away, paid_in_vain, phone_on, warnings_in
+
+pytestmark = MARKS
+TABLE = tomllib.loads(Path(__file__).with_name("offload_apps.toml").read_text())
+APPS = TABLE["light"] | sized({}, TABLE["tutorials"])
+PACKAGES = "matplotlib numpy onnxruntime opencv-python-headless pandas pillow pyarrow scikit-learn scipy torch"
+IMPORTS = "numpy cv2 torch" + sized("", " onnxruntime pandas sklearn.cluster sklearn.svm matplotlib.figure")
+
+
+@pytest.fixture(scope="module")
+def platform():
+    """Its environment is our own libraries, because to install torch again would take minutes."""
+    with python_offered(), tempfile.TemporaryDirectory() as folder, pytest.MonkeyPatch.context() as patch:
+        pins = [f"{name}=={version(name)} --hash=sha256:{'0' * 64}" for name in PACKAGES.split()]
+        (lock := Path(folder, "apps.lock")).write_text("\n".join([f"# import: {IMPORTS}", *pins]))
+        patch.setenv("EDGORA_ENVIRONMENTS", f"{folder}/s")
+        patch.setenv("ORT_DISABLE_TELEMETRY", "1")
+        service = Service(read_lock(lock), Path(sysconfig.get_path("platlib")), Path(folder, "s"))
+        with closing(service), Virtual() as running:
+            market = running.simulated.ledger.market
+            running.until(lambda: all(service.runtime in dict(market.terms(each).runtimes) for each in range(4)))
+            yield running
+
+
+def picture(number):
+    with Image.open(get_sample_data("grace_hopper.jpg", asfileobj=False)) as photo:
+        return np.roll(photo.convert("L").reduce(3), number, axis=1)
+
+
+def save_onnx(path):
+    from skl2onnx import to_onnx
+    from sklearn import datasets, linear_model
+
+    x, y = datasets.load_iris(return_X_y=True)
+    model = to_onnx(linear_model.LogisticRegression(max_iter=500).fit(x, y), x[:1].astype("f4"), target_opset=17)
+    Path(path).write_bytes(model.SerializeToString())
+
+
+def shown(value):
+    """Exact, and independent of the client's own comparison. Of an object in C it has only the type."""
+    kind = type(value)
+    if isinstance(value, dict | list | tuple):
+        return kind, [shown(each) for each in (value.items() if isinstance(value, dict) else value)]
+    if hasattr(value, "__array__") or isinstance(value, Image.Image):
+        cells = (value if hasattr(value, "tolist") else np.asarray(value)).tolist()
+        return kind, [str(getattr(value, name, "")) for name in ("dtype", "shape", "axes")], cells
+    if kind.__module__ == "builtins":
+        return repr(value)
+    return kind, shown({name: held for name, held in getattr(value, "__dict__", {}).items() if name[0] != "_"})
+
+
+async def lived(app, folder, edge=None):
+    """Return all that an app has got and left behind, and the function that it has called."""
+    folder.mkdir()
+    (script := folder.with_suffix(".py")).write_text(app["code"])
+    names = {"functools": functools, "np": np, "Path": Path, "picture": picture, "save_onnx": save_onnx}
+    names |= {"__name__": "app", "given": int, "state": tuple, "outer": nullcontext, "OPTIONS": {}}
+    results, calls = [], app.get("calls", 24)
+    with chdir(folder):
+        exec(compile(app["code"], script, "exec"), names)
+        async with edge.offload(names["work"], **names["OPTIONS"]) if edge else nullcontext(names["work"]) as work:
+            for number in range(calls):
+                try:
+                    with names["outer"]():
+                        result = work(names["given"](number))
+                        results.append(shown(await result if edge else result))
+                except ValueError as error:
+                    results.append(shown(error))
+                await asyncio.sleep(30 / calls if edge and work.decisions[-1].place == "edge" else 0)
+        state = shown(names["state"]())
+        return (results, state, files_here()), work
+
+
+def files_here():
+    return {path: path.read_bytes() for path in Path().rglob("*.*")}
+
+
+@pytest.mark.parametrize("name", APPS)
+@pytest.mark.filterwarnings("ignore:.* which stays on the server")
+def test_an_app_cannot_tell_where_it_ran(platform, name, tmp_path, caplog):
+    async def both():
+        async with phone_on(platform) as phone:
+            phone.home_s = app.get("home_s", phone.home_s)
+            plain, _ = await lived(app, tmp_path / "plain")
+            return plain, *await lived(app, tmp_path / "offloaded", phone.edge), phone.runs
+
+    app = APPS[name]
+    plain, offloaded, fast, runs = platform.run(both())
+    print(away(fast), paid_in_vain(fast), warnings_in(caplog), *(each.reason for each in fast.decisions), sep="\n")
+    assert offloaded == plain
+    assert runs + away(fast) == len(fast.decisions)
+    if "says" in app:
+        (warning,) = warnings_in(caplog)
+        assert app["says"] in warning
+        assert paid_in_vain(fast) <= 5
+    else:
+        assert not warnings_in(caplog)
+        assert away(fast) > runs
+
+
+def test_the_examples_frames_leave_and_match_those_at_home_through_a_tunnel(platform, tmp_path):
+    async def travel():
+        async with phone_on(platform) as phone:
+
+            def camera():
+                for number, frame in enumerate(frames):
+                    if number == 10:
+                        phone.link.cut(10, "reset")
+                    yield frame
+
+            phone.home_s = 3
+            return await example["watch"](phone.edge, camera())
+
+    example = runpy.run_path(str(Path(__file__).parents[2] / "examples/video/commute.py"))
+    frames = list(islice(example["frames_of"](example["write_clip"](tmp_path / "clip.avi")), 26))
+    seen = platform.run(travel())
+    assert [each.faces for each in seen] == [example["detect"](frame) for frame in frames]
+    assert all(each.faces for each in seen)
+    places = [each.decision.place for each in seen]
+    assert places[10:12] == ["here"] * 2
+    assert min(places[:10].count("edge"), places[12:].count("edge")) >= 5
