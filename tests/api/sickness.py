@@ -107,8 +107,8 @@ class Platform(SimulatedPlatform):
         finally:
             self.clock = true
 
-    def user_of(self, urls=4, **options):
-        every, self.urls = self.urls, self.urls[:urls]
+    def user_of(self, urls=4, nearest=FIRST, **options):
+        every, self.urls = self.urls, (self.urls[nearest:] + self.urls[:nearest])[:urls]
         user = self.user(**options)
         self.urls = every
         return user

@@ -53,6 +53,8 @@ class Runner(EchoRunner):
     failures = 0
 
     async def run(self, job: Job) -> RunResult:
+        if not job.runtime:  # the node's self-test
+            return RunResult(ResultCode.UNAVAILABLE)
         self.jobs.append(job)
         if len(self.jobs) <= self.failures:
             return RunResult(ResultCode.WALL)

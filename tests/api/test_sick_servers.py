@@ -81,6 +81,9 @@ async def test_a_server_that_has_withdrawn_still_passes_its_users_tasks_on():
         assert platform.ledger.market.server(CHEAPEST).has_withdrawn
         call = await platform.call(own, source=CHEAPEST)
         assert (call.error, call.servers, call.seconds < 3) == ("", (1,), True)
+        for only_given in (False, True):
+            await platform.call(await platform.funded_user(nearest=CHEAPEST, urls=1, only_given_nodes=only_given))
+            assert (platform.events(events.TaskOpened)[-1].offer.source == CHEAPEST) == only_given
 
 
 @pytest.mark.slow

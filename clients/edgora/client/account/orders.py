@@ -43,6 +43,7 @@ from edgora.wire.errors import DoesNotFit, EdgoraError, NoServers, NoSource, Ref
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market import times
 from edgora.wire.market.gas import MODEL_COST, gas_flags, max_settlement_fee, min_task_pay
+from edgora.wire.market.terms import TOKEN_CAPACITY
 from edgora.wire.market.transactions import MAX_RUN_MS, FileRef, LongOffer, Offer, OfferFlag
 from edgora.wire.tasks.environments import signed_ms
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, kind_of
@@ -659,7 +660,8 @@ def _choose_source(session: Session, live: Sequence[Seller], order: Order) -> Fl
         url = urls[seller.id]
         # A record is one of runs, so it does not overrule the user's choice of a node that only passes the input on.
         is_last = seller.server.last and (url != nearest or order.at_source or order.channel)
-        return url in session.demoted, is_last, url != nearest, seller.server.tasks, seller.id
+        is_sick = seller.advert.capacity <= TOKEN_CAPACITY
+        return url in session.demoted, is_last or is_sick, url != nearest, seller.server.tasks, seller.id
 
     ranked = sorted(reachable, key=rank)
     ranked_urls = [urls[server.id] for server in ranked]

@@ -60,6 +60,7 @@ import { CACHE_TTL_MS } from "./session.js";
  */
 
 const MAX_PRICE_FACTOR = 2; // the default maximum price, as a multiple of the median ask plus forwarding cost
+const TOKEN_CAPACITY = 1; // that of a sick server, which stays live only for the tasks whose source it is
 const DESIRED_FACTOR = 2; // the desired time, as a multiple of the expected time; a server that takes longer counts as slow
 const MIN_DESIRED_MS = 1_000;
 const DEFAULT_DEADLINE_MS = 60_000; // or DEADLINE_FACTOR times the desired time, if that is longer
@@ -358,7 +359,7 @@ async function chooseSource(session, live, preferred, takers) {
   // A record is one of runs, so it does not overrule the user's choice of a node that only passes the input on.
   const isLast = (/** @type {Seller} */ seller) => Boolean(seller.server.last && (takers || url(seller) !== session.nodes[0]));
   const sortKey = (/** @type {Seller} */ seller) =>
-    [session.isDemoted(url(seller)), seller.id !== preferred, isLast(seller), url(seller) !== session.nodes[0], seller.server.tasks, seller.id].map(Number);
+    [session.isDemoted(url(seller)), seller.id !== preferred, isLast(seller) || seller.advert.capacity <= TOKEN_CAPACITY, url(seller) !== session.nodes[0], seller.server.tasks, seller.id].map(Number);
   const ranked = [...candidates].sort((a, b) => {
     const [left, right] = [sortKey(a), sortKey(b)];
     return left.map((value, index) => value - right[index]).find((difference) => difference) ?? 0;

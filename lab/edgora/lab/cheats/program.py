@@ -131,7 +131,7 @@ class ProgramRunner(EchoRunner):
         """The processor time of each run so far, also of those that were abandoned."""
 
     async def run(self, job: Job) -> RunResult:
-        if job.runtime == CLASSIC:  # a node's self-test. A cheat does not withdraw of its own accord
+        if job.runtime == CLASSIC:  # a node's self-test. It finds nothing, so every server keeps selling
             return RunResult(ResultCode.UNAVAILABLE)
         await self._has_cores.wait()
         if ProgramInput.unpack(job.plaintext).argv[-1] == UNRUNNABLE:

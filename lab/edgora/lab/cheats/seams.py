@@ -37,7 +37,7 @@ from edgora.wire.market.channels import CallResult, chained
 from edgora.wire.market.transactions import Advert, ResultHash, Silent, TaskState
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import RunLog
-from edgora.wire.tasks.runtimes import kind_of
+from edgora.wire.tasks.runtimes import CLASSIC, kind_of
 
 __all__ = ["FaultyServer", "UsersTransport", "WatchedTaskRunner", "offer_steps", "watch_keys"]
 
@@ -260,6 +260,8 @@ class _Runner:
         self._script, self._index, self._honest = server.script, server.index, honest
 
     async def run(self, job: Job) -> RunResult:
+        if job.runtime == CLASSIC:  # the node's self-test is no step of a task
+            return await self._honest.run(job)
         if not kind_of(job.runtime).is_repeatable:
             run = partial(self._script.take, steps.LIMIT, self._index, send=self._run)
             return await self._script.take(steps.TIME, self._index, job, run)

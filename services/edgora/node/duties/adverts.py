@@ -27,12 +27,12 @@ from edgora.node.view.engines import engine_trouble
 from edgora.node.view.member import Member, wait_at_most
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import Event, FactApplied, ServerNotLive
-from edgora.wire.market.terms import LongAdvert
+from edgora.wire.market.terms import TOKEN_CAPACITY, LongAdvert
 from edgora.wire.market.transactions import Advert, Reason, TaskState, code_name, refusal_numbers, refusal_sentence
 from edgora.wire.reasons import reason_sentence
 from edgora.wire.units import whole_price
 
-__all__ = ["TOKEN_CAPACITY", "Adverts"]
+__all__ = ["Adverts"]
 
 _log = logging.getLogger("edgora.duty.adverts")
 POLL_S = 1.0
@@ -43,8 +43,6 @@ MAX_BACKOFF_S = 60.0
 """The cap of that backoff. The backoff grows because every refused advert takes up space in a block."""
 MIN_DRAWS_LEFT = 64
 """The audit chain is renewed when it has fewer values left than this."""
-TOKEN_CAPACITY = 1
-"""It keeps a server live, and has no room for any real task."""
 _SOURCE_MS = 60_000
 """How long a source expects more tasks from its users. Clients keep their list of servers for so long."""
 _TROUBLE_POLLS = 30

@@ -12,11 +12,10 @@ from math import ceil
 
 from edgora.market.duties import audits_owed, runs_owed
 from edgora.node.data.peers import Peers
-from edgora.node.duties.adverts import TOKEN_CAPACITY
 from edgora.node.runs.self_tests import NEVER_MS, SelfTests
 from edgora.node.view.member import Member
 from edgora.wire.errors import Unavailable
-from edgora.wire.market.terms import WHOLE_CORE
+from edgora.wire.market.terms import TOKEN_CAPACITY, WHOLE_CORE
 from edgora.wire.tasks.peer import TestedPart
 
 __all__ = ["Fitness"]

@@ -20,6 +20,7 @@ __all__ = [
     "MAX_MODEL_FILES",
     "MAX_NAME_LENGTH",
     "MAX_RUNTIMES",
+    "TOKEN_CAPACITY",
     "WHOLE_CORE",
     "AnyAdvert",
     "LongAdvert",
@@ -31,6 +32,8 @@ __all__ = [
     "memory_mib",
 ]
 
+TOKEN_CAPACITY = 1
+"""The capacity of a server that takes no tasks, but stays live for those whose source it is."""
 WHOLE_CORE = 1000
 """Shares of cores are in thousandths."""
 MAX_RUNTIMES = 32
