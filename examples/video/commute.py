@@ -58,8 +58,8 @@ def frames_of(path: Path) -> Iterator[Any]:
 
 
 async def watch(edge: AsyncClient, frames: Iterable[Any]) -> list[Seen]:
-    seen, began_s = [], time.monotonic()
     async with edge.offload(detect, within=2.0) as detect_fast:
+        seen, began_s = [], time.monotonic()
         for frame in frames:
             at_s = time.monotonic() - began_s
             faces, _ = await asyncio.gather(detect_fast(frame), asyncio.sleep(FRAME_S))

@@ -232,7 +232,7 @@ class OffloadedBase(ABC):
         try:
             if change := self._catch_up():
                 placement.place, placement.reason = "here", change
-                if self._stays_home or self._changes > _MAX_CHANGES:
+                if change == self._stays_home or self._changes > _MAX_CHANGES:
                     return size, None
                 version, call = self._versions.current, self._versions.encode(args, kwargs)
         except Refused as error:

@@ -16,8 +16,8 @@ _BACKOFF, _MAX_UNUSED_OPENINGS = 4, 6
 """After each pack that was opened in vain, the next waits four times as long, up to about an hour."""
 _RESTS = (0, 8, 64, 256)
 """For how many calls nothing is sent after the first, second, ... miss in a row."""
-_FORGIVING_CALLS = 60
-"""A miss that comes so long after a rest begins a new row."""
+_FORGIVING_CALLS, _FORGIVING_ANSWERS = 60, 3
+"""A row ends so many calls after its rest, or once more answers were used than a miss and the next trial waste."""
 _FIRST_CHECK, _CHECK_SHARE = 16, 0.02
 """Checks come after 16, 64, 256, ... used answers, and whenever this share of their time has paid for one."""
 
@@ -27,7 +27,7 @@ class Pacing:
         self.is_trial_due = True
         self._last_trial_s = self._last_sent_s = -_HOPELESS_PAUSE_S
         self._home_calls = self._last_trial_call = self._rest_end = 0
-        self._misses = self._unused_openings = self._used = 0
+        self._misses = self._unused_openings = self._used = self._used_at_miss = 0
         self._next_check, self._credit = _FIRST_CHECK, 0.0
 
     @property
@@ -51,8 +51,10 @@ class Pacing:
         self._unused_openings = 0
 
     def used(self) -> None:
-        self._misses = self._unused_openings = 0
+        self._unused_openings = 0
         self._used += 1
+        if self._used >= self._used_at_miss + _FORGIVING_ANSWERS:
+            self._misses = 0
 
     def missed(self) -> None:
         if self.is_resting:  # it was sent together with the one that began the rest
@@ -60,7 +62,7 @@ class Pacing:
         if self._home_calls > self._rest_end + _FORGIVING_CALLS:
             self._misses = 0
         self._rest_end = self._home_calls + _RESTS[min(self._misses, len(_RESTS) - 1)]
-        self._misses += 1
+        self._misses, self._used_at_miss = self._misses + 1, self._used
         self.is_trial_due = True
 
     def may_try(self, now_s: float, *, is_open: bool, is_hopeless: bool) -> bool:

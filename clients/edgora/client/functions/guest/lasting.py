@@ -10,6 +10,7 @@ from functools import cached_property, partial
 from types import BuiltinFunctionType, FunctionType, MappingProxyType, MethodType, ModuleType
 from typing import Any
 
+from edgora.client.functions.guest.calls import part
 from edgora.client.functions.guest.states import STATELESS, changeable
 
 Reader = Callable[[], Any]
@@ -53,23 +54,28 @@ class _Reading(pickle.Pickler):
             return gc.get_referents(value)
         if kind is memoryview:
             return value.tobytes()
+        reduced: Any
         try:
-            if isinstance(value, getattr(sys.modules.get("torch"), "Tensor", ())) and not value.is_quantized:
+            if getattr(sys.modules.get("torch"), "Tensor", None) in kind.__mro__ and not value.is_quantized:
                 data = value.detach().cpu().to_dense().contiguous().view(-1).view(sys.modules["torch"].uint8).numpy()
                 return str(value.dtype), tuple(value.shape), data, value.grad if value.is_leaf else None
             reduced = copyreg.dispatch_table[kind](value) if kind in copyreg.dispatch_table else value.__reduce_ex__(5)
         except Exception:  # a class may refuse pickle with any exception
             self.has_hidden = True
             self.unread.append(object() if hasattr(kind, "__next__") else value)  # to use an iterator is to change it
-            return getattr(value, "__dict__", None)
+            return _held_by(value)
         if isinstance(reduced, str):
             return reduced
-        _, arguments, state, items, pairs, *_ = *reduced, None, None, None
+        arguments, state, items, pairs = [*reduced, None, None, None][1:5]
         if kind in self._own:  # its `__getstate__` may leave out just what changes
-            state = state, getattr(value, "__dict__", None)
+            state = state, _held_by(value)
         else:
             state = _without_derived(kind, state)
         return arguments, state, list(items or ()), list(pairs or ())
+
+
+def _held_by(value: object) -> object:
+    return part("instances").content_of(value), part("instances").fields_of(value)
 
 
 def _without_derived(kind: type, state: Any) -> object:
