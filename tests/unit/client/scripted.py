@@ -19,6 +19,7 @@ from edgora.client.network.steps import (
     ReadJournal,
     Reply,
     Tell,
+    Together,
     UnixTime,
     Unreachable,
     WriteJournal,
@@ -96,6 +97,10 @@ def play(flow: Flow[Any], nodes: Nodes, clock_ms: int = 0, journal: MemoryJourna
                 answer = _race(Race((step,)), nodes, seen)[0]
             case Race():
                 answer = _race(step, nodes, seen)
+            case Together(flows):
+                parts = [play(each, nodes, seen.clock_ms, seen.journal) for each in flows]
+                seen.asked += [request for part in parts for request in part.asked]
+                seen.clock_ms, answer = max(part.clock_ms for part in parts), [part.value() for part in parts]
             case Entropy(octets):
                 answer = random.Random(f"{seen.clock_ms} {len(seen.asked)}").randbytes(octets)
             case NextEvent():
@@ -121,6 +126,6 @@ def status(waiting: str = "IDLE", sentence: str = "nothing to order") -> rest.St
     """What a node says of consensus."""
     numbers: dict[str, Any] = {field.name: "" if field.type is str else 0 for field in fields(rest.Status)}
     words = {"committed_hash": "0x" + 64 * "0", "alarm": None, "round": None, "duties": {}, "voters": []}
-    words["runtimes"] = {}
+    words |= {"runtimes": {}, "broken": {}}
     flags = {"view_active": True, "chain_seen": True, "selling": None}
     return rest.Status(**{**numbers, **words, **flags, "waiting": waiting, "sentence": sentence})
