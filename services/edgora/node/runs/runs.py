@@ -105,7 +105,12 @@ class Runs:
     name = "runs"
 
     def __init__(
-        self, member: Member, bulk: Bulk, runner: TaskRunner, pacing: Pacing, doubt: Callable[[peer.TestedPart], None]
+        self,
+        member: Member,
+        bulk: Bulk,
+        runner: TaskRunner,
+        pacing: Pacing,
+        doubt: Callable[[peer.TestedPart], None] = lambda _: None,
     ) -> None:
         """`doubt` is told which parts of the host may be why a task is slow."""
         self._doubt = doubt

@@ -158,7 +158,7 @@ async def test_an_audit_whose_module_nobody_has_is_not_begun_without_a_pause(mon
     monkeypatch.setattr("edgora.node.runs.audits.audits_owed", lambda *_: [duty])
     auditor, bulk, runner = member(), Gone(), SimpleNamespace(has_module=lambda *_: False)
     auditor.engines, auditor.ledger_ms = {"": "ours"}, auditor.clock.now_ms
-    auditor.market = SimpleNamespace(servers=list, rules=rules_of(NEWEST_VERSION))
+    auditor.market = SimpleNamespace(servers=list, task={}.get, rules=rules_of(NEWEST_VERSION))
     audits = Audits(auditor, cast(Bulk, bulk), cast(TaskRunner, runner))
     running = asyncio.ensure_future(audits.run())
     for _ in range(100):
