@@ -81,6 +81,8 @@ def test_a_withheld_advert_is_withdrawn_until_the_reason_ends(platform: Virtual)
         platform.sleep(3)
         assert platform.get(f"/v1/servers/{SELLER}").json()["live"] == (reason is None)
         assert failure(platform, "sales", SELLER) == (f"it has withdrawn its advert: {reason}" if reason else "")
+        _, report = edgora(platform, "status", node=SELLER)
+        assert any("open its port" in node["sentence"] for node in report["nodes"]) == bool(reason)
 
 
 @pytest.mark.slow

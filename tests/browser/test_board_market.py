@@ -299,6 +299,19 @@ def test_a_round_tells_its_proposals_and_alternatives(
     shot("round")
 
 
+def test_a_server_that_has_withdrawn_gives_its_own_reason(platform: BoardPlatform, page: Page) -> None:
+    servers, status = platform.json("/v1/servers"), platform.json("/v1/status")
+    sick = servers["items"][status["server"]]
+    sick["live"], sick["advert"]["capacity"] = False, 0
+    status["sales_trouble"] = "a small write takes 5 s here; check the disk"
+    headers = {"Access-Control-Allow-Origin": "*"}
+    page.route("**/v1/servers", lambda route: route.fulfill(json=servers, headers=headers))
+    page.route("**/v1/status", lambda route: route.fulfill(json=status, headers=headers))
+    page.goto(f"{platform.url}/#/servers")
+    standing = page.locator(f'.servers tr[data-server="{sick["id"]}"] td').nth(1)
+    expect(standing).to_have_text("not live: a small write takes 5 s here")
+
+
 def test_servers_show_load_earnings_and_reputation(
     platform: BoardPlatform, page: Page, shot: Callable[[str], Path]
 ) -> None:

@@ -104,8 +104,8 @@ def status(
     entries, rows = [], []
     for probe in probes:
         sentence = probe.problem if probe.status is None else probe.status.sentence
-        if probe.status is not None and probe.status.reach_trouble:
-            sentence = f"{sentence}; {probe.status.reach_trouble}"
+        if probe.status is not None and (trouble := probe.status.reach_trouble or probe.status.sales_trouble):
+            sentence = f"{sentence}; {trouble}"
         entries.append({"url": probe.url, "status": probe.status, "sentence": sentence})
         height = probe.status.committed_height if probe.status else "-"
         view = probe.status.view if probe.status else "-"
