@@ -127,7 +127,9 @@ def upgrade_while_a_task_runs(stored: Stored, urls: list[str], home: Path) -> No
     done = submit_here(urls, home)
     task = get(urls[1], f"/v1/tasks/{done['task']}")
     assert task["offer"]["long"] is not None  # since version 3
-    assert get(urls[1], f"/v1/allocations/{task['round']}")["verdict"]["code"] == "UNBEATABLE"  # since version 2
+    verdict = get(urls[1], f"/v1/allocations/{task['round']}")["verdict"]["code"]
+    # Since version 2 such a round closes at once, unless the validators have voted for a policy.
+    assert (verdict == "UNBEATABLE") == (stored is not SEVENTH)
 
 
 def upgrade_while_a_channel_is_open(stored: Stored, urls: list[str], home: Path) -> None:
