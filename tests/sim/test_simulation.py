@@ -53,6 +53,8 @@ def test_found_seeds_stay_found():
 
     Market seed 900041: a liar sends what the rules do not know yet, and waits for ever.
 
+    Market seed 8840012: the ledger stays at version 1, so the load must send nothing of later versions.
+
     Seed 941329: the replicas that are ahead restart at their checkpoint, and no block follows without those that lag.
 
     Seed 2001512: a twin shows a lagging replica other blocks for heights whose votes the others have dropped.
@@ -61,7 +63,7 @@ def test_found_seeds_stay_found():
     """
     run("seed", [209, 941_329, 2_001_512, 2_011_716])
     run("scenario", [3_002_536, 3_003_415])
-    run("seed", [900_041], app="market")
+    run("seed", [900_041, 8_840_012], app="market")
 
 
 def test_p8_an_equivocation_that_replicas_could_prove_and_do_not_is_a_finding(monkeypatch):
