@@ -73,6 +73,11 @@ def crowds(found: Any) -> Iterator[str]:
     )
 
 
+def rest(found: Any) -> Iterator[str]:
+    heads = "a request | median ms | 99th percentile | a second | processor ms | blocks"
+    yield table(heads, columns(found["rest"], "what median_ms p99_ms per_s cpu_ms blocks"))
+
+
 def solvers(found: Any) -> Iterator[str]:
     rows = found["solvers"]
     cells = [[f"`{row['solver']}`", round(row["gap_percent"], 2) or 0, row["cpu_s"]] for row in rows]
@@ -198,6 +203,7 @@ TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
     for each in (
         crowds,
         limits,
+        rest,
         solvers,
         calls,
         link,

@@ -82,6 +82,7 @@ INTERNAL_BASES = {
 TOOL_VALUES = {
     "LIMITS": "The names of the limits that every operation, command and route takes.",
     "SANDBOX": "The value of `runtime` that asks for the sandbox.",
+    "SILENCE_MESSAGE": "How the progress begins that says that no node answers.",
     "Arrays": "The type of numpy arrays by name.",
     "CARD": "The name of the file that describes a ready model in its folder.",
     "DEFAULTS": "The default model of `classify`, `detect` and `embed`, each with its `name` and `revision`.",

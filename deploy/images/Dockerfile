@@ -32,7 +32,7 @@ RUN copy="python /src/copy_imported.py" runtimes=edgora/compute/runtimes \
  && $copy /for/runtimes edgora.compute.runtimes.installed.installer edgora.outbound.npm \
  && $copy /for/science edgora.compute.runtimes.environments.folder \
  && $copy /for/contracts edgora.contracts.build \
- && $copy /for/chain edgora.adapters.chain.keeper \
+ && $copy /for/chain edgora.adapters.kept_chain.keeper \
  && cd /src \
  && cp --parents $runtimes/installed/python/*.* /for/runtimes \
  && cp --parents $runtimes/installed/python/*.* $runtimes/children/*.py /for/science \
@@ -49,7 +49,7 @@ RUN install -d -o 1000 -g 1000 /home/foundry
 COPY --from=builders /for/chain /src
 ENV PYTHONPATH=/src
 USER 1000:1000
-ENTRYPOINT ["python", "-m", "edgora.adapters.chain.keeper", "/home/foundry/anvil.json", "anvil"]
+ENTRYPOINT ["python", "-m", "edgora.adapters.kept_chain.keeper", "/home/foundry/anvil.json", "anvil"]
 
 # The runtimes `python` and `onnx`, compiled, so that a node starts with them and needs no network. Every build gives
 # the same bytes.

@@ -37,3 +37,15 @@ def test_a_platform_takes_turns_with_another_release(tmp_path):
     assert [row["what"] for row in rows] == ["a lone call, ms", "tasks a second from 2 clients"]
     assert [row["release"] for row in rows] == [50, 7]
     assert all(row[key] > 0 for row in rows for key in ("edgora", "ratio", "error"))
+
+
+@pytest.mark.slow
+def test_rest_is_measured_beside_plain_fastapi(monkeypatch):
+    monkeypatch.setenv("EDGORA_RUNTIMES", "none")
+    words = Path(sys.executable).with_name("edgora"), "bench", "calls", "--part", "rest", "--quick", "--json"
+    done = subprocess.run(words, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    alone, *rows = json.loads(done.stdout)["rest"]
+    assert alone["blocks"] >= 4, "task, result, settlement and payment"
+    assert [row["what"].partition(",")[0] for row in rows[::2]] == ["tasks", "a channel", "plain FastAPI"]
+    assert all(row["median_ms"] > 0 and row["per_s"] > 0 for row in rows)

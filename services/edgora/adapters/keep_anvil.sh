@@ -1,6 +1,6 @@
 #!/bin/sh
-# keep_anvil.sh STATE ANVIL ARGUMENTS…: starts chain/keeper.py. Containers of release 0.6.0 and earlier mount this file.
-keeper=edgora.adapters.chain.keeper state=$1
+# keep_anvil.sh STATE ANVIL ARGUMENTS…: starts kept_chain/keeper.py. Containers of release 0.6.0 and earlier mount this file.
+keeper=edgora.adapters.kept_chain.keeper state=$1
 ! python3 -c "import $keeper" 2>/dev/null || exec python3 -m $keeper "$@"
 
 echo "This image lacks the keeper, so a kill can lose blocks, and none is forgotten. Use today's compose file or chart." >&2

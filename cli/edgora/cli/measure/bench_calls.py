@@ -19,6 +19,7 @@ _UNUSED_OPTIONS = {
     "paired": _SIZES,
     "limits": {*_SIZES, "turns", "quick"},
     "data": {*_SIZES, "turns"},
+    "rest": {*_SIZES, "turns"},
     "link": {*_SIZES, "turns"},
     "offload": {*_SIZES, "turns"},
 }
@@ -34,13 +35,14 @@ def bench_calls(
     item_seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Time of each of those, in the sandbox.")] = 1.0,
     quick: Annotated[bool, typer.Option("--quick", help="5 calls, 500 items, 0.1 s, and 4 items of 0.1 s.")] = False,
     part: Annotated[
-        Literal["all", "plain", "packages", "link", "offload", "crowds", "paired", "limits", "data"],
+        Literal["all", "plain", "packages", "link", "offload", "crowds", "paired", "limits", "data", "rest"],
         typer.Option(
             help="Plain Python, numpy and sympy, traffic over a slow link, or all three. "
             "`offload` is a slow device that decides for each frame. "
             "`crowds` is many calls at once, in three runs. "
             "`paired` alternates with another release every few seconds. "
-            "`limits` is what native work is billed, and how users take turns. `data` is large values, and a search."
+            "`limits` is what native work is billed, and how users take turns. `data` is large values, and a search. "
+            "`rest` is the gateway beside plain FastAPI."
         ),
     ] = "all",
     release: Annotated[
@@ -49,7 +51,7 @@ def bench_calls(
             exists=True,
             dir_okay=False,
             metavar="PYTHON",
-            help="For `crowds`, `paired`, `limits` and `data`: also measure the Edgora that this Python has.",
+            help="For `crowds`, `paired`, `limits`, `data` and `rest`: also measure the Edgora that this Python has.",
         ),
     ] = None,
     turns: Annotated[int, typer.Option(min=2, help="For `paired`: the turns of each release at each load.")] = 20,
@@ -72,6 +74,8 @@ def bench_calls(
         return _paired(release, turns, quick=quick)
     if part == "limits":
         return _limits(release)
+    if part == "rest":
+        return _rest(release, quick=quick)
     if part == "data":
         return _data(release, quick=quick)
     if release is not None:
@@ -172,6 +176,23 @@ def _paired(release: Path, turns: int, *, quick: bool) -> CommandResult:
     rows = bench_paired(sizes, 2 if quick else turns, release, progress)
     cells = [(r.what, f"{r.edgora:.1f}", f"{r.release:.1f}", f"{r.ratio:.2f} ± {r.error:.2f}") for r in rows]
     return CommandResult({"paired": rows}, build_table("in turns", "median | Edgora | release | ratio", cells))
+
+
+def _rest(release: Path | None, *, quick: bool) -> CommandResult:
+    from edgora.lab.benchmarks.work.rest import RestSizes, bench_rest
+
+    small = RestSizes(kept_jobs=2, callers=2, turns=1, turn_s=0.3, has_allocators=False)
+    rows = bench_rest(small if quick else RestSizes(), release, progress)
+    cells = [
+        (
+            r.what,
+            r.system,
+            *("" if x is None else f"{x:,.1f}" for x in (r.median_ms, r.p99_ms, r.per_s, r.cpu_ms, r.blocks)),
+        )
+        for r in rows
+    ]
+    heads = "load | system | median ms | p99 ms | a second | processor ms | blocks"
+    return CommandResult({"rest": rows}, build_table("the README's matmul by REST", heads, cells))
 
 
 def _limits(release: Path | None) -> CommandResult:

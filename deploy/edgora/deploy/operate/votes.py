@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from edgora.allocator.policy_names import check_policy_name
 from edgora.deploy.operate.approvals import TIMEOUT_S, request_json, submit_approval
+from edgora.deploy.scenario.policy_names import check_policy_name
 from edgora.deploy.setup.run_folder import read_endpoint
 from edgora.outbound.clients import http_client
 from edgora.wire import rest

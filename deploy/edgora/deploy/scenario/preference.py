@@ -1,7 +1,7 @@
 """The policies that a scenario prefers, and those that its consortium was founded with."""
 
-from edgora.allocator.policy_names import check_policy_name
 from edgora.deploy.scenario.model import Scenario
+from edgora.deploy.scenario.policy_names import check_policy_name
 from edgora.wire.consortium.genesis import Genesis, work_params
 from edgora.wire.market.votes import Preference
 from edgora.wire.versions import rules_of

@@ -21,7 +21,7 @@ spec: # compose's development chain, whose state survives a kill
       containers:
         - name: chain
           image: {{ include "edgora.node.image" $ }}
-          command: [python, -m, edgora.adapters.chain.keeper, /chain/anvil.json, /tmp/anvil]
+          command: [python, -m, edgora.adapters.kept_chain.keeper, /chain/anvil.json, /tmp/anvil]
           args: [--host=0.0.0.0, --port=8545, --chain-id=31337, --no-cors, --base-fee=0, --gas-price=0]
           env:
             - { name: HOME, value: /chain }

@@ -83,7 +83,7 @@ def start_anvil(
         if timestamp_s is not None:
             command += ["--timestamp", str(timestamp_s)]
         if state is not None:
-            command = [sys.executable, "-P", "-m", "edgora.adapters.chain.keeper", str(state), *command]
+            command = [sys.executable, "-P", "-m", "edgora.adapters.kept_chain.keeper", str(state), *command]
         return command
 
     return start_chain(

@@ -72,7 +72,7 @@ def bench_crowds(sizes: CrowdSizes, runs: int, release: Path | None, progress: C
 
 def _descriptions(sizes: CrowdSizes) -> dict[str, str]:
     return {
-        "lone": "a lone call, ms",
+        "lone": "calls in an unbroken row, ms each",
         "apart": f"the same with {DELAY_MS} ms between servers, ms",
         "concurrent": f"{sizes.concurrent_calls} calls of one client at once, ms",
         "clients": f"tasks a second from {sizes.clients} clients",

@@ -28,7 +28,7 @@ from edgora.lab.benchmarks.nodes import node_processes, process_cpu_ms
 from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.wire.errors import Broken
 
-__all__ = ["DELAY_MS", "Apart", "CrowdSizes", "trivial_in"]
+__all__ = ["DELAY_MS", "Apart", "CrowdSizes", "started_up", "trivial_in"]
 
 DELAY_MS = 50
 _DEPOSIT_WEI = 10**18
@@ -63,8 +63,15 @@ def trivial_in(folder: Path) -> Callable[[int], int]:
 
 @contextmanager
 def _platform(folder: Path, *, allocators: bool = True) -> Iterator[list[str]]:
+    with started_up(folder, sys.executable, allocators=allocators) as (_, where):
+        yield where["nodes"]
+
+
+@contextmanager
+def started_up(folder: Path, python: str, *, allocators: bool) -> Iterator[tuple[int, dict[str, Any]]]:
+    """Run this Python's `edgora up` on free ports. Yield its process id, and the addresses that it prints."""
     free_ports = [f"--set=ports.{name}=0" for name in ("api", "board", "gateway")]
-    words = [*_COMMAND, "up", "--json", "--folder", str(folder / "run"), *free_ports]
+    words = [python, *_COMMAND[1:], "up", "--json", "--folder", str(folder / "run"), *free_ports]
     words += [] if allocators else ["--no-allocators"]
     with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as up:
         try:
@@ -75,7 +82,7 @@ def _platform(folder: Path, *, allocators: bool = True) -> Iterator[list[str]]:
                     break
             if "nodes" not in (document := json.loads(printed or "{}")):
                 raise Broken(f"`edgora up` did not start: {printed}")
-            yield document["nodes"]
+            yield up.pid, document
         finally:
             up.terminate()
 

@@ -24,8 +24,8 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
-from edgora.adapters.chain.anvil_state import prepare_state, write_state
 from edgora.adapters.child_group import default_group
+from edgora.adapters.kept_chain.anvil_state import prepare_state, write_state
 
 __all__ = ["main"]
 

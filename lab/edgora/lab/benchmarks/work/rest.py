@@ -1,0 +1,198 @@
+"""`edgora bench calls --part rest`: the README's request to the gateway of `edgora up`, beside plain FastAPI.
+
+Each gateway first gets its 1,000 jobs, as on a platform that has run for a while. The systems take turns, so that a slow
+minute of the machine meets all of them.
+"""
+
+import asyncio
+import math
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import AsyncExitStack, ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from itertools import count
+from pathlib import Path
+from statistics import median
+from typing import NamedTuple
+
+import httpx2
+import msgspec
+import psutil
+from rich.console import Console
+
+from edgora.lab.benchmarks.nodes import process_cpu_ms
+from edgora.lab.benchmarks.work.crowds_run import started_up
+from edgora.outbound.clients import async_http_client
+from edgora.wire.errors import Broken
+
+__all__ = ["RestRow", "RestSizes", "bench_rest"]
+
+_PATH = "/v1/run/matmul"
+_POLL_S = 0.5
+_PATIENCE_S = 300
+_numbers = count()
+
+
+class RestSizes(NamedTuple):
+    """How much is measured."""
+
+    kept_jobs: int = 1_000
+    callers: int = 32
+    turns: int = 5
+    turn_s: float = 4
+    has_allocators: bool = True
+
+
+class RestRow(msgspec.Struct):
+    """The figures of one system under one load."""
+
+    system: str
+    what: str
+    requests: int
+    median_ms: float
+    p99_ms: float | None
+    """None for fewer than 100 requests."""
+    per_s: float | None
+    cpu_ms: float
+    """For each request, over all processes but the callers'."""
+    blocks: float | None
+
+
+class _Server(NamedTuple):
+    system: str
+    pid: int
+    url: str
+    node: str = ""
+
+
+@dataclass
+class _Load:
+    """One row's load, and what its turns have added up to."""
+
+    server: _Server
+    what: str
+    callers: int
+    """0 for one request, which is followed until it is paid."""
+    query: str = ""
+    times_ms: list[float] = field(default_factory=list)
+    seconds: float = 0
+    cpu_ms: float = 0
+    blocks: int = 0
+
+    def row(self) -> RestRow:
+        times, n = sorted(self.times_ms), len(self.times_ms)
+        return RestRow(
+            self.server.system,
+            self.what,
+            n,
+            median_ms=median(times),
+            p99_ms=times[math.ceil(0.99 * n) - 1] if n >= 100 else None,
+            per_s=n / self.seconds if self.callers else None,
+            cpu_ms=self.cpu_ms / n,
+            blocks=self.blocks / n if self.server.node else None,
+        )
+
+
+def bench_rest(sizes: RestSizes, release: Path | None, progress: Console) -> list[RestRow]:
+    """`release` is the Python of an environment that has another release of Edgora. Raises Broken."""
+    pythons = {"Edgora": sys.executable} | ({"release": str(release.absolute())} if release else {})
+    with tempfile.TemporaryDirectory(prefix="edgora-bench-") as folder, ExitStack() as stack:
+        gateways = []
+        for system, python in pythons.items():
+            Path(folder, system).mkdir()
+            pid, where = stack.enter_context(started_up(Path(folder, system), python, allocators=sizes.has_allocators))
+            gateways.append(_Server(system, pid, where["gateway"], where["nodes"][0]))
+        plain = stack.enter_context(_plain_fastapi())
+        crowds = {"1 caller": 1, f"{sizes.callers} callers": sizes.callers}
+        loads = [_Load(each, "a task alone, until it is paid", 0) for each in gateways]
+        for kind, query in (("tasks", ""), ("a channel", "?channel=true")):
+            loads += [_Load(each, f"{kind}, {who}", n, query) for who, n in crowds.items() for each in gateways]
+        loads += [_Load(plain, f"plain FastAPI, {who}", n) for who, n in crowds.items()]
+        try:
+            asyncio.run(_measure(gateways, loads, sizes, progress))
+        except (httpx2.HTTPError, TimeoutError) as error:
+            raise Broken(f"a server gave no answer, or paid no task: {error!r}") from error
+    return [load.row() for load in loads]
+
+
+@contextmanager
+def _plain_fastapi() -> Iterator[_Server]:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # uvicorn sets it only on sockets of its own
+        words = f"-m uvicorn {__package__}.plain_matmul:app --log-level=warning --fd={listener.fileno()}".split()
+        with subprocess.Popen([sys.executable, *words], pass_fds=[listener.fileno()]) as process:
+            try:
+                yield _Server("FastAPI", process.pid, f"http://127.0.0.1:{listener.getsockname()[1]}")
+            finally:
+                process.terminate()
+
+
+async def _measure(gateways: list[_Server], loads: list[_Load], sizes: RestSizes, progress: Console) -> None:
+    async with AsyncExitStack() as stack:
+        callers = [
+            await stack.enter_async_context(async_http_client(timeout=_PATIENCE_S)) for _ in range(sizes.callers)
+        ]
+        for gateway in gateways:
+            progress.print(f"{gateway.system}: filling the gateway with {sizes.kept_jobs:,} jobs")
+            for _ in range(math.ceil(sizes.kept_jobs / len(callers))):
+                await asyncio.gather(*(_multiply(http, gateway.url + _PATH) for http in callers))
+            await _await_payment(callers[0], gateway)
+        for what in dict.fromkeys(load.what for load in loads):
+            progress.print(what)
+            for _ in range(sizes.turns):
+                for load in (each for each in loads if each.what == what):
+                    await _take_turn(load, callers, sizes.turn_s)
+
+
+async def _take_turn(load: _Load, callers: list[httpx2.AsyncClient], seconds: float) -> None:
+    server, url = load.server, load.server.url + _PATH + load.query
+
+    async def call_in_a_row(http: httpx2.AsyncClient) -> None:
+        load.times_ms.append(await _multiply(http, url))
+        while load.callers and time.perf_counter() < began + seconds:
+            load.times_ms.append(await _multiply(http, url))
+
+    if load.callers:
+        await _multiply(callers[0], url)  # opens the channel
+    height, cpu_ms, began = await _height(callers[0], server), _cpu_ms(server), time.perf_counter()
+    await asyncio.gather(*map(call_in_a_row, callers[: load.callers or 1]))
+    if not load.callers:
+        await _await_payment(callers[0], server)
+    load.seconds += time.perf_counter() - began
+    load.cpu_ms += sum(ms - cpu_ms.get(pid, 0) for pid, ms in _cpu_ms(server).items())
+    load.blocks += await _height(callers[0], server) - height
+    await asyncio.sleep(_POLL_S)  # the draws for its last results must not fall into another's turn
+
+
+async def _multiply(http: httpx2.AsyncClient, url: str) -> float:
+    """Return the milliseconds of one request. No two are equal, so none can be answered from memory."""
+    n, began = next(_numbers), time.perf_counter()
+    answer = await http.post(url, json={"a": [[n, 2], [3, 4]], "b": [[5, 6], [7, 8]]})
+    if not answer.is_success or answer.json()["c"] != [[5 * n + 14, 6 * n + 16], [43, 50]]:
+        raise Broken(f"a request got no right product: {answer.text[:500]}")
+    return 1000 * (time.perf_counter() - began)
+
+
+async def _await_payment(http: httpx2.AsyncClient, server: _Server) -> None:
+    async with asyncio.timeout(_PATIENCE_S):
+        while True:
+            await asyncio.sleep(_POLL_S)
+            (newest,) = (await http.get(f"{server.node}/v1/tasks?limit=1")).json()["items"]
+            if newest["state"] == "SETTLED":
+                return
+
+
+async def _height(http: httpx2.AsyncClient, server: _Server) -> int:
+    return int((await http.get(f"{server.node}/v1/status")).json()["committed_height"]) if server.node else 0
+
+
+def _cpu_ms(server: _Server) -> dict[int, float]:
+    spent = {}
+    for process in (root := psutil.Process(server.pid), *root.children(recursive=True)):
+        with suppress(psutil.Error):
+            spent[process.pid] = process_cpu_ms(process.pid)
+    return spent
