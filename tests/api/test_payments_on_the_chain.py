@@ -54,7 +54,7 @@ def test_every_node_names_the_transaction_and_a_restart_asks_the_chain_nothing(m
                 assert edge.evidence(unhex(task.id)).batch == task.batch
     assert asked.call_count == 2 * len(market.urls) == 10, "each asks once for the deposit, and once for the batch"
     mined = market.run(chain.mined_at(chain.found[-1].fact.block_hash, 0))
-    assert told == {("0x" + mined.tx_hash.hex(), mined.block_number, 50_000, str(50 * 10**18))}
+    assert told == {("0x" + mined.tx_hash.hex(), mined.block_number, mined.gas_used, str(mined.gas_used * 10**15))}
 
 
 @pytest.mark.slow

@@ -34,7 +34,7 @@ def test_a_platform_takes_turns_with_another_release(tmp_path):
         done = subprocess.run([*words, "--release", other], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     rows = json.loads(done.stdout)["paired"]
-    assert [row["what"] for row in rows] == ["a lone call, ms", "tasks a second from 2 clients"]
+    assert [row["what"] for row in rows] == ["calls in an unbroken row, ms each", "tasks a second from 2 clients"]
     assert [row["release"] for row in rows] == [50, 7]
     assert all(row[key] > 0 for row in rows for key in ("edgora", "ratio", "error"))
 

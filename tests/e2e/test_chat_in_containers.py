@@ -17,7 +17,7 @@ def chat_stack(engine):
     stack = Stack(env_files=["chat.env"], profiles=[])
     stack.env |= SMALL_MODELS
     try:
-        stack.build(["genesis", "chat-models"])
+        stack.build(["genesis", "chain", "chat-models"])
         # The allocator, the board and the fleet are as in the other stack.
         stack.compose("up", "--detach", "gateway", "node0", "node1", "node2", "node3")
         yield stack

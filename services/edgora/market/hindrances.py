@@ -7,6 +7,7 @@ from edgora.market.model.records import Server
 from edgora.market.tasks.absence import is_unreached
 from edgora.market.tasks.permits import why_barred
 from edgora.market.tasks.standing import why_last
+from edgora.wire.market.terms import TOKEN_CAPACITY
 from edgora.wire.market.transactions import Reason
 
 __all__ = ["hindrance", "why_last_now"]
@@ -18,7 +19,7 @@ def hindrance(execution: Execution, server: Server, now_ms: int) -> Reason | Non
         return Reason("NOT_BONDED")
     if code := why_barred(execution, server.id):
         return Reason(code)
-    if server.advert is None or server.has_withdrawn:
+    if server.advert is None or server.advert.capacity <= TOKEN_CAPACITY:
         return Reason("WITHDRAWN" if server.advert else "NO_ADVERT")
     if server.advert.until_ms <= now_ms:
         return Reason("ADVERT_EXPIRED", "", (server.advert.until_ms,))

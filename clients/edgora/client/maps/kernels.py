@@ -298,7 +298,7 @@ class KernelWork:
 def quote_kernel(session: Session, work: KernelWork, given: KernelInput) -> Flow[Quote]:
     """Return the quotes of all tasks of a file as one. Its price is the highest of theirs."""
     yield from work.open(session, given)
-    orders, quotes = work.orders(given), []
+    orders, quotes = work.orders(given), list[Quote]()
     while (order := (yield from in_thread(lambda: next(orders, None)))) is not None:
         tile = replace(order, spread=len(given) > 2)
         # The first quote has fetched the servers for all.

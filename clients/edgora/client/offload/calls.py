@@ -389,11 +389,11 @@ class OffloadedBase(ABC):
         with self._lock:
             for attempt in [each for each in self._unjudged if each.answer.done()]:
                 self._unjudged.remove(attempt)
-                if not attempt.answer.cancelled() and (theirs := attempt.answer.result()) is not None:
-                    if cause := self._verdict(attempt, theirs):
-                        self._stay_home(cause)
-                elif attempt.is_check:  # or a server could dodge every check
+                if attempt.is_check:  # or a server could dodge every check, by silence or by an error
                     attempt.version.agreed.clear()
+                theirs = None if attempt.answer.cancelled() else attempt.answer.result()
+                if theirs is not None and (cause := self._verdict(attempt, theirs)):
+                    self._stay_home(cause)
 
     def _compared(self, outcome: Outcome) -> object:
         return type(outcome.value) if self._settings.varies else outcome.value

@@ -44,12 +44,23 @@ def with_environment(
         except NoLiveRuntime:
             return False
         except Refused:  # at the very start, no approval counts yet
-            return bool(approved_environments({one.name: one.engine for one in listing.info.runtimes if one.engine}))
+            return _approved(listing)
         return True
 
-    if wanted.is_optional or not session.known()[0].genesis.is_development:
+    if not session.known()[0].genesis.is_development:
         return platform
-    return (yield from _await_installation(session, platform, SCIENCE, deadline_ms, is_decided))
+    if wanted.is_optional and not _approved(platform):  # a platform that offers none is not asked at each call
+        return platform
+    try:
+        return (yield from _await_installation(session, platform, SCIENCE, deadline_ms, is_decided))
+    except NoRuntime:
+        if not wanted.is_optional:
+            raise
+        return platform
+
+
+def _approved(listing: Listing) -> bool:
+    return bool(approved_environments({one.name: one.engine for one in listing.info.runtimes if one.engine}))
 
 
 def _await_installation(

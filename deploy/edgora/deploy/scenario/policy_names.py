@@ -9,8 +9,8 @@ from edgora.wire.errors import Refused
 __all__ = ["check_policy_name"]
 
 _BUILT_IN = ("greedy-global", "associated", "deadline")
-_SLIP = 0.8
-"""A name that is so similar to one of ours is taken for a slip of the hand."""
+_SLIP = 0.75
+"""A prefix that is so similar to one of ours is taken for a slip of the hand."""
 
 
 def check_policy_name(name: str, field: str, part: papers.Part = "rounds", default: str = papers.DEFAULT_PAPER) -> None:
@@ -35,5 +35,6 @@ def check_policy_name(name: str, field: str, part: papers.Part = "rounds", defau
 def _may_be_a_module(name: str, solver: str, known: list[str]) -> bool:
     """Whether this is `module:object`, and not `PAPER:SOLVER` with a mistyped paper. The module may be on another host."""
     package = solver.partition(":")[0].partition(".")[0]
-    namesakes = [each for each in known if each.partition(":")[2] == name.partition(":")[2]]
-    return not get_close_matches(name, namesakes, 1, _SLIP) or (package.isidentifier() and bool(find_spec(package)))
+    prefix, _, rest = name.partition(":")
+    having_it = [each.partition(":")[0] for each in known if each.partition(":")[2] == rest]
+    return not get_close_matches(prefix, having_it, 1, _SLIP) or (package.isidentifier() and bool(find_spec(package)))

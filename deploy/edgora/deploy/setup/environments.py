@@ -184,7 +184,8 @@ def _serve_until_input_ends(folder: Path, sources: Sequence[str]) -> None:
         if is_new:
             _tell_nodes(folder, rest.Installation(step="failed", failure=error.detail, fix=error.fix))
             sys.stdin.read()
-    shutil.rmtree(folder, ignore_errors=True)
+    finally:  # nobody may go on waiting for a process that has crashed
+        shutil.rmtree(folder, ignore_errors=True)
 
 
 if __name__ == "__main__":

@@ -131,7 +131,9 @@ class _Keeper:
             time.sleep(_POLL_S)
             polls += 1
         rpc.call("evm_setIntervalMining", 0)  # ends all mining: a later block would have its receipts, and be lost
-        write_state(self._state, rpc.state())
+        last_state = rpc.state()
+        anvil.kill()  # before the flush, so that it accepts few transactions that it will not mine
+        write_state(self._state, last_state)
 
 
 def main(state: str, *command: str) -> None:

@@ -178,7 +178,7 @@ def test_nobody_votes_for_a_mistyped_policy(folder):
     assert json.loads(done.stdout)["error"]["fix"] == "did you mean exact?"
 
 
-@pytest.mark.parametrize("policy", ["mta:exact", "mine:Policy", "regret:regret", "baas:mine.npz", "baas:job:01ab"])
+@pytest.mark.parametrize("policy", ["mta:exact", "mine:qlearning", "regret:regret", "baas:mine.npz", "baas:job:01ab"])
 def test_a_policy_of_ones_own_is_stored(folder, policy):
     start(folder, f"policy={policy}")
     assert load(folder).policy == policy

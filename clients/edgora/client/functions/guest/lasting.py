@@ -14,6 +14,8 @@ from edgora.client.functions.guest.calls import part
 from edgora.client.functions.guest.states import STATELESS, changeable
 
 Reader = Callable[[], Any]
+_FEW_RESULTS = 64
+"""A cache of this size may have been cleared and filled again, with the same counts."""
 
 
 class _Reading(pickle.Pickler):
@@ -39,7 +41,8 @@ class _Reading(pickle.Pickler):
         kind = type(value)
         if value is slice:
             return NotImplemented
-        if issubclass(kind, type | FunctionType | ModuleType) or kind.__name__ in STATELESS:
+        is_stateless = kind.__name__ in STATELESS and kind not in self._own
+        if issubclass(kind, type | FunctionType | ModuleType) or is_stateless:
             self.unread.append(value)
             is_closure = kind is FunctionType and value.__closure__
             return slice, (), gc.get_referents(*value.__closure__) if is_closure else None
@@ -128,7 +131,7 @@ def with_attributes(variables: Iterable[tuple[str, Reader]], own: Collection[typ
 
 
 def _outline(read: Reader, owner: object) -> object:
-    return id(read()), list(vars(owner))
+    return id(read()), type(owner), id(vars(owner)), list(vars(owner))
 
 
 class Cache:
@@ -138,7 +141,9 @@ class Cache:
         self.label = f"what {getattr(function, '__name__', 'a function')} has cached"
         self._function, self._own = function, own
         self._noted: dict[int, Noted] = {}
-        self._counts: object = None
+        self._misses = 0
+        self._held: list[Any] = []
+        self._was_cleared = False
 
     def note(self, value: object) -> None:
         if id(value) not in self._noted and changeable([value]):
@@ -146,9 +151,13 @@ class Cache:
 
     def catch_up(self) -> bool:
         """Note its new results, and forget those that it has dropped. Return whether a new one has a hidden part."""
-        if (counts := self._function.cache_info()[1:]) == self._counts:
+        _, misses, most, size = self._function.cache_info()
+        if misses == self._misses and size == len(self._held) > _FEW_RESULTS:
             return False
-        held, known, self._counts = changeable(self._results()), set(self._noted), counts
+        before, self._held = self._held, self._results()
+        has_evicted = size == most and misses > self._misses
+        self._was_cleared |= not (has_evicted or set(map(id, self._held)).issuperset(map(id, before)))
+        held, known, self._misses = changeable(self._held), set(self._noted), misses
         for value in held:
             self.note(value)
         self._noted = {id(value): self._noted[id(value)] for value in held}
@@ -156,7 +165,7 @@ class Cache:
 
     def has_changed(self) -> bool:
         self.catch_up()
-        return any(each.has_changed() for each in self._noted.values())
+        return self._was_cleared or any(each.has_changed() for each in self._noted.values())
 
     def _results(self) -> list[Any]:
         """Only the garbage collector is shown them: each key with its result if there is a limit, and then the table."""

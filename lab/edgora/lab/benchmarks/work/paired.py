@@ -34,7 +34,10 @@ class PairedRow(msgspec.Struct):
 
 def bench_paired(sizes: CrowdSizes, pairs: int, release: Path, progress: Console) -> list[PairedRow]:
     """`sizes` are those of one turn. Raises Broken."""
-    loads, rows = {"lone": "a lone call, ms", "clients": f"tasks a second from {sizes.clients} clients"}, []
+    loads, rows = (
+        {"lone": "calls in an unbroken row, ms each", "clients": f"tasks a second from {sizes.clients} clients"},
+        [],
+    )
     with _started(sys.executable, sizes) as ours, _started(str(release.absolute()), sizes) as theirs:
         for load, what in loads.items():
             progress.print(f"{pairs} pairs of turns: {what}")

@@ -45,6 +45,7 @@ from edgora.wire.market.channels import (
     chained,
     decode_call,
 )
+from edgora.wire.market.terms import TOKEN_CAPACITY
 from edgora.wire.market.transactions import STOPPED_CODES, ResultCode
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import ChannelInput, MeasuredChannelInput
@@ -209,7 +210,8 @@ class OpenPack(RunControl):
 
     def _takes_calls(self) -> bool:
         server = self._member.own_record
-        is_stopping = self.stop.asked or (server is not None and server.has_withdrawn)
+        advert = None if server is None else server.advert
+        is_stopping = self.stop.asked or (advert is not None and advert.capacity <= TOKEN_CAPACITY)
         return not (self._is_closed or is_stopping) and self._member.ledger_ms() < self._last_call_ms
 
     def _has_space(self) -> bool:
