@@ -14,6 +14,7 @@ from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import BadKey, SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.node.host.gc_tuning import short_gc_pauses
+from edgora.node.host.heap import keep_heap_trimmed
 from edgora.ports.store import Unrepairable
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import EdgoraError, Refused
@@ -108,6 +109,7 @@ def run_main(work: Callable[[], Coroutine[object, object, None]]) -> int:
     allow_many_files()
     try:
         with short_gc_pauses(), asyncio.Runner(loop_factory=_new_loop) as runner:
+            keep_heap_trimmed(runner.get_loop())
             runner.run(work())
     except EdgoraError as error:
         sys.stderr.write(f"{error.detail}\n" + (f"{error.fix}\n" if error.fix else ""))
