@@ -23,7 +23,7 @@ SUMMARIES = {
     "pins": "List and forget the consortia that you trust.",
     "top": "Watch tasks, allocation rounds, the ledger and the servers.",
     "why": "Explain what a task is waiting for, or how it ended.",
-    "status": "Show what consensus is waiting for on each node, and how many more failures it can take.",
+    "status": "Show what consensus is waiting for on each node, what is broken, and how many more failures it can take.",
     "ledger": "Inspect the ledger, and find out why it is stalled.",
     "board": "Serve a web page that shows a running platform, until Ctrl-C.",
     "keys": "Generate your node's keys, and sign the genesis document.",
