@@ -361,7 +361,7 @@ sim-fresh: $(VENV)/.dev ## a few fault schedules whose seeds follow from the com
 	  || { [ $$? = 1 ] && echo "FINDING in a fresh schedule. It may be older than this commit: repeat it with the command above."; }
 
 $(VENV)/.gas: pyproject.toml constraints.txt | $(BIN)/uv
-	$(INSTALL) -e '.[chain]' py-solc-x
+	$(INSTALL) -e '.[chain]' py-solc-x psutil
 	@touch $@
 
 gas: $(VENV)/.gas node_modules/.ready ## gas per function, measured on anvil; compiles what has changed

@@ -1,6 +1,8 @@
 """The reviewed gas table is what anvil's receipts say, to the unit, and within its limits (contracts.md 10)."""
 
 import re
+import subprocess
+import sys
 from importlib.resources import files
 from pathlib import Path
 
@@ -32,6 +34,18 @@ def test_the_manual_shows_rows_of_the_reviewed_table(page: str) -> None:
     assert rows
     assert rows == [(name, f"{gas_table()[name]:,}", MEANINGS[name]) for name, *_ in rows]
     assert set(MEANINGS) == set(gas_table())
+
+
+@pytest.mark.slow
+def test_make_gas_installs_all_that_it_needs_and_no_more(tmp_path: Path) -> None:
+    root, venv = Path(__file__).parents[2], tmp_path / "venv"
+    uv = Path(sys.executable).with_name("uv")
+    subprocess.run([uv, "venv", "--quiet", "--python", sys.executable, venv], check=True)
+    (venv / "bin/uv").symlink_to(uv)
+    command = ["make", "gas", f"VENV={venv}", "--old-file=node_modules/.ready"]
+    done = subprocess.run(command, cwd=root, capture_output=True, text=True, check=False)
+    assert f"{gas_table()['settle_1']:,}" in done.stdout, done.stderr
+    assert not list(venv.glob("lib/*/site-packages/numpy"))
 
 
 def test_the_guide_shows_the_papers_functions_beside_ours() -> None:

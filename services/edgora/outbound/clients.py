@@ -13,6 +13,7 @@ from typing import Any, Final, Generic, TypeVar
 import httpcore2
 import httpx2
 
+from edgora.outbound.blocked_requests import BlockedRequests
 from edgora.outbound.environment import Proxy, proxy_for, tls_context
 from edgora.wire.errors import Refused
 from edgora.wire.urls import ESCAPE_FIX, redact
@@ -171,10 +172,15 @@ class Transport(_Router[httpx2.HTTPTransport], httpx2.BaseTransport):
 
     _pool_class = httpx2.HTTPTransport
 
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
+        self._blocked = BlockedRequests()
+
     def handle_request(self, request: httpx2.Request) -> httpx2.Response:
         pool, proxy = self._route(request.url)
         try:
-            response = pool.handle_request(request)
+            with self._blocked.watching(request):
+                response = pool.handle_request(request)
         except Exception as error:
             if (explained := _explain(error, request, proxy)) is None:
                 raise
@@ -187,6 +193,7 @@ class Transport(_Router[httpx2.HTTPTransport], httpx2.BaseTransport):
         return response if limit is None else _limited(request, response, limit)
 
     def close(self) -> None:
+        self._blocked.end()
         for pool in list(self._pools.values()):
             pool.close()
 

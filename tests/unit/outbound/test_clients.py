@@ -3,9 +3,11 @@
 import asyncio
 import gzip
 import itertools
+import socket
 import subprocess
 import sys
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import httpx2
@@ -193,3 +195,13 @@ def test_the_limit_of_a_reply_is_exact(get: Get, framing: str) -> None:
 def test_a_reply_without_end_is_cut_off(get: Get) -> None:
     with peer(Answer(200, itertools.repeat(bytes(4_096)))) as server, pytest.raises(ReplyTooLarge):
         get(server.url)
+
+
+def test_closing_ends_a_request_that_another_thread_waits_for():
+    with ThreadPoolExecutor(1) as thread, socket.create_server(("127.0.0.1", 0)) as silent:
+        http = http_client(timeout=None)
+        waiting = thread.submit(http.get, f"http://127.0.0.1:{silent.getsockname()[1]}")
+        with silent.accept()[0] as connection:
+            connection.recv(1_000)
+            http.close()
+            assert isinstance(waiting.exception(), httpx2.TransportError)
