@@ -151,6 +151,7 @@ LIBRARIES = ("requests", "aiohttp", "urllib3", "urllib.request", "http.client", 
 HTTPX_SENDERS = {"Client", "AsyncClient", "HTTPTransport", "AsyncHTTPTransport", "request", "stream"}
 HTTPX_SENDERS |= {"get", "head", "post", "put", "patch", "delete", "options"}
 EXEMPT = {
+    "services/edgora/adapters/kept_chain/keeper.py": "calls only its own anvil, in an image without libraries",
     "clients/edgora/compat/shims/docker_transport.py": "turns the docker SDK's requests into calls of a given transport",
     "clients/edgora/compat/restored/connections.py": "only reads the proxy settings, as its release did",
 }
