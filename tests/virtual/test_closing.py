@@ -1,8 +1,12 @@
 """Closing a blocking client waits by the platform's clock, so a slow machine changes nothing."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from edgora.client.maps.stopping import CLOSE_S
+from edgora.outbound.clients import http_client
+from embedded import spin
 from virtual import Virtual
 
 
@@ -18,4 +22,17 @@ def test_closing_waits_for_a_cancellation_but_no_longer_than_it_says(caplog, sta
         edge.close()
         waited_s = platform.loop.time() - began_s
     assert ("could not cancel" in caplog.text) == stands_still
-    assert waited_s == pytest.approx(CLOSE_S, abs=0.01) if stands_still else waited_s < CLOSE_S
+    if stands_still:
+        assert waited_s == pytest.approx(CLOSE_S, abs=0.01)
+    else:
+        assert waited_s < CLOSE_S
+
+
+def test_closing_does_not_wait_for_a_request_that_it_cannot_wake():
+    with Virtual() as platform, platform.runs_held(), ThreadPoolExecutor(1) as thread:
+        task, http = platform.edge.submit(spin()).task.hex(), http_client(timeout=None)
+        waiting = thread.submit(http.get, f"{platform.urls[0]}/v1/tasks/0x{task}/delivery?timeout_ms=5000")
+        platform.sleep(1)
+        began_s = platform.loop.time()
+        http.close()
+        assert (platform.loop.time(), waiting.done()) == (began_s, False)

@@ -9,6 +9,7 @@ import socket
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -17,7 +18,7 @@ import httpx2
 __all__ = ["BlockedRequests"]
 
 _WAKING_S = 0.5
-"""A request that is still connecting cannot be woken, and is not waited for any longer."""
+"""The longest wait for a woken request to let go of its socket."""
 
 
 class BlockedRequests:
@@ -30,17 +31,19 @@ class BlockedRequests:
 
     @contextmanager
     def watching(self, request: httpx2.Request) -> Iterator[None]:
-        request.extensions = {"trace": self._note_socket, **request.extensions}
-        with (under_way := threading.Lock()):
-            self._waiting.add(under_way)
+        under_way = threading.Lock()
+        request.extensions = {"trace": partial(self._note, under_way), **request.extensions}
+        with under_way:
             try:
                 yield
             finally:
                 self._waiting.discard(under_way)
 
-    def _note_socket(self, event: str, details: dict[str, Any]) -> None:
+    def _note(self, under_way: "threading.Lock", event: str, details: dict[str, Any]) -> None:
         if event.endswith((".connect_tcp.complete", ".start_tls.complete")):
             self._sockets[details["return_value"].get_extra_info("socket")] = os.getpid()
+        elif event.endswith(".send_request_headers.started"):  # one without a socket cannot be woken
+            self._waiting.add(under_way)
 
     def end(self) -> None:
         for reference in self._sockets.keyrefs():
