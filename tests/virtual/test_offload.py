@@ -182,6 +182,44 @@ async def test_calls_are_back_within_ten_seconds_of_each_reset(phone):
             assert now() - phone.link.back_at_s < 10, seconds
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("weak_s", [10, 40])
+@on_a_phone
+async def test_calls_are_back_within_ten_seconds_after_a_weak_link_and_a_tunnel(phone, weak_s):
+    phone.home_s, link, now = 0.6, phone.link, asyncio.get_running_loop().time
+
+    async def call_for(seconds):
+        end_s = now() + seconds
+        while now() < end_s:
+            await fast(FRAME)
+
+    async with phone.edge.offload(size, within=2) as fast:
+        await until_it_runs("edge", fast, FRAME)
+        link.round_trip_s, link.up_bits_s = 0.15, 170e3
+        await call_for(weak_s)
+        link.cut(8)
+        link.round_trip_s, link.up_bits_s = 0.02, 2e7
+        await call_for(8)
+        await until_it_runs("edge", fast, FRAME)
+        assert now() - link.back_at_s < 10
+
+
+@on_a_phone
+async def test_a_server_that_misses_a_check_is_not_believed_until_it_agrees_again(phone):
+    def fails_there(is_asked):
+        return 1 / (not is_asked or sys.platform != "wasi")
+
+    async with phone.edge.offload(fails_there) as fast:
+        while away(fast) < 16:
+            await until_it_runs("edge", fast, False)
+        await fast(True)
+        await fast(False)
+        check, following = list(fast.decisions)[-2:]
+        assert "compared" in check.reason
+        assert following.reason.startswith("no server has agreed")
+        await until_it_runs("edge", fast, False)
+
+
 @on_a_phone
 async def test_too_tight_a_within_is_explained_and_costs_few_trials(phone, caplog):
     phone.home_s = 0.45
