@@ -10,7 +10,6 @@ positions to the nodes, for the map on the web page (`positions`). It also tells
 import asyncio
 import contextlib
 import logging
-import signal
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -22,9 +21,11 @@ from edgora.allocator.radio import Channel
 from edgora.allocator.registry import PolicyError
 from edgora.client import Done, Wallet
 from edgora.client.keys.trust import hex0x
+from edgora.systems import on_stop_signal
 from edgora.ue.decisions import DecisionReporter
 from edgora.ue.equipment import Equipment
 from edgora.ue.miner import PUZZLE_KERNEL, MinedSlot, load_baseline, load_miner, mine
+from edgora.ue.nicknames import nickname
 from edgora.ue.paper_activity import summarize_papers
 from edgora.ue.plan import Arrival, Fleet, draw_positions, planning_pause_ms, servers_by_distance
 from edgora.ue.positions import tell_positions
@@ -182,6 +183,7 @@ async def run_fleet(
                     planned = waves.latest_share(arrival.ue)
                 at_ms = int(1000 * (time.monotonic() - start))
                 record = TaskRecord(number=number, ue=arrival.ue, kernel=arrival.kernel, fate=arrival.fate, at_ms=at_ms)
+                record.device = nickname(addresses[arrival.ue])
                 records.append(record)
                 group.create_task(ues[arrival.ue].play(arrival, record, planned, changed, awaits_end=awaits_end))
         await asyncio.gather(*(ue.close_channels() for ue in ues))
@@ -228,16 +230,13 @@ def until_interrupted(say: Callable[[str], None]) -> asyncio.Event:
     `say` is called with a message for the user at the first signal.
     """
     stop = asyncio.Event()
-    loop = asyncio.get_running_loop()
 
     def interrupt() -> None:
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.remove_signal_handler(number)
+        on_stop_signal(None)
         say("no further tasks; waiting for those under way. Interrupt again to stop at once")
         stop.set()
 
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, interrupt)
+    on_stop_signal(interrupt)
     return stop
 
 

@@ -80,7 +80,7 @@ class MinedSlot(msgspec.Struct, kw_only=True):
     verified: bool | None = None  # whether the solution passed the UE's own check; None without a solution
     error: str | None = None
     baseline_reward: float | None = None
-    """The reward of what the paper's baseline decides on the same observation."""
+    """The reward of the paper's baseline with the same data, channel and load, and with a queue of its own."""
 
 
 class PolicyMeans(msgspec.Struct, kw_only=True):
@@ -191,7 +191,7 @@ async def mine(
     """
     rng = np.random.default_rng([seed, ue, 11])  # the constant separates this stream from the seed's other streams
     channel_good = bool(rng.integers(0, 2))
-    waiting_kb = 0.0
+    waiting_kb = baseline_kb = 0.0
     start = time.monotonic()
     slots: list[MinedSlot] = []
     solving: list[asyncio.Task[None]] = []
@@ -211,7 +211,9 @@ async def mine(
             sent = await _decide(mining.policy, miner, observation)
             slot, left_kb = _model_slot(miner, observation, sent=sent)
             if baseline is not None:
-                slot.baseline_reward = miner.payoff(observation, offloaded=baseline.should_offload(observation)).reward
+                own = observation._replace(waiting_kb=baseline_kb)
+                payoff = miner.payoff(own, offloaded=baseline.should_offload(own))
+                slot.baseline_reward, baseline_kb = payoff.reward, payoff.left_kb
             slot.ue, slot.number = ue, number
             slot.at_ms = int(1000.0 * (time.monotonic() - start))
             slot.puzzle_kb = round(new_kb + waiting_kb - left_kb, 6)

@@ -49,6 +49,8 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     fate: str
     """How the task is meant to end: "settle", "cancel" or "expire"."""
     at_ms: int
+    device: str = ""
+    """The UE's nickname, as the board shows it."""
     source: int | None = None
     """The server that the UE uploaded to."""
     task: str | None = None

@@ -2,6 +2,7 @@
 
 from edgora.client import AsyncClient
 from edgora.client.tools import format_bytes, format_money, unhex
+from edgora.ue.nicknames import nickname
 from edgora.ue.records import TaskRecord
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Unavailable
@@ -40,7 +41,7 @@ async def _lines(client: AsyncClient, record: TaskRecord) -> list[str]:
     if task.confirmed_by:
         audit = f"server {' and '.join(map(str, task.confirmed_by))} computed the same result"
     steps = {
-        "Sealed": f"device {record.ue} encrypted {format_bytes(offer.input_octets)} for server {offer.source}'s RSA key",
+        "Sealed": f"device {nickname(offer.ue)} encrypted {format_bytes(offer.input_octets)} for server {offer.source}'s RSA key",
         "Ordered": f"by PBFT, {quorum} agreed on it in block {heights['TASK']}",
         "Allocated": deciders.server.sentence,
         "Run": f"server {task.executor} ran {record.kernel} in its sandbox, for {task.result.fuel_used:,} fuel",

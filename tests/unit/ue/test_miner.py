@@ -126,6 +126,16 @@ async def test_others_are_shown_on_the_same_draws(sandbox: Sandbox) -> None:
     assert compare_policies(mining, []) == []
 
 
+async def test_the_baseline_has_a_queue_of_its_own(sandbox):
+    sending, keeping = (Mining(policy=policy, slots=8, slot_ms=10, bits=0) for policy in ("EO", "NO"))
+    alone, _ = await run(keeping, sandbox)
+    site = Site(device := Device(sandbox), [0.1, 0.5, 0.9])
+    beside = await mine(sending, load_miner(sending), 4, 3, site, asyncio.Event(), baseline=load_miner(keeping))
+    await device.close()
+    assert any(slot.waiting_kb for slot in alone)
+    assert [slot.baseline_reward for slot in beside] == [slot.reward for slot in alone]
+
+
 async def test_a_failure_is_its_slots_error_and_ones_own_policy_decides(
     sandbox: Sandbox, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

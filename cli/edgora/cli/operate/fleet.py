@@ -90,7 +90,7 @@ def fleet(
         if not record.done:
             return
         if not (tour and record.state == "SETTLED" and record.error is None):
-            task = f"task {record.number:3d}  device {record.ue}  {record.kernel:<10} {record.state:<9}"
+            task = f"task {record.number:3d}  device {record.device:<14}  {record.kernel:<10} {record.state:<9}"
             progress.out(f"{task} {describe_ending(record)}", highlight=False)
         elif not stories:
             stories.append(asyncio.create_task(tell_story(record)))

@@ -183,13 +183,15 @@ def find_problems(
 
     In a study, a task that nobody took or that came too late is a result.
     """
+    names = {record.ue: record.device for record in records}
     problems = [
-        f"slot {slot.number} of mining device {slot.ue} did not solve its puzzle: {slot.error or 'a wrong output'}"
+        f"slot {slot.number} of mining device {names.get(slot.ue) or slot.ue} did not solve its puzzle: "
+        f"{slot.error or 'a wrong output'}"
         for slot in mined
         if slot.puzzle_kb > 0 and not slot.verified
     ]
     for record in records:
-        name = f"task {record.number} ({record.kernel}, device {record.ue})"
+        name = f"task {record.number} ({record.kernel}, device {record.device or record.ue})"
         if is_study and record.state in {"REFUNDED", "DROPPED"} and record.verified is None:
             continue
         if record.state == "LOCAL" or (record.state in {"ANSWERED", "DROPPED"} and record.verified):

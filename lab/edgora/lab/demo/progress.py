@@ -46,7 +46,7 @@ class TaskProgress:
             self._console.out(self._counts(), highlight=False)
         if self._verbose and record.done:
             self._console.print(
-                f"{time.monotonic() - self._start:6.1f} s  task {record.number:2d}  device {record.ue}  "
+                f"{time.monotonic() - self._start:6.1f} s  task {record.number:2d}  device {record.device:<14}  "
                 f"{record.kernel:<10} {record.state:<9} {describe_ending(record)}",
                 markup=False,
                 highlight=False,
