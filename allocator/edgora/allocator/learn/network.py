@@ -205,6 +205,9 @@ class TrainableNetwork(Perceptron):
             weight, target = self.weights[name], self.target.weights[name]
             mean += 0.1 * (gradient - mean)  # 0.1 and 0.001 are 1 - decay
             square += 0.001 * (gradient * gradient - square)
+            if self._steps % 64 == 0:
+                # A dead unit's mean decays to subnormal numbers, which are slow. Long before, it moves no weight.
+                mean[np.abs(mean) < 1e-25] = 0.0
             weight -= rate / mean_correction * mean / (np.sqrt(square / square_correction) + 1e-8)
             target += self._polyak * (weight - target)
 
