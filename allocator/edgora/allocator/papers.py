@@ -117,6 +117,8 @@ class Demo:
     """The best known solver, as a value of that key."""
     measures: tuple[tuple[str, str], ...] = (("utility", "utility, gwei"),)
     """What is compared. Each pair is a figure's name, as for `edgora experiment --show`, and its label."""
+    others: tuple[tuple[str, str], ...] = ()
+    """Further rivals. Each pair is a value of that key, and a few words on its role."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -6,8 +6,9 @@ In each slot, new data arrives at the UE, which either offloads all its data to 
 from typing import NamedTuple, Protocol
 
 import numpy as np
+from numpy.typing import ArrayLike
 
-__all__ = ["Miner", "MinerFactory", "SlotInstance", "SlotObservation", "SlotPayoff"]
+__all__ = ["Miner", "MinerFactory", "SlotInstance", "SlotObservation", "SlotPayoff", "guessed_share"]
 
 
 class SlotObservation(NamedTuple):
@@ -41,6 +42,20 @@ class SlotPayoff(NamedTuple):
     """The weighted privacy minus the cost."""
     energy_mj: float
     latency_ms: float
+
+
+def guessed_share(sent: ArrayLike, good: ArrayLike) -> float:
+    """Return the share of slots in which an observer guesses the channel from the decision. Chance gives 0.5.
+
+    It learns from each half of the slots whether sending means a good channel or a bad one, and guesses the other half.
+    On the slots that it has learnt from, it would beat chance against any policy.
+    """
+    halves = np.array_split(np.array([np.ravel(sent), np.ravel(good)], dtype=np.bool_), 2, axis=1)
+    right = 0.0
+    for (x, g), (decisions, channels) in (halves, halves[::-1]):
+        trend = np.sign(len(x) * int((x & g).sum()) - int(x.sum()) * int(g.sum()))  # of their covariance
+        right += len(decisions) / 2 + trend * ((decisions == channels).sum() - len(decisions) / 2)
+    return float(right / np.size(sent))
 
 
 class Miner(Protocol):

@@ -10,6 +10,7 @@ mining      adapts the model to one UE that mines
 paper       the entry points that the platform uses
 
 exact       value iteration for a single miner, and the exact long-run averages of any policy
+observer    how often a policy lets an observer guess the channel
 policies    the policy interface, the policies that need no training, and the joint decision of several miners
 training    code that all learners share
 trained     learned policies and their file format, policy.npz

@@ -17,11 +17,13 @@ from pathlib import Path
 
 import numpy as np
 
+from edgora.allocator.fleet.mining import guessed_share
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.formats.files import write_trace_arrays
 from edgora.allocator.learn.network import Arrays
 from edgora.allocator.privacy.exact import Averages, MinerTables, miner_tables
 from edgora.allocator.privacy.model import LOAD_TRANSITIONS, Instance, SlotResult
+from edgora.allocator.privacy.observer import guessed_from_decision, guessed_from_history
 from edgora.allocator.privacy.policies import Chances, Policy, Uniform, lookahead
 from edgora.allocator.privacy.slot import Bits, State
 from edgora.wire.errors import Refused
@@ -32,6 +34,7 @@ __all__ = [
     "TableSimulation",
     "evaluate_policy",
     "exact_averages",
+    "exact_guesses",
     "is_exact",
     "offload_probabilities",
     "play",
@@ -148,6 +151,8 @@ class SimulationResult:
 
     This is the cost in the paper's table for beta 0.8. Its table for beta 0.5 weights power by 1 (privacy.md 5).
     """
+    guessed: float = np.nan
+    """The share of a stream's decisions from which an observer guesses the channel."""
 
     def metrics(self) -> dict[str, float]:
         """Return the metrics that an evaluation reports in addition to the averages."""
@@ -185,6 +190,12 @@ def exact_averages(table: Floats, instance: Instance) -> Averages:
     return tables.averages(tables.table(table))
 
 
+def exact_guesses(policy: Policy, instance: Instance) -> dict[str, float]:
+    """Return the metrics of the best observer, for one miner with one stream."""
+    known = miner_tables(instance), offload_probabilities(policy, instance)
+    return {"guessed": guessed_from_decision(*known), "guessed_from_history": guessed_from_history(*known)}
+
+
 def checked_action(policy: Policy, state: State) -> Bits:
     """Return the policy's action. Raises Refused if the policy raises an exception or returns an invalid action."""
     try:
@@ -208,9 +219,11 @@ def play(
         simulation.step(checked_action(policy, simulation.state))
     late = 0
     backlogged_slots = 0.0
-    rows = []
+    rows, sent, good = [], [], []
     for _ in range(slots):
-        result = simulation.step(checked_action(policy, simulation.state))
+        sent.append(checked_action(policy, simulation.state))
+        good.append(np.broadcast_to(simulation.state.g[:, :, None] == 1, sent[-1].shape))
+        result = simulation.step(sent[-1])
         rows.append(result.means())
         late += int(result.late.sum())
         backlogged_slots += float((result.backlog > 0.0).mean())
@@ -218,7 +231,9 @@ def play(
     power = averages.energy * instance.N / instance.constants.L_0
     table_cost = instance.beta * power + (1.0 - instance.beta) * 1e3 * averages.latency
     copy_rewards = np.mean([row["reward"] for row in rows], axis=0)
-    return SimulationResult(averages, power, late, copy_rewards, backlogged_slots / slots, table_cost)
+    return SimulationResult(
+        averages, power, late, copy_rewards, backlogged_slots / slots, table_cost, guessed_share(sent, good)
+    )
 
 
 def reference_rewards(instance: Instance, seed: int, **size: int) -> tuple[float, float]:

@@ -96,7 +96,10 @@ class PrivacyLearning:
         exact = is_exact(instance)
         for seed in seeds[:1] if exact else seeds:
             averages, simulated = evaluate_policy(player, instance, seed, **size)
-            rows.append(averages.metrics() | ({} if simulated is None else simulated.metrics()))
+            if simulated is None:
+                rows.append(averages.metrics() | evaluation.exact_guesses(player, instance))
+            else:
+                rows.append(averages.metrics() | {"guessed": simulated.guessed} | simulated.metrics())
             with suppress(Refused):
                 references.append(reference_rewards(instance, seed, **size))
             note(Progress(len(rows), len(seeds), {"reward": averages.reward}))

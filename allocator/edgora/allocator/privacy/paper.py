@@ -23,6 +23,7 @@ PAPER = Paper(
         "RVI",
         "VI",
         "afterstate",
+        "blind",
         "ddqn-vec",
         "inverse",
         "lookahead",
@@ -30,22 +31,24 @@ PAPER = Paper(
         "random",
     ),
     compared=("DRLO", "ddqn-vec"),
-    live_solvers=("VI", "DRLO", "RLO", "myopic", "EO", "NO"),
+    live_solvers=("VI", "DRLO", "RLO", "blind", "myopic", "EO", "NO"),
     baseline="RLO",
     measure="reward of a slot",
     demo=Demo(
         scenario="paper-privacy",
         key="fleet.mining.policy",
         best="VI",
+        others=(("blind", "hides the channel"),),
         measures=(
             ("mining_reward", "reward of a slot"),
             ("mining_privacy", "privacy of a slot"),
+            ("mining_guessed", "share of channels guessed"),
             ("mining_cost", "cost of a slot"),
         ),
     ),
     goals="edgora.allocator.privacy.goals:measure",
     reproduction="edgora.allocator.privacy.reproduction",
-    items=("fig4", "fig5", "fig6", "fig7", "table2", "table3"),
+    items=("fig4", "fig5", "fig6", "fig7", "table2", "table3", "observer"),
     environments=(
         EnvBenchmark(_ENV, _MODULE, {}, batch=1024, goal=5_000_000.0),  # slots per second; one miner with one stream
         EnvBenchmark(_ENV, _MODULE, {"N": 5, "M": 2}, batch=128),  # five miners with two streams each

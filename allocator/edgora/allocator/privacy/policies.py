@@ -39,6 +39,7 @@ __all__ = [
     "RULES",
     "RVI",
     "VI",
+    "Blind",
     "Chances",
     "Constant",
     "EverythingOut",
@@ -215,7 +216,7 @@ class Uniform:
 
 
 class Inverse:
-    """Offloads only when the channel is bad. The server then learns neither a miner's activity nor its location."""
+    """Offloads only when the channel is bad. The paper's measure rewards that, but each decision tells the channel."""
 
     def act(self, state: State) -> Bits:
         return np.broadcast_to((state.g == 0)[:, :, None], state.D1.shape)
@@ -251,7 +252,27 @@ class ValuePolicy:
             self._U[(*np.moveaxis(np.where(x, 0, next_fill), 2, 0), state.g, state.level[:, None])]
             for x in actions_to_bits(np.arange(2**M), M)
         ]
-        return best_response(replace(reward_terms(model, state), joint=np.stack(joint, axis=2)))
+        return best_response(replace(self._terms(state), joint=np.stack(joint, axis=2)))
+
+    def _terms(self, state: State) -> RewardTerms:
+        return reward_terms(self._instance.model, state)
+
+
+class Blind(ValuePolicy):
+    """The best policy that ignores the channel, so that no decision tells it. It plans for the mean of both states."""
+
+    def __init__(self, instance: Instance) -> None:
+        tables = miner_tables(instance)
+        by_channel = tables.reward.reshape(-1, 2, 3, tables.actions)
+        reward = by_channel.mean(axis=1, keepdims=True).repeat(2, axis=1).reshape(tables.reward.shape)
+        super().__init__(instance, tables.relative(reward)[1])
+
+    def act(self, state: State) -> Bits:
+        return super().act(replace(state, g=np.zeros_like(state.g)))
+
+    def _terms(self, state: State) -> RewardTerms:
+        bad, good = (reward_terms(self._instance.model, replace(state, g=np.full_like(state.g, g))) for g in (0, 1))
+        return replace(bad, stay=(bad.stay + good.stay) / 2, gain=(bad.gain + good.gain) / 2)
 
 
 def lookahead(instance: Instance) -> ValuePolicy:
@@ -343,5 +364,6 @@ RULES: Mapping[str, type[Rule]] = {
     "VI": VI,
     "RVI": RVI,
     "lookahead": Lookahead,
+    "blind": _make_rule(lambda instance, _seed: Blind(instance)),
 }
 """The solvers that need no training, by name. They compute their policy from the instance."""

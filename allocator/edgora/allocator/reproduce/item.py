@@ -60,6 +60,7 @@ Note = Callable[[str], None]
 """A callback that receives one-line progress messages."""
 
 _DPI = 120
+_FIRST_FRESH_SEED = 50_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +98,10 @@ class Setting:
         """Return the instance seeds, counting from 0: `seed_count` of them, or else `quick` or `full`."""
         return range(self.seed_count or (quick if self.quick else full))
 
+    def fresh_seeds(self, full: int, quick: int = 2) -> range:
+        """Like `seeds`, but apart from those on which readings and rules were chosen. They decide close claims."""
+        return range(_FIRST_FRESH_SEED, _FIRST_FRESH_SEED + len(self.seeds(full, quick)))
+
 
 class Comparison(msgspec.Struct, frozen=True):
     """A number that the paper reports, next to our result."""
@@ -124,7 +129,7 @@ class Reproduction:
     claim: str = ""
     """What the paper says that this item shows, in one short sentence."""
     verdict: str = ""
-    """Whether we reproduce the claim: "yes", "no", "in part" or "undecided", and then the reason in a few words."""
+    """Whether we reproduce the claim: "yes", "no", "in part", "undecided" or "not testable", and then the reason."""
     reading: str = ""
     """The paper's most likely reading, which the verdict is about. Empty if only one was tried."""
     survives: str = ""

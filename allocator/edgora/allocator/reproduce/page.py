@@ -34,7 +34,10 @@ We reproduce [five papers](papers.md):
 
 A verdict is about the paper's most likely reading, which each section names. "Yes" means that all parts of a claim hold, "in part" that some
 hold and some fail, and "no" that some fail and none holds. "Undecided" means that none fails, but that we have too few seeds, or that a learner is
-behind after less training than the paper's.
+behind after less training than the paper's. A lead that may be none, and is surely below 0.5 %, is a tie, and fails. What is "not testable" counts for neither side:
+a diagram, a property of the authors' own program, or a part that rests on something that our copy has lost.
+
+Close claims are decided on fresh seeds, from 50,000 on. Their number and the margin of a tie were fixed before those runs.
 
 | figure | the paper's claim | do we reproduce it? | does that survive other readings? |
 |---|---|---|---|

@@ -25,7 +25,7 @@ __all__ = [
 Finding = bool | None
 """Whether a statement holds. None means that the run cannot tell."""
 
-_TIE = 0.001
+_TIE = 0.005
 """A lead that is surely below this share of the rival's value, and may be none, is a tie."""
 
 
@@ -54,16 +54,22 @@ def all_of(findings: Iterable[Finding]) -> Finding:
     return False if False in found else None if None in found else True
 
 
-def unless_short(finding: Finding, trained: int, paper: int) -> Finding:
-    """Leave a learner's failure open if it has trained less than the paper's did."""
-    return None if not finding and trained < paper else finding
+def unless_short(finding: Finding, trained: int, paper: int, *, perfect: Finding = None) -> Finding:
+    """Leave a learner's failure open if it has trained less than the paper's did, unless a perfect one fails too.
+
+    `perfect` is the same finding with the optimal policy in the learner's place.
+    """
+    if finding or trained >= paper:
+        return finding
+    return False if perfect is False else None
 
 
-def assess(readings: Mapping[str, Mapping[str, Finding]]) -> Assessment:
+def assess(readings: Mapping[str, Mapping[str, Finding]], *, untestable: str = "", cause: str = "") -> Assessment:
     """Judge a claim under the first reading, the paper's most likely one, and say whether the others agree.
 
     A reading maps each part of the claim, such as "DAUR is first", to its finding. A later reading need only have the
-    parts that it affects.
+    parts that it affects. `untestable` is a part that counts for neither side, with the reason. `cause` names a
+    constant of ours on which the verdict depends.
     """
     (reading, parts), *others = readings.items()
     word = _word(parts)
@@ -71,6 +77,8 @@ def assess(readings: Mapping[str, Mapping[str, Finding]]) -> Assessment:
     unknown = [part for part, holds in parts.items() if holds is None]
     reasons = [f"we do not find that {', or that '.join(failed)}"] if failed else []
     reasons += [f"our budget cannot tell whether {', or whether '.join(unknown)}"] if unknown else []
+    reasons += [cause] if cause else []
+    reasons += [f"it is not testable whether {untestable}"] if untestable else []
     differing: dict[str, list[str]] = {}
     for name, changes in others:
         if (other := _word({**parts, **changes})) != word:

@@ -303,6 +303,7 @@ _PRIVACY: _Figures = {
     "privacy.fig5": _ONE_STREAM,
     "privacy.fig6": _ONE_STREAM,
     "privacy.fig7": "none: the new data of a UE are of the same sizes in every run",
+    "privacy.observer": "none: `edgora demo --paper privacy` measures an observer of real tasks",
     "privacy.table2": _mining_points(beta=0.5),
     "privacy.table3": _mining_points(beta=0.8),
 }

@@ -8,7 +8,7 @@ quantity, the paper's value, and ours.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -65,6 +65,12 @@ class _Sweep:
 
     protocol: Protocol
     rows: Sequence[SchemeResult]
+    last: Params
+    """Those of the last point."""
+    full: Protocol | None
+    """The trial of the paper's length that decides what a short one leaves open. None if the user chose the length."""
+    retrials: dict[str, Spread] = field(default_factory=dict)
+    """Double DQN's leads in that trial, by what was compared."""
 
     @classmethod
     def run(
@@ -77,7 +83,8 @@ class _Sweep:
                 note(f"baas.{item}: {point:g}, {scheme}")
                 outcomes = protocol.outcomes(scheme, params)
                 rows += [SchemeResult(point, scheme, seed, *outcome[:-1]) for seed, outcome in enumerate(outcomes)]
-        return cls(protocol, rows)
+        full = replace(Protocol.of(setting, long=True), first_seed=setting.fresh_seeds(protocol.seeds).start)
+        return cls(protocol, rows, points[max(points)], full if full.steps > protocol.steps else None)
 
     def values(self, scheme: str, column: str, *points: float) -> list[float]:
         """Return a value for each seed: the mean over `points`, or over all points if none is given."""
@@ -101,12 +108,29 @@ class _Sweep:
         return exceeds(self.values("ddqn", column, last), self.values("ddqn", column, first))
 
     def beats(self, rivals: Iterable[str], column: str = "utility", *points: float) -> Finding:
-        """Whether double DQN has more utility than each rival, or less of another column."""
-        own = self.values("ddqn", column, *points)
-        others = [self.values(rival, column, *points) for rival in rivals]
-        found = all_of(exceeds(own, other) if column == "utility" else exceeds(other, own) for other in others)
-        # More training makes no scheme quicker.
-        return found if column == "cpu_s" else unless_short(found, self.protocol.steps, PAPER_STEPS)
+        """Whether double DQN is better than each rival. If not after a short training, a full one decides."""
+        own, findings = self.values("ddqn", column, *points), list[Finding]()
+        # One failure decides, so a rival that needs no training comes first.
+        for rival in sorted(rivals, key=_LEARNERS.__contains__):
+            found = _is_better(column, own, self.values(rival, column, *points))
+            found = unless_short(found, self.protocol.steps, PAPER_STEPS)
+            if found is None and self.full and False not in findings:
+                found = self._retry(self.full, rival, column)
+            findings.append(found)
+        return all_of(findings)
+
+    def _retry(self, full: Protocol, rival: str, column: str) -> Finding:
+        own, other = ([getattr(each, column) for each in full.outcomes(name, self.last)] for name in ("ddqn", rival))
+        what = "latency" if column == "ecl" else f"utility if {_PAYERS[column]}"
+        self.retrials[f"{what}: double DQN minus {_RIVALS.get(rival, f'`{rival}`')}"] = difference(own, other)
+        return _is_better(column, own, other)
+
+    def retrial_rows(self, paper: str = "above 0") -> list[Comparison]:
+        """Return the full trainings that `beats` has needed so far."""
+        return [
+            Comparison(f"last point, after {PAPER_STEPS:,} steps on fresh seeds; {what}", paper, gap.text)
+            for what, gap in self.retrials.items()
+        ]
 
     def plot(self, xlabel: str, ylabel: str, **panels: str) -> Any:
         """Plot one panel for each keyword, which maps a column to the panel's title."""
@@ -116,6 +140,10 @@ class _Sweep:
                 value = spread(self.values(scheme, column, point))
                 points.append((title, scheme, (point, value.mean, value.half)))
         return plot_lines(points, xlabel, ylabel)
+
+
+def _is_better(column: str, own: Sequence[float], other: Sequence[float]) -> Finding:
+    return exceeds(other, own) if column == "ecl" else exceeds(own, other)
 
 
 def _paper(**settings: object) -> Params:
@@ -162,7 +190,7 @@ def _convergence_step(outcome: Outcome, floor: float) -> float:
 
 
 def _long_outcomes(
-    protocol: Protocol, item: str, note: Note, readings: Iterable[str] = READINGS
+    protocol: Protocol, item: str, note: Note, readings: Iterable[str]
 ) -> dict[str, dict[str, list[Outcome]]]:
     """Return the outcomes of the paper's learners, by reading and scheme."""
     outcomes: dict[str, dict[str, list[Outcome]]] = {}
@@ -180,6 +208,8 @@ _READING_PHRASES = {
     "shared weights": "With sorted users and networks whose weights the servers share, as they share the table",
 }
 _LIKELIEST = "one flat network, users sorted by demand, the slot's utility as the reward"
+_ALIKE = "users sorted by demand, and weights that the servers share in the networks as in the table"
+"""The reading under which the learners are ranked, since sharing alone gives a learner ten times the samples."""
 _WITH_CONSTANT = {**_RIVALS, "constant": "the constant policy"}
 _SWEEP_LIMITS = (
     "The learners see the users sorted by demand; we try no other reading of that here. The genetic algorithm evaluates "
@@ -195,7 +225,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     rows, printed, sentences = [], [], []
     rivals = ("dqn", "qlearning")
     findings: dict[str, dict[str, Finding]] = {}
-    for reading, schemes in _long_outcomes(protocol, "fig4", note, ("sorted", "shared weights")).items():
+    for reading, schemes in _long_outcomes(protocol, "fig4", note, ("shared weights", "sorted")).items():
         steps, ends = {}, {}
         for scheme, outcomes in schemes.items():
             for entries in zip(*(outcome.curve for outcome in outcomes), strict=True):
@@ -213,7 +243,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
             "it converges sooner than both": all_of(exceeds(steps[rival], steps["ddqn"]) for rival in rivals),
             "it ends higher than both": all_of(exceeds(ends["ddqn"], ends[rival]) for rival in rivals),
         }
-        findings[reading if findings else _LIKELIEST] = {
+        findings[reading if findings else _ALIKE] = {
             part: unless_short(holds, protocol.steps, PAPER_STEPS) for part, holds in parts.items()
         }
         sentences.append(
@@ -246,14 +276,16 @@ def training(setting: Setting, note: Note) -> Reproduction:
     rows, printed, sentences = [], [], []
     leads: dict[str, dict[str, Spread]] = {}
     findings: dict[str, dict[str, Finding]] = {}
-    for reading, learners in _long_outcomes(protocol, "training", note).items():
+    for reading, learners in _long_outcomes(
+        protocol, "training", note, dict.fromkeys(("shared weights", *READINGS))
+    ).items():
         scores = {scheme: [outcome.score for outcome in each] for scheme, each in (learners | untrained).items()}
         rows += [(reading, scheme, seed, score) for scheme, each in scores.items() for seed, score in enumerate(each)]
         leads[reading] = {name: difference(scores["ddqn"], scores[rival], 3) for rival, name in _WITH_CONSTANT.items()}
         beats = {
             rival: unless_short(exceeds(scores["ddqn"], scores[rival]), protocol.steps, PAPER_STEPS) for rival in scores
         }
-        findings[reading if findings else _LIKELIEST] = {
+        findings[reading if findings else _ALIKE] = {
             f"it beats {name}": beats[rival] for rival, name in _RIVALS.items()
         }
         findings.setdefault("a small genetic algorithm", {f"it beats {_RIVALS['ga']}": beats[SMALL_GA]})
@@ -295,8 +327,8 @@ def _plot_scores(rows: Sequence[tuple[str, str, int, float]]) -> Figure:
     return figure
 
 
-_PAYERS = {"utility": "served users pay", "utility_if_all_pay": "all users pay"}
-"""The two readings of the paper's equation 11, by the column that has their utility."""
+_PAYERS = {"utility_if_all_pay": "all users pay", "utility": "served users pay"}
+"""The two readings of equation 11, by the column that has their utility. Its sum runs over all users."""
 
 
 def _users_sweep(item: str, users: Sequence[int], setting: Setting, note: Note) -> _Sweep:
@@ -317,7 +349,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
                 reading: {
                     "utility rises up to 10 users": sweep.rises(column, 5, 10),
                     "it rises from there on": sweep.rises(column, 10, 30),
-                    "double DQN earns the most": sweep.beats(_RIVALS, "utility", 30),
+                    "double DQN earns the most": sweep.beats(_RIVALS, column, 30),
                 }
                 for column, reading in _PAYERS.items()
             }
@@ -328,7 +360,7 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
         paragraph="With the paper's constants, a task costs more in latency than it earns, and every server must serve "
         f"one. If only served users pay, double DQN's utility {_trend(few)} from 5 to 10 users, as more servers get a "
         f"task. From 10 to 30 users it {_trend(many)}, as the servers can pick smaller tasks. The paper's equation 11 "
-        f"can also mean that all users pay, served or not. That changes nothing up to 10 users, and over the whole "
+        f"sums over all users, so more likely all pay, served or not. That changes nothing up to 10 users, and over the whole "
         f"range utility then {_trend(all_pay)}. At 30 "
         f"users, double DQN is {_standing(leads)}.",
         figure=sweep.plot("users U", _AXES["utility"], **_PAYERS),
@@ -336,7 +368,8 @@ def fig5(setting: Setting, note: Note) -> Reproduction:
             Comparison("change of utility from 5 to 10 users, token", "above 0", few.text),
             Comparison("the same from 10 to 30 users", "above 0", many.text),
             Comparison("the same from 5 to 30 users, if all users pay", "above 0", all_pay.text),
-            *_lead_rows(leads, "utility at 30 users"),
+            *_lead_rows(leads, "utility at 30 users if served users pay"),
+            *sweep.retrial_rows(),
         ],
     )
 
@@ -345,7 +378,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     """Fig. 6: utility against the work per Mbit of task data."""
     demands = (0.6, 1.6) if setting.quick else (0.6, 1.1, 1.6)
     sweep = _Sweep.run("fig6", {xi: _paper(xi_lo=xi, xi_hi=xi) for xi in demands}, _ALL_SCHEMES, setting, note)
-    served, all_pay = (sweep.change(column, 0.6, 1.6) for column in _PAYERS)
+    all_pay, served = (sweep.change(column, 0.6, 1.6) for column in _PAYERS)
     leads = sweep.leads(_WITH_CONSTANT)
     return Reproduction(
         title="Utility over the demand of tasks",
@@ -354,7 +387,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
             {
                 reading: {
                     "utility rises": sweep.rises(column, 0.6, 1.6),
-                    "double DQN earns the most": sweep.beats(_RIVALS),
+                    "double DQN earns the most": sweep.beats(_RIVALS, column),
                 }
                 for column, reading in _PAYERS.items()
             }
@@ -364,13 +397,14 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
         rows=sweep.rows,
         paragraph="A Gcycle of work earns 0.15 token and takes 0.2 s, and the paper's equation 11 subtracts seconds from "
         f"tokens. So if only served users pay, more work is a greater loss: double DQN's utility {_trend(served)} with "
-        f"demand. The equation can also mean that all 20 users pay, while only 10 are served. Then utility "
+        f"demand. But the equation sums over all users, so more likely all 20 pay, while only 10 are served. Then utility "
         f"{_trend(all_pay)}. On average over the demands, double DQN is {_standing(leads)}.",
         figure=sweep.plot("demand xi, Gcycle/Mbit", _AXES["utility"], **_PAYERS),
         printed=[
             Comparison("change of utility from a demand of 0.6 to 1.6, token", "above 0", served.text),
             Comparison("the same if all users pay", "above 0", all_pay.text),
-            *_lead_rows(leads, "mean utility"),
+            *_lead_rows(leads, "mean utility if served users pay"),
+            *sweep.retrial_rows(),
         ],
     )
 
@@ -403,7 +437,8 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
                     "choosing hash power gains": sweep.beats(["ddqn-no-alloc"]),
                 },
                 "equation 6 as printed": {"utility rises": sweep.rises("utility_without_fees", 1.0, 10.0)},
-            }
+            },
+            cause=f"utility rises from a fee `rho` of {without.mean / (without.mean - with_fees.mean):.2f} on, where we chose 1",
         ),
         how="20 users and 10 servers. Each block has between half and one and a half times the mean size. The learners "
         "see the users sorted by demand; we try no other reading of that here. "
@@ -426,6 +461,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
             Comparison("change of utility from 1 to 10 KB with fees, token", "above 0", with_fees.text),
             Comparison("the same without fees", "above 0", without.text),
             *_lead_rows(leads, "mean utility"),
+            *sweep.retrial_rows(),
         ],
     )
 
@@ -470,12 +506,8 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         title="Latency and running time of the schemes (Table II)",
         claim="Double DQN has the lowest latency and the shortest running time.",
         **assess(
-            {
-                _LIKELIEST: {
-                    "it has the lowest latency": sweep.beats(_RIVALS, "ecl", 20, 30),
-                    "it runs fastest": sweep.beats(_RIVALS, "cpu_s", 20, 30),
-                }
-            }
+            {_LIKELIEST: {"it has the lowest latency": sweep.beats(_RIVALS, "ecl", 20, 30)}},
+            untestable="it runs fastest, since the programs that we time are our own",
         ),
         how=f"10 servers. A running time is the CPU time for {sweep.protocol.steps * COPIES:,} slots: of training for a "
         "learner, and for the genetic algorithm of deciding, extrapolated from the slots that it played. "
@@ -491,7 +523,7 @@ def table2(setting: Setting, note: Note) -> Reproduction:
         "tasks takes longer, so we cannot explain the paper's 99 to 146 s. All this assumes that no two servers serve "
         "the same user, which the paper leaves open.",
         figure=sweep.plot("users N", _AXES["ecl"], ecl=""),
-        printed=printed,
+        printed=[*printed, *sweep.retrial_rows("below 0")],
     )
 
 

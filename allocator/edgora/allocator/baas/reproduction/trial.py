@@ -33,7 +33,7 @@ READINGS: Mapping[str, Mapping[str, str]] = {
     "reward by server": {"users": "sorted", "reward": "server"},
     "shared weights": {"users": "sorted", "reward": "total", "weights": "shared"},
 }
-"""The settings that all learners get under each reading of the paper. The most likely is first."""
+"""The settings that all learners get under each reading of the paper."""
 SMALL_GA = "ga-20"
 """The genetic algorithm with 20 evaluations in a slot."""
 
@@ -75,6 +75,7 @@ class Protocol:
     """The slots that are played on each layout."""
     tunes: bool
     library: Library
+    first_seed: int = 0
 
     @classmethod
     def of(cls, setting: Setting, *, long: bool = False) -> "Protocol":
@@ -93,7 +94,9 @@ class Protocol:
         rate = self.rate(scheme) if scheme in LEARNERS else 0.0
         if scheme == "qlearning" and reading == "shared weights":  # the table is always shared
             reading = "sorted"
-        seeds = [seed for seed in range(self.seeds + 1) if seed != _TUNING_SEED][: self.seeds]
+        seeds = [seed for seed in range(self.first_seed, self.first_seed + self.seeds + 1) if seed != _TUNING_SEED][
+            : self.seeds
+        ]
         return [run(self, scheme, params, reading, rate, seed) for seed in seeds]
 
     def rate(self, scheme: str) -> float:

@@ -92,7 +92,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the di
     return Reproduction(
         title="The chain of problems",
         claim="A chain of transformations turns the problem into convex programs.",
-        verdict="yes: our DAUR follows this chain",
+        verdict="not testable: it is a diagram, which our DAUR follows",
         how="The diagram is drawn from the names of the functions that solve each problem.",
         columns=("item", "stage", "problem", "code"),
         rows=[("fig4", s.name, s.problem.replace("\n", " "), " ".join(s.names)) for s in STAGES],

@@ -8,6 +8,8 @@ RL-privacy is a learner that the paper compares with. "Printed" values are the p
 from collections.abc import Mapping, Sequence
 from functools import partial
 from itertools import pairwise, product
+from statistics import fmean
+from typing import NamedTuple
 
 from edgora.allocator.privacy.evaluation import reference_rewards
 from edgora.allocator.privacy.reproduction.trial import (
@@ -43,7 +45,8 @@ _PAPER_REWARDS = {0.5: "4.5 against 4", 0.8: "5 against 4.3"}
 
 def fig4(setting: Setting, note: Note) -> Reproduction:
     """Fig. 4: reward against the number of training slots, for RLO and DRLO at both values of beta."""
-    trial = Trial(setting, note)
+    trials = {PRINTED: Trial(setting, note, fresh=10), BY_TEXT: Trial(setting, note)}
+    trial = trials[PRINTED]
     long_slots = trial.slots * 5 // 2  # by default the paper's 10,000
     longer = f"RLO, {long_slots:,} slots"
     rows: Rows = []
@@ -55,10 +58,10 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     for task in tasks:
         panel = f"beta {task.beta:g}, {task.reading.name}"
         _, best = reference_rewards(task.system(), 0)
-        learned = {algo: trial.learn(algo, task) for algo in ("DRLO", "RLO")}
-        for name, runs in (learned | {longer: trial.learn("RLO", task, long_slots)}).items():
-            final[task, name] = [run.averages.reward for run in runs]
-            for seed, run in enumerate(runs):
+        learned = {algo: trials[task.reading].learn(algo, task) for algo in ("DRLO", "RLO")}
+        for name, runs in (learned | {longer: trials[task.reading].learn("RLO", task, long_slots)}).items():
+            final[task, name] = [fmean(list(run.curve.values())[-3:]) for run in runs]  # one checkpoint is noisy
+            for seed, run in zip(trials[task.reading].seeds, runs, strict=True):
                 rows += [(task.reading.name, task.beta, name, seed, *point) for point in run.curve.items()]
             for slot in runs[0].curve:
                 reward = spread([run.curve[slot] for run in runs])
@@ -87,7 +90,8 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
         title="Reward during training",
         claim="The deep Q-network DRLO learns a higher reward than tabular Q-learning, RLO.",
         **assess(findings),
-        how=f"{trial.describe()} Every 500 slots, its policy so far is evaluated exactly.",
+        how=f"{trial.describe()} Every 500 slots, its policy so far is evaluated exactly, and the mean of the last "
+        f"three values counts. Our correction has {len(trials[BY_TEXT].seeds)} seeds.",
         columns=("reading", "beta", "algorithm", "seed", "slot", "reward"),
         rows=rows,
         paragraph=(
@@ -118,12 +122,15 @@ _THERE = COST_ONLY._replace(name="cost only, trained in that system")
 def _measure(trial: Trial, beta: float, systems: Mapping[int, tuple[int, int]]) -> Results:
     """Measure every scheme under every reading. `systems` has the numbers of miners and tasks at each point."""
     first, last = min(systems), max(systems)
+    usual = Trial(trial.setting, trial.note)
     there = {
-        (reading, x, name): trial.costs_trained_there(name, beta, *systems[x], reading)
+        (reading, x, name): (trial if reading == _LIKELIEST else usual).costs_trained_there(
+            name, beta, *systems[x], reading
+        )
         for (reading, x), name in product(((_LIKELIEST, first), (_LIKELIEST, last), (_THERE, last)), _SCHEMES)
     }
     return there | {
-        (reading, x, name): trial.costs(name, Task(reading, beta), *systems[x])
+        (reading, x, name): usual.costs(name, Task(reading, beta), *systems[x])
         for reading, x, name in product(READINGS, systems, _SCHEMES)
     }
 
@@ -132,11 +139,11 @@ def _values(results: Results, reading: Reading, x: int, name: str, measure: str)
     return [getattr(costs, measure) for costs in results[reading, x, name]]
 
 
-def _rows(results: Results) -> Rows:
+def _rows(results: Results, seeds: range) -> Rows:
     return [
         (reading.name, x, name, seed, *costs)
         for (reading, x, name), by_seed in results.items()
-        for seed, costs in enumerate(by_seed)
+        for seed, costs in enumerate(by_seed, seeds.start if reading == _LIKELIEST else 0)
     ]
 
 
@@ -151,8 +158,54 @@ def _points(results: Results, measures: Mapping[str, str]) -> Points:
     return points
 
 
-def _judge_costs(trial: Trial, results: Results, measure: str, unit: str) -> tuple[Assessment, str]:
+class _Optimum(NamedTuple):
+    """A perfect learner against RLO after the paper's length of training, in the smallest system."""
+
+    x: int
+    by_weight: Mapping[float, tuple[list[float], list[float]]]
+    """The costs of both for each seed, by falling weight of privacy, down to the first at which RLO costs more."""
+
+    @classmethod
+    def measure(cls, trial: Trial, beta: float, x: int, miners: int, measure: str) -> "_Optimum":
+        by_weight = {}
+        for weight in () if trial.setting.quick else (PRINTED.w_P, 40.0, 30.0, 20.0, 10.0, 0.0):
+            reading = PRINTED._replace(w_P=weight)
+            best = trial.optimal_costs(Task(reading, beta), miners, 2)
+            table = trial.costs_trained_there("RLO", beta, miners, 2, reading, PAPER_SLOTS)
+            own, rival = ([getattr(costs, measure) for costs in each] for each in (best, table))
+            by_weight[weight] = own, rival
+            if exceeds(rival, own):
+                break
+        return cls(x, by_weight)
+
+    def is_cheaper(self, weight: float = PRINTED.w_P) -> Finding:
+        return exceeds(*reversed(self.by_weight[weight])) if self.by_weight else None
+
+    def cause(self) -> str:
+        if self.is_cheaper() is not False:
+            return ""
+        least = min(self.by_weight)
+        holds = f"from {least:g} down" if self.is_cheaper(least) else "at no weight"
+        return f"at our fitted weight of privacy, `w_P` = {PRINTED.w_P:g}, even the optimal policy is no cheaper than RLO; it is {holds}"
+
+    def points(self) -> Points:
+        costs = [own[0] for own, _ in self.by_weight.values()]
+        return [("cost; trained in that system", "optimum", (self.x, cost)) for cost in costs[:1]]
+
+    def rows(self, unit: str) -> list[Comparison]:
+        return [
+            Comparison(
+                f"cost of the optimal policy against RLO after {PAPER_SLOTS:,} slots, {self.x} {unit}, `w_P` = {weight:g}",
+                "not tried",
+                f"{own[0]:.1f} against {spread(rival, ('.1f', '.1f')).text}",
+            )
+            for weight, (own, rival) in self.by_weight.items()
+        ]
+
+
+def _judge_costs(trial: Trial, results: Results, optimum: _Optimum, measure: str, unit: str) -> tuple[Assessment, str]:
     """Return the verdict on "DRLO costs least at every point", and sentences that explain it."""
+    perfect = {(_LIKELIEST, optimum.x, "RLO"): optimum.is_cheaper()}
     cost = partial(_values, results, measure=measure)
     findings: dict[str, dict[str, Finding]] = {}
     for reading in (_LIKELIEST, _THERE, *READINGS):
@@ -163,8 +216,14 @@ def _judge_costs(trial: Trial, results: Results, measure: str, unit: str) -> tup
             else (reading.name, trial.system_slots)
         )
         findings[name] = {
-            f"it costs less than {rival}": unless_short(
-                all_of(exceeds(cost(reading, x, rival), cost(reading, x, "DRLO")) for x in xs), slots, PAPER_SLOTS
+            f"it costs less than {rival}": all_of(
+                unless_short(
+                    exceeds(cost(reading, x, rival), cost(reading, x, "DRLO")),
+                    slots,
+                    PAPER_SLOTS,
+                    perfect=perfect.get((reading, x, rival)),
+                )
+                for x in xs
             )
             for rival in _SCHEMES[1:]
         }
@@ -181,10 +240,12 @@ def _judge_costs(trial: Trial, results: Results, measure: str, unit: str) -> tup
         )
         sentences.append(f"With {x} {unit}, DRLO costs {listed(margins)}.")
     sentences.append(
-        "That reward includes privacy, so a better learner need not be cheaper. Under other readings they train in the "
+        "That reward includes privacy, so a better learner need not be cheaper. A full run shows where perfect "
+        "learning would lead: to the optimal policy for that reward, which also sees both tasks and the server's load. "
+        "Under other readings the learners train in the "
         "largest system for cost only, or on a single task, where they never meet a queue."
     )
-    return assess(findings), " ".join(sentences)
+    return assess(findings, cause=optimum.cause()), " ".join(sentences)
 
 
 _PAPER_SAVINGS = {0.5: {}, 0.8: {"RLO": "-18.7 %", "EO": "-57 %", "NO": "-65 %"}}
@@ -193,11 +254,12 @@ _PAPER_SAVINGS = {0.5: {}, 0.8: {"RLO": "-18.7 %", "EO": "-57 %", "NO": "-65 %"}
 
 def _tasks_figure(beta: float, setting: Setting, note: Note) -> Reproduction:
     """Fig. 5 or 6: energy, latency and cost against the number of tasks."""
-    trial = Trial(setting, note)
+    trial = Trial(setting, note, fresh=5)
     counts = (2, 12) if setting.quick else (2, 4, 6, 8, 10, 12)
     results = _measure(trial, beta, {count: (1, count) for count in counts})
     cost = partial(_values, results, measure="cost")
-    verdict, findings = _judge_costs(trial, results, "cost", "tasks")
+    optimum = _Optimum.measure(trial, beta, x=2, miners=1, measure="cost")
+    verdict, findings = _judge_costs(trial, results, optimum, "cost", "tasks")
     printed = [
         Comparison(
             f"cost of DRLO against {name} with 12 tasks, {reading.name}",
@@ -218,7 +280,7 @@ def _tasks_figure(beta: float, setting: Setting, note: Note) -> Reproduction:
         **verdict,
         how=f"{trial.describe(in_system=True)} All policies decide task by task, in the same {trial.runs[0]} simulated runs.",
         columns=("reading", "tasks", "algorithm", "seed", *Costs._fields),
-        rows=_rows(results),
+        rows=_rows(results, trial.seeds),
         paragraph=(
             "The learners DRLO and RLO are compared with sending every task to the server (EO) and sending none (NO). "
             "The cost is the weighted sum of the tasks' energies and latencies. "
@@ -227,11 +289,12 @@ def _tasks_figure(beta: float, setting: Setting, note: Note) -> Reproduction:
             + (" We could not reproduce the paper's growth, which is only twofold." if beta == 0.5 else "")
         ),
         figure=plot_lines(
-            _points(results, {"energy_mj": "energy, mJ", "latency_ms": "latency, ms", "cost": "cost"}),
+            _points(results, {"energy_mj": "energy, mJ", "latency_ms": "latency, ms", "cost": "cost"})
+            + optimum.points(),
             "tasks of the miner",
             "",
         ),
-        printed=printed,
+        printed=printed + optimum.rows("tasks"),
     )
 
 
@@ -258,9 +321,10 @@ PAPER_TABLES = {
 
 def _miners_table(beta: float, setting: Setting, note: Note) -> Reproduction:
     """Table II or III: power, latency and cost for five and for ten miners."""
-    trial = Trial(setting, note)
+    trial = Trial(setting, note, fresh=5)
     results = _measure(trial, beta, {miners: (miners, 2) for miners in (5, 10)})
-    verdict, findings = _judge_costs(trial, results, "table_cost", "miners")
+    optimum = _Optimum.measure(trial, beta, x=5, miners=5, measure="table_cost")
+    verdict, findings = _judge_costs(trial, results, optimum, "table_cost", "miners")
     measures = {"power_W": "power, W", "latency_ms": "latency, ms", "table_cost": "cost"}
     printed = []
     for name, (_, paper) in PAPER_TABLES[beta].items():
@@ -279,15 +343,15 @@ def _miners_table(beta: float, setting: Setting, note: Note) -> Reproduction:
         how=f"{trial.describe(in_system=True)} Each miner has two tasks, and all policies "
         f"meet the same {trial.runs[0]} simulated runs. Power is the energy of all miners in a slot, divided by 47.5 ms.",
         columns=("reading", "miners", "algorithm", "seed", *Costs._fields),
-        rows=_rows(results),
+        rows=_rows(results, trial.seeds),
         paragraph=(
             "Several miners share one server, so the tasks that they send wait for each other. The cost weights power "
             f"and latency as the paper's table does. {findings} The powers and latencies in the table below are from "
             "the most likely reading. Their size depends on radio rates that the paper does not give, so compare the order "
             "of the schemes. In the paper, EO and NO change with beta. They cannot here, because neither looks at it."
         ),
-        figure=plot_lines(_points(results, measures), "miners", ""),
-        printed=printed,
+        figure=plot_lines(_points(results, measures) + optimum.points(), "miners", ""),
+        printed=printed + optimum.rows("miners"),
     )
 
 
@@ -296,11 +360,11 @@ table3 = partial(_miners_table, 0.8)
 
 _PAPER_LEADS = {10.0: "+5.2 %", 100.0: "+5.5 %"}
 """DRLO's privacy against that of RL-privacy in the paper, by the mean size of new data in kb."""
+_EMPTY_BUFFER = "at 10 kb they tie, and no buffer fills unless our fitted limit `C` is below 15 kb, where we have 100"
 
 
 def fig7(setting: Setting, note: Note) -> Reproduction:
     """Fig. 7: privacy against the size of new data, for DRLO and RL-privacy."""
-    trial = Trial(setting, note)
     names = ("DRLO", "RL-privacy")
     rows: Rows = []
     points: Points = []
@@ -308,19 +372,30 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     rises, wins, ties = [], [], []
     margins = {}
     findings: dict[str, dict[str, Finding]] = {}
-    for reading in (PRINTED, BY_TEXT):
+    for reading, trial in ((PRINTED, Trial(setting, note, fresh=5)), (BY_TEXT, Trial(setting, note))):
         privacy = {}
         for kb, name in product(_PAPER_LEADS, names):
             averages = [run.averages for run in trial.learn(name, Task(reading, 0.5, kb))]
-            rows += [(reading.name, kb, name, seed, a.privacy, a.cost, a.reward) for seed, a in enumerate(averages)]
+            rows += [
+                (reading.name, kb, name, seed, a.privacy, a.cost, a.reward)
+                for seed, a in zip(trial.seeds, averages, strict=True)
+            ]
             privacy[kb, name] = [a.privacy for a in averages]
             mean = spread(privacy[kb, name])
             points.append((reading.name, name, (kb, mean.mean, mean.half)))
         rises += [is_ahead(privacy[b, name], privacy[a, name]) for a, b in pairwise(_PAPER_LEADS) for name in names]
-        more = all_of(exceeds(privacy[kb, "DRLO"], privacy[kb, "RL-privacy"]) for kb in _PAPER_LEADS)
+        more = []
+        for kb in _PAPER_LEADS:
+            most, rival = Task(reading, 0.5, kb).most_privacy(), privacy[kb, "RL-privacy"]
+            points.append((reading.name, "highest possible", (kb, most)))
+            printed.append(
+                Comparison(f"highest possible privacy at {kb:g} kb, {reading.name}", "not given", f"{most:.3f}")
+            )
+            perfect = exceeds([most] * len(rival), rival)
+            more.append(unless_short(exceeds(privacy[kb, "DRLO"], rival), trial.slots, PAPER_SLOTS, perfect=perfect))
         findings[reading.name] = {
             "privacy rises": all_of(exceeds(privacy[100.0, name], privacy[10.0, name]) for name in names),
-            "DRLO keeps more of it": unless_short(more, trial.slots, PAPER_SLOTS),
+            "DRLO keeps more of it": all_of(more),
         }
         for kb, paper in _PAPER_LEADS.items():
             deep, table = (privacy[kb, name] for name in names)
@@ -334,7 +409,7 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="Privacy by the size of new data",
         claim="Privacy rises with the amount of data, and DRLO keeps more of it than earlier schemes.",
-        **assess(findings),
+        **assess(findings, cause=_EMPTY_BUFFER if ties else ""),
         how=f"{trial.describe()} New data vary from half to one and a half times their mean. Policies are evaluated "
         "exactly, at the two sizes for which the paper gives numbers. At 100 kb, DRLO is that of figure 4.",
         columns=("reading", "kb", "algorithm", "seed", "privacy", "cost", "reward"),

@@ -13,10 +13,10 @@ from typing import NamedTuple
 from edgora.allocator.formats.arrays import Floats, Settings
 from edgora.allocator.learn.problem import Progress, ignore_progress, never_stop
 from edgora.allocator.privacy.evaluation import exact_averages, offload_probabilities, play
-from edgora.allocator.privacy.exact import Averages
+from edgora.allocator.privacy.exact import Averages, miner_tables
 from edgora.allocator.privacy.learning import LEARNING
 from edgora.allocator.privacy.model import Instance, draw
-from edgora.allocator.privacy.policies import Constant, Policy, Table
+from edgora.allocator.privacy.policies import Constant, Policy, Table, ValuePolicy
 from edgora.allocator.privacy.trained import load
 from edgora.allocator.reproduce.item import Note, Setting
 
@@ -57,6 +57,19 @@ class Task(NamedTuple):
     def system(self, miners: int = 1, tasks: int = 1) -> Instance:
         return draw(0, {**self.settings(), "N": miners, "M": tasks})
 
+    def system_settings(self, miners: int, tasks: int) -> Settings:
+        """Return the settings with which a learner trains in a larger system."""
+        # The model averages latency over a miner's tasks. These weights make its cost the sum of equation 18.
+        total = self.beta + (1.0 - self.beta) * tasks
+        weights = {"beta": self.beta / total, "S": self.system().constants.S * total}
+        return {**self.settings(), "N": miners, "M": tasks, **weights}
+
+    def most_privacy(self) -> float:
+        """Return the highest privacy that any policy has on one task."""
+        tables = miner_tables(self.system())
+        privacy = tables.metrics["privacy"]
+        return tables.averages(tables.table(tables.greedy(tables.relative(privacy)[1], 1.0, privacy))).privacy
+
 
 @dataclass(frozen=True, slots=True)
 class Learned:
@@ -90,10 +103,12 @@ class Trial:
 
     setting: Setting
     note: Note
+    fresh: int = 0
+    """The number of fresh seeds, for the reading that decides a verdict. The other readings have the usual five."""
 
     @property
     def seeds(self) -> range:
-        return self.setting.seeds(full=5, quick=1)
+        return self.setting.fresh_seeds(self.fresh, quick=1) if self.fresh else self.setting.seeds(full=5, quick=1)
 
     @property
     def slots(self) -> int:
@@ -123,7 +138,7 @@ class Trial:
         return [_measure(Table(system, learned.table), system, self.runs) for learned in self.learn(algo, task)]
 
     def costs_trained_there(
-        self, algo: str, beta: float, miners: int, tasks: int, reading: Reading = COST_ONLY
+        self, algo: str, beta: float, miners: int, tasks: int, reading: Reading = COST_ONLY, slots: int | None = None
     ) -> list[Costs]:
         """Like `costs`, but a learner trains in this very system."""
         task = Task(reading, beta)
@@ -131,8 +146,16 @@ class Trial:
             return self.costs(algo, task, miners, tasks)
         self.note(f"privacy: {algo}, trained with {miners} miners of {tasks} tasks, beta {beta:g}")
         system = task.system(miners, tasks)
-        tables = (_train_there(algo, task, miners, tasks, self.system_slots, seed, self.setting) for seed in self.seeds)
+        tables = (
+            _train_there(algo, task, miners, tasks, slots or self.system_slots, seed, self.setting)
+            for seed in self.seeds
+        )
         return [_measure(Table(system, table), system, self.runs) for table in tables]
+
+    def optimal_costs(self, task: Task, miners: int, tasks: int) -> list[Costs]:
+        """Like `costs`, for the optimum of the learners' discounted reward. Several miners play best responses."""
+        policy = ValuePolicy(draw(0, task.system_settings(miners, tasks)), _optimal_values(task, tasks))
+        return [_measure(policy, task.system(miners, tasks), self.runs)] * len(self.seeds)
 
     def describe(self, *, in_system: bool = False) -> str:
         """Return a sentence on the trainings, for `Reproduction.how`."""
@@ -168,15 +191,20 @@ def _train(algo: str, task: Task, slots: int, seed: int, setting: Setting) -> Le
 def _train_there(algo: str, task: Task, miners: int, tasks: int, slots: int, seed: int, setting: Setting) -> Floats:
     """Train in a larger system, and return the policy as a table for one task."""
     one = task.system()
-    # The model averages latency over a miner's tasks. These weights make its cost the sum of equation 18.
-    total = task.beta + (1.0 - task.beta) * tasks
-    settings = {**task.settings(), "N": miners, "M": tasks, "beta": task.beta / total, "S": one.constants.S * total}
-    settings |= {"slots": slots, "log_every": slots}
+    settings = {**task.system_settings(miners, tasks), "slots": slots, "log_every": slots}
     if algo in LEARNING.torch_algorithms:
         settings |= setting.deep_library().settings()
     with TemporaryDirectory() as folder:
         trained = LEARNING.train(algo, Path(folder), seed, settings, ignore_progress, never_stop)
         return offload_probabilities(load(Path(str(trained.policy)), one)[0], one)
+
+
+@lru_cache(maxsize=32)
+def _optimal_values(task: Task, tasks: int) -> Floats:
+    # The tables are large, so all weights of privacy share them.
+    tables = miner_tables(draw(0, {**task.system_settings(1, tasks), "w_P": 0.0}))
+    gamma = tables.instance.constants.gamma
+    return gamma * tables.discounted(gamma, tables.reward + task.reading.w_P * tables.metrics["privacy"])[1]
 
 
 def _measure(policy: Policy, system: Instance, runs: tuple[int, int, int]) -> Costs:

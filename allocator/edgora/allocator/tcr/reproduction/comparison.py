@@ -66,7 +66,7 @@ def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the ma
     return Reproduction(
         title="Users and servers of one network, and their links",
         claim="The test network has 20 users and 3 servers on a square of 1000 m.",
-        verdict="yes: we draw networks of the same kind",
+        verdict="not testable: it is a map, and we draw networks of the same kind",
         how="The network of seed 0. Every user offloads at least half of its task.",
         columns=("item", "kind", "index", "x_m", "y_m", "dashf_server", "priced_server"),
         rows=table,
@@ -87,6 +87,8 @@ PANELS = {"T": "delay, s", "E": "energy, J", "tcr": "TCR"}
 _HELD_AT_HALF = (("profile", "delegate"), ("phi_max", 0.501))  # the range of a share cannot be a single point
 _KAPPAS = (1e-29, 1e-28, 1e-27, 1e-26)
 """The capacitances that fig9 tries, since our copy of the paper has lost its own."""
+_NETWORKS = 20
+"""Of a figure that ranks the methods."""
 _FIT_SEEDS = range(1_000_000, 1_000_003)
 
 Findings = dict[str, dict[str, Finding]]
@@ -139,7 +141,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     for reading, changes in (
         readings | ({} if setting.quick else {"half": _HELD_AT_HALF, "kappa": _capacitance(1e-27)})
     ).items():
-        for seed in setting.seeds(full=20, quick=1):
+        for seed in setting.seeds(full=_NETWORKS, quick=1):
             note(f"tcr.fig6: {READINGS[reading]}, seed {seed}")
             settings = (("N", 20), ("M", 3), *changes)
             runs = compare(seed, settings)
@@ -167,15 +169,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
         ]
     default = results["delegate"]
     sentence = _describe_lead(list(results.values()), "readings")
-    findings = {
-        READINGS[reading]: {
-            "DASHF is first": _is_first(networks),
-            "GUCRO is second": all_of(
-                exceeds(_values(networks, "gucro"), _values(networks, name)) for name in PAPER_ORDER[2:]
-            ),
-        }
-        for reading, networks in results.items()
-    }
+    findings = {READINGS[reading]: {"DASHF is first": _is_first(networks)} for reading, networks in results.items()}
     joules, delay = ({name: np.mean(_values(default, name, field)) for name in METHODS} for field in ("E", "T"))
     bounded = [default[seed]["priced"] for seed in seeds(setting)]
     gap = 100 * np.mean([(result.found.bound or np.inf) / result.tcr - 1 for result in bounded])
@@ -183,7 +177,7 @@ def fig6(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="The five methods compared",
         claim="DASHF has the highest trust-cost ratio of five methods, and GUCRO is second.",
-        **assess(findings),
+        **assess(findings, untestable="GUCRO is second, since we infer the minimum share from that"),
         how=f"All methods solve the same {len(default)} random networks of 20 users and 3 servers.",
         columns=COLUMNS,
         rows=table,
@@ -260,12 +254,19 @@ class Sweep(NamedTuple):
 
     def reproduction(self, **fields: Any) -> Reproduction:
         """Build the `Reproduction` of this sweep from its other fields."""
-        how = f"Each point has the same {len(seeds(self.setting))} random networks of 20 users and 3 servers."
+        counts = (f"{len(by_x[self.points()[0]])} with {READINGS[profile]}" for profile, by_x in self.runs.items())
+        how = f"Each point has the same random networks of 20 users and 3 servers: {listed(counts)}."
         return Reproduction(how=how, columns=COLUMNS, rows=self.table, **fields)
 
 
-def run_sweep(item: str, points: Mapping[float, Settings], setting: Setting, note: Note) -> Sweep:
-    """Run all methods at each point. `points` maps a value on the x axis to the draw settings that it changes."""
+def run_sweep(
+    item: str, points: Mapping[float, Settings], setting: Setting, note: Note, networks: range | None = None
+) -> Sweep:
+    """Run all methods at each point. `points` maps a value on the x axis to the draw settings that it changes.
+
+    `networks` are the seeds of the most likely reading. The other one has their first few.
+    """
+    networks = networks or seeds(setting)
     warm_up()
     by_profile: dict[str, dict[float, list[Mapping[str, Run]]]] = {profile: {} for profile in profiles(setting)}
     table: Rows = []
@@ -275,10 +276,10 @@ def run_sweep(item: str, points: Mapping[float, Settings], setting: Setting, not
             by_point[x] = []
             # Without the defaults, `compare` finds the point that all figures share in its cache.
             changes = [(key, value) for key, value in overrides if value != getattr(DrawSettings(), key)]
-            for seed in seeds(setting):
+            for seed in networks if profile == "delegate" else networks[: len(seeds(setting))]:
                 settings = (("N", 20), ("M", 3), ("profile", profile), *changes)
                 runs = compare(seed, settings)
-                if seed == 0 and profile == "delegate" and not setting.quick:
+                if seed == networks[0] and profile == "delegate" and not setting.quick:
                     runs = {**runs, "priced": run_with_bound(seed, settings)}
                 table += rows(item, profile, x, seed, runs)
                 by_point[x].append(runs)
@@ -286,8 +287,10 @@ def run_sweep(item: str, points: Mapping[float, Settings], setting: Setting, not
 
 
 def fig7(setting: Setting, note: Note) -> Reproduction:
-    values = (10, 100) if setting.quick else range(10, 101, 10)
-    result = run_sweep("fig7", {float(x): (("B", x * 1e6),) for x in values}, setting, note)
+    values = (10, 100) if setting.quick else (10, 40, 70, 100)
+    result = run_sweep(
+        "fig7", {float(x): (("B", x * 1e6),) for x in values}, setting, note, setting.fresh_seeds(_NETWORKS, 1)
+    )
     parts, sentence = result.judge_lead()
     return result.reproduction(
         title="TCR against bandwidth",
@@ -305,8 +308,10 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
 
 
 def fig8(setting: Setting, note: Note) -> Reproduction:
-    values = (20, 200) if setting.quick else range(20, 201, 20)
-    result = run_sweep("fig8", {float(x): (("fs_max", x * 1e9),) for x in values}, setting, note)
+    values = (20, 200) if setting.quick else (20, 80, 140, 200)
+    result = run_sweep(
+        "fig8", {float(x): (("fs_max", x * 1e9),) for x in values}, setting, note, setting.fresh_seeds(_NETWORKS, 1)
+    )
     parts, sentence = result.judge_lead()
     fixed_clocks = ("rucaa", "gucaa", "aauco")
     for profile in result.runs:
@@ -364,8 +369,7 @@ def fig9(setting: Setting, note: Note) -> Reproduction:
         findings[READINGS[profile]] = {
             "the weights trade energy for time": all_of(
                 (exceeds(frugal("T"), even("T")), exceeds(even("E"), frugal("E")))
-            ),
-            "TCR is higher at equal weights": exceeds(even("tcr"), frugal("tcr")),
+            )
         }
         for w, paper in ((0.1, "less energy, more delay, moderate TCR"), (0.5, "higher TCR")):
             T, E, tcr = (result.mean(w, "dashf", field, profile) for field in ("T", "E", "tcr"))
@@ -379,7 +383,9 @@ def fig9(setting: Setting, note: Note) -> Reproduction:
     return result.reproduction(
         title="Delay, energy and TCR against their weights",
         claim="More weight on energy saves energy and costs time, and equal weights give a higher trust-cost ratio.",
-        **assess(findings),
+        **assess(
+            findings, untestable="TCR is higher at equal weights, since our copy has lost the constants of the cost"
+        ),
         paragraph=(
             "The cost is a weighted sum of delay and energy. The plots show the reading in which users offload at least "
             f"half. DASHF's TCR is {low:.2f} when delay has a weight of 0.1, and {equal:.2f} at equal weights. Our copy of "

@@ -21,7 +21,7 @@ from edgora.allocator.reproduce.item import (
     convergence_index,
     plot_lines,
 )
-from edgora.allocator.reproduce.verdict import assess, judge, listed
+from edgora.allocator.reproduce.verdict import judge, listed
 from edgora.allocator.tcr.association import Association, Coefficients, PairResources
 from edgora.allocator.tcr.model import Instance
 from edgora.allocator.tcr.powers import Powers
@@ -87,18 +87,7 @@ def fig4(setting: Setting, note: Note) -> Reproduction:
     return Reproduction(
         title="How the two parts of DASHF converge",
         claim="The solver converges within 15 iterations in part 1, and within nine in part 2.",
-        **assess(
-            {
-                "an iteration is one of the solver": {
-                    f"part {part} needs at most {limits[part]}": max(ks) <= limits[part] for part, ks in most.items()
-                },
-                "an iteration is a whole program": {
-                    f"part 2 needs at most {limits[2]}": all(
-                        count.isdigit() and int(count) <= limits[2] for count in solves
-                    )
-                },
-            }
-        ),
+        verdict="not testable: the paper counts the iterations of another solver",
         how=f"The first round of DASHF on {len(seeds(setting))} random networks each of 10, 20 and 30 users, who offload "
         "at least half. The plots show network 0.",
         columns=("item", "size", "iteration", "primal", "dual", "seed"),
