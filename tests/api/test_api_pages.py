@@ -1,5 +1,6 @@
 """What pages of other origins may read, and positions of UEs, which only such a page shows."""
 
+import asyncio
 from collections.abc import AsyncIterator
 
 import httpx2
@@ -89,7 +90,7 @@ def place(number: int, x_m: float = 1.0) -> dict[str, object]:
 
 
 async def test_positions_are_kept_by_ue_the_newest_word(node: httpx2.AsyncClient) -> None:
-    assert (await node.get("/v1/positions")).json() == {"items": [], "parts": [], "cursor": None}
+    assert (await node.get("/v1/positions")).json() == {"items": [], "parts": [], "cursor": None, "silent": []}
     told = await node.put("/v1/dev/positions", json={"items": [place(1), place(2)]})
     assert told.status_code == 200
     await node.put("/v1/dev/positions", json={"items": [place(1, -40.25)]})
@@ -109,6 +110,15 @@ async def test_what_papers_did_is_kept_by_paper_the_newest_word(node: httpx2.Asy
     assert told.json()["parts"] == [parts[1], {**parts[0], "says": "two"}]
     long = {**parts[0], "says": "x" * 201}
     assert (await node.put("/v1/dev/positions", json={"items": [], "parts": [long]})).status_code == 400
+
+
+async def test_the_devices_of_a_fleet_that_has_ended_are_named(node):
+    await node.put("/v1/dev/positions", json={"items": [place(7), place(8)]})
+    for _ in range(3):
+        await asyncio.sleep(20)
+        silent = (await node.get("/v1/positions")).json()["silent"]
+        await node.put("/v1/dev/positions", json={"items": [place(8)]})
+    assert (place(7)["ue"] in silent, place(8)["ue"] in silent) == (True, False)
 
 
 async def test_positions_are_bounded_and_the_oldest_go_first(node: httpx2.AsyncClient) -> None:
@@ -146,7 +156,7 @@ async def test_a_bad_report_is_refused_by_its_field(node: httpx2.AsyncClient, bo
 async def test_positions_are_for_development_only(closed: httpx2.AsyncClient) -> None:
     answer = await closed.put("/v1/dev/positions", json={"items": [place(1)]})
     assert (answer.status_code, answer.json()["code"]) == (404, "not_found")
-    assert (await closed.get("/v1/positions")).json() == {"items": [], "parts": [], "cursor": None}
+    assert (await closed.get("/v1/positions")).json() == {"items": [], "parts": [], "cursor": None, "silent": []}
 
 
 async def test_a_node_takes_the_names_of_its_proxy_or_any_if_it_is_public(node: httpx2.AsyncClient) -> None:

@@ -96,7 +96,11 @@ async def test_a_paper_lists_the_rounds_that_it_won_beside_its_baseline(platform
         assert {p["task"] for p in decision["placements"] if p["server"] == 0} == found.served
         assert decision["is_contested"] is False, "only one server takes these prices"
         assert (await get(platform, "/v1/papers/mta/decisions?contested=true", node))["items"] == []
-        assert (await get(platform, "/v1/papers", node))["items"] == [{"name": "mta", "newest": decision}]
+        [paper] = (await get(platform, "/v1/papers", node))["items"]
+        [tally] = paper.pop("tallies")
+        assert paper == {"name": "mta", "newest": decision}
+        assert (tally["algorithm"], tally["better"], tally["uncontested"]) == ("exact", 1, 1)
+        assert tally["sums"][-1] == {"decisions": 1, "value": OPTIMUM_GWEI, "baseline_value": GREEDY_GWEI}
         won, left_over = [
             (await get(platform, f"/v1/tasks/{task}/why", node))["decided_by"] for task in found.tasks[1::-1]
         ]
@@ -162,6 +166,19 @@ async def test_a_fleet_reports_slots_only_and_only_on_a_development_chain(platfo
         assert (await real.clients[0].post("/v1/dev/decisions", json={"decisions": slots})).status_code == 404
 
 
+async def test_the_sums_outlast_the_decisions_that_are_kept_and_count_no_repeat(platform):
+    slot = {"paper": "delay", "algorithm": "a", "kind": "slot", "time_ms": 5, "measure": "ms", "is_lower_better": True}
+    for first in range(0, 600, 40):
+        slots = [
+            slot | {"number": n, "value": 1, "baseline_value": (0, 1, 2, 4, None)[n % 5]}
+            for n in range(first, first + 40)
+        ]
+        await platform.clients[2].post("/v1/dev/decisions", json={"decisions": slots + slots[:3]})
+    [[tally]] = [each["tallies"] for each in (await get(platform, "/v1/papers", 2))["items"] if each["name"] == "delay"]
+    assert (tally["better"], tally["equal"], tally["worse"]) == (240, 120, 120)
+    assert tally["sums"] == [{"decisions": n, "value": n, "baseline_value": 1.75 * n} for n in range(0, 481, 8)]
+
+
 async def test_grants_are_listed_once_a_race_has_them():
     async with Platform(work=WorkParams(pace_ms=500, prefer="baas:exact")) as platform:
 
@@ -187,6 +204,8 @@ async def test_grants_are_listed_once_a_race_has_them():
         )
         assert [{"server": p["server"], "power": p["power"]} for p in decision["placements"]] == race["grants"]
         assert decision["value"] >= decision["baseline_value"] > 0
+        [tally] = (await get(platform, "/v1/papers"))["items"][0]["tallies"]
+        assert tally["sums"][-1]["value"] == decision["value"]
         assert (await other_solvers(platform, "baas"))["qlearning"] == decision["baseline_value"]
 
 

@@ -92,6 +92,7 @@ def create_app(
             metrics_text,
             services.faucet,
             services.installers,
+            now_ms=member.clock.now_ms,
             development=chain.is_development,
             why_not_voting=services.health.why_not_voting,
         ),

@@ -15,6 +15,7 @@ from edgora.decoding import prepared
 from edgora.node.duties.duty import consume
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.member import Member
+from edgora.node.view.tallies import RunningTally
 from edgora.ports.bus import DECISIONS_TOPIC, Bus
 from edgora.wire import rest
 from edgora.wire.errors import Refused
@@ -27,6 +28,7 @@ MAX_DECISIONS = 200
 """The decisions that are kept of each paper."""
 MAX_TASKS = 8_192
 """The tasks for which a fleet's word is kept."""
+_MOST_TALLIES, _MOST_UNCOUNTED = 64, 64
 _decoder = msgspec.json.Decoder(prepared(rest.Decision))
 
 
@@ -40,6 +42,9 @@ class DecisionLog:
         self.says = "no algorithm has told of a decision yet"
         self._by_paper = BoundedMap[str, deque[tuple[int, rest.Decision]]](MAX_PAPERS)
         self._numbers = count(1)
+        self._tallies = BoundedMap[tuple[object, ...], RunningTally](_MOST_TALLIES)
+        self._uncounted = BoundedMap[tuple[object, ...], rest.Decision](_MOST_UNCOUNTED)
+        """Those of which the ledger has yet to say whether they count. A newer proposal replaces its author's older one."""
         self.followed = BoundedMap[str, rest.FollowedChoice](MAX_TASKS)
         """By task id: what a fleet says that the task followed."""
 
@@ -75,7 +80,29 @@ class DecisionLog:
         kept = self._by_paper.setdefault(decision.paper, deque(maxlen=MAX_DECISIONS))
         if all(decision != other for _, other in kept):  # the bus and a fleet may both repeat themselves
             kept.append((next(self._numbers), decision))
+            self._uncounted[decision.kind, decision.number, decision.algorithm, decision.proposer] = decision
+            self._count_decided()
         self.says = f"{decision.algorithm} has decided {decision.kind} {decision.number}"
+
+    def _count_decided(self) -> None:
+        for key, decision in list(self._uncounted.items()):
+            if (took_effect := self._took_effect(decision)) is not None:
+                del self._uncounted[key]
+            if took_effect:
+                self._count(decision)
+
+    def _count(self, decision: rest.Decision) -> None:
+        key = decision.paper, decision.kind, decision.algorithm, decision.baseline, decision.measure
+        tally = self._tallies.setdefault(key, RunningTally())
+        self._tallies.move_to_end(key)
+        # The ledger takes one proposal for each number, whereas fleets count their slots and plans anew.
+        if decision.proposer is None or tally.newest is None or tally.newest.number != decision.number:
+            tally.add(decision)
+
+    def tallies(self, paper: str) -> list[rest.Tally]:
+        """Return the sums of all its decisions that took effect, also of those that are no longer kept."""
+        self._count_decided()
+        return [told for key, tally in self._tallies.items() if key[0] == paper and (told := tally.resource())]
 
     def papers(self) -> list[str]:
         return sorted(self._by_paper)
@@ -89,17 +116,14 @@ class DecisionLog:
         entries = merge(*map(reversed, self._by_paper.values()), key=lambda entry: -entry[0])
         return (decision for _, decision in entries)
 
-    def _took_effect(self, decision: rest.Decision) -> bool:
-        """A proposal did so only if the ledger names its policy and its validator as the winner."""
+    def _took_effect(self, decision: rest.Decision) -> bool | None:
+        """A proposal did so only if the ledger names its policy and its validator as the winner. None: it names nobody."""
         archive, author = self._member.follower.archive, (decision.algorithm, decision.proposer)
         if decision.kind == "round":
             record = archive.rounds.get(decision.number)
-            return (
-                record is not None
-                and record.closed is not None
-                and (record.closed.policy, record.closed.winner) == author
-            )
+            closed = record and record.closed
+            return None if closed is None else (closed.policy, closed.winner) == author
         if decision.kind == "grants":
             race = archive.work_rounds.get(decision.number)
-            return race is not None and (race.opened.policy, race.opened.proposer) == author
+            return None if race is None else (race.opened.policy, race.opened.proposer) == author
         return not decision.is_fallback

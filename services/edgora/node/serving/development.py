@@ -25,6 +25,8 @@ _REMEMBERED_ORDERS = 4_096
 """The most orders with an id that the faucet remembers."""
 MAX_POSITIONS = 1_024
 """The maximum number of UE positions kept."""
+_SILENT_MS = 45_000
+"""A fleet reports every 20 s."""
 MAX_PARTS = 16
 """The maximum number of papers whose `PaperPart` is kept."""
 
@@ -107,13 +109,15 @@ class Positions:
     paper's method has done there. Only the MAX_POSITIONS most recently reported UEs are kept.
     """
 
-    def __init__(self) -> None:
-        self._positions = BoundedMap[str, rest.Position](MAX_POSITIONS)
+    def __init__(self, now_ms: Callable[[], int]) -> None:
+        self._now_ms = now_ms
+        self._positions = BoundedMap[str, tuple[rest.Position, int]](MAX_POSITIONS)
+        """Each with the time of its report."""
         self._parts = BoundedMap[str, rest.PaperPart](MAX_PARTS)
 
     def update(self, report: rest.PositionReport) -> rest.PositionList:
         for position in report.items:
-            self._positions[position.ue] = position
+            self._positions[position.ue] = position, self._now_ms()
             self._positions.move_to_end(position.ue)
         for part in report.parts:
             self._parts[part.paper] = part
@@ -121,5 +125,7 @@ class Positions:
 
     def list(self) -> rest.PositionList:
         return rest.PositionList(
-            items=[*self._positions.values()], parts=[part for _, part in sorted(self._parts.items())]
+            items=[position for position, _ in self._positions.values()],
+            parts=[part for _, part in sorted(self._parts.items())],
+            silent=[ue for ue, (_, told_ms) in self._positions.items() if self._now_ms() - told_ms > _SILENT_MS],
         )

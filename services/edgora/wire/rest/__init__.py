@@ -240,6 +240,8 @@ __all__ = [
     "Status",
     "StoredFile",
     "StoredInput",
+    "Tally",
+    "TallyPoint",
     "TariffTerm",
     "Task",
     "TaskAccepted",
@@ -369,6 +371,8 @@ if TYPE_CHECKING:
         Paper,
         PaperPage,
         Placement,
+        Tally,
+        TallyPoint,
     )
     from edgora.wire.rest.platform import (
         Account,

@@ -71,6 +71,8 @@ class PositionList:
     parts: list[PaperPart] = field(default_factory=list)
     """Sorted by the paper's name."""
     cursor: str | None = None
+    silent: list[str] = field(default_factory=list)
+    """The devices among all that have not been reported for 45 s, as when their fleet has ended."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -24,6 +24,8 @@ __all__ = [
     "Paper",
     "PaperPage",
     "Placement",
+    "Tally",
+    "TallyPoint",
 ]
 
 MAX_REPORTED = 48
@@ -87,6 +89,7 @@ class Decision:
     value: _Figure | None
     baseline: _Name | None = None
     baseline_value: _Figure | None = None
+    """Of a slot: with the queue that the baseline's own decisions have left."""
     is_lower_better: bool = False
     placements: Annotated[
         list[Placement], msgspec.Meta(max_length=_MAX_PLACEMENTS), Shape(max_length=_MAX_PLACEMENTS)
@@ -111,11 +114,41 @@ class DecisionPage:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class TallyPoint:
+    """The sums of the first so many decisions."""
+
+    decisions: int
+    value: float
+    baseline_value: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tally:
+    """One algorithm's decisions of one kind since the node's start. Those without a baseline's value are left out."""
+
+    kind: Literal["round", "plan", "grants", "slot"]
+    algorithm: str
+    baseline: str | None
+    measure: str
+    is_lower_better: bool
+    better: int
+    """How many decisions were better than the baseline's."""
+    equal: int
+    worse: int
+    uncontested: int
+    """How many were rounds in which no tasks competed for a server."""
+    sums: list[TallyPoint]
+    """At most 65 points at equal distances. The last one covers all decisions."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Paper:
     """A paper whose algorithm has decided something on this platform."""
 
     name: str
     newest: Decision
+    tallies: list[Tally] = field(default_factory=list)
+    """The one with the newest decision comes last."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

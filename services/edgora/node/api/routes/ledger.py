@@ -121,7 +121,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
 
     @routes.get("/blocks/{height}/phases", dependencies=known_query(), responses=errors(404, 503))
     async def get_phases(height: Height) -> rest.BlockPhases:
-        """When this node sent or got each message of PBFT for one of its newest 1,024 blocks."""
+        """When this node sent or got each message of PBFT for one of its newest 1,024 blocks, or of the 4,096 with a task and 256 with a view change before them."""
         return await block_phases(stored_block(height).block.header, follower, consensus, genesis.consensus.window)
 
     @routes.get("/headers", dependencies=known_query(*PAGING))

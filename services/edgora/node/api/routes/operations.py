@@ -30,12 +30,13 @@ def router(
     faucet: Faucet | None,
     installers: Sequence[Callable[[str], rest.Installation | None]] = (),
     *,
+    now_ms: Callable[[], int],
     development: bool = False,
     why_not_voting: Callable[[], Awaitable[str]] | None = None,
 ) -> APIRouter:
     """Build the operations routes. On a `development` chain, a node may have a `faucet`."""
     routes = lazy_router(tags=["operations"])
-    positions = Positions()
+    positions = Positions(now_ms)
 
     @routes.get("/healthz")
     async def healthz() -> rest.Health:
@@ -68,7 +69,7 @@ def router(
         known = positions.list()
         # Pages follow the start of the address, because each report reorders the list.
         items, next_cursor = page_if_asked(known.items, lambda item: int(item.ue[:12], 16), cursor, limit)
-        return rest.PositionList(items=items, parts=known.parts, cursor=next_cursor)
+        return rest.PositionList(items=items, parts=known.parts, cursor=next_cursor, silent=known.silent)
 
     @routes.put("/v1/dev/positions", responses=errors(404, 413))
     async def tell_positions(report: rest.PositionReport) -> rest.PositionList:

@@ -25,14 +25,14 @@ def router(log: DecisionLog, *, development: bool) -> APIRouter:
     def papers_at_work() -> list[rest.Paper]:
         newest = {name: next(log.in_effect(name), None) for name in log.papers()}
         return [
-            rest.Paper(name=name, newest=replace(entry[1], instance=None))
+            rest.Paper(name=name, newest=replace(entry[1], instance=None), tallies=log.tallies(name))
             for name, entry in newest.items()
             if entry is not None
         ]
 
     @routes.get("/papers", dependencies=known_query())
     async def list_papers(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.PaperPage:
-        """The papers whose algorithms have decided something since this node started, each with its newest decision."""
+        """The papers whose algorithms have decided something since this node started, each with its newest decision and its sums."""
         papers = papers_at_work()
         items, next_cursor = page_if_asked(papers, papers.index, cursor, limit)
         return rest.PaperPage(items=items, cursor=next_cursor)
