@@ -80,7 +80,7 @@ def _city(browser: Browser, folder: Path) -> None:
         for name, tail, wait in (
             ("task", f"task/{forwarded[0]['id']}", "text=Why this server"),
             ("round", f"round/{busy['round']}", "text=proven bound"),
-            ("ledger", "ledger", "main a[href^='#/block/']"),
+            ("ledger", "ledger", ".phases svg"),
         ):
             _show(page, f"{platform.url}/#/{tail}")
             expect(page.locator(wait).first).to_be_visible(timeout=30_000)
@@ -116,6 +116,9 @@ def _papers(browser: Browser, folder: Path) -> None:
         page.get_by_role("button", name="Solve this instance").click()
         expect(page.locator(".trial")).to_contain_text("your try")
         _keep(page, folder / "paper.png")
+        _show(page, f"{platform.url}/#/papers")
+        expect(page.locator(".gain b")).to_have_count(5)
+        _keep(page, folder / "papers.png")
 
 
 def _rush(browser: Browser, folder: Path) -> None:

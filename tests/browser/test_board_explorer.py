@@ -147,7 +147,9 @@ def test_a_visitor_has_a_papers_instance_solved_by_another_solver(platform, page
             "li", has=page.get_by_title(ue.ue)
         )
         expect(there).to_contain_text(f"sends {round(100 * ue.phi)} %")
-    expect(page.locator(".plot-legend li")).to_have_text(["random, equal shares", "baseline: greedy, equal shares"])
+    expect(page.locator(".each-decision .plot-legend li")).to_have_text(
+        ["random, equal shares", "baseline: greedy, equal shares"]
+    )
     page.get_by_label("Another solver", exact=True).select_option("priced")
     page.get_by_role("button", name="Solve this instance").click()
     cells = page.locator(".trial tr", has_text="your try").locator("td")

@@ -75,7 +75,8 @@ def test_a_stopped_primary_shows_as_a_view_change_and_the_next_task_shows_its_ev
     expect(page.locator(".phase-node")).to_have_count(4)
     for phase in ("VIEW_CHANGE", "NEW_VIEW", "PREPARE", "COMMIT"):
         expect(page.locator(f'.phase[data-phase="{phase}"]').first).to_be_visible()
-    expect(page.locator(f'.phase[data-phase="VIEW_CHANGE"][data-node="{primary}"]')).to_have_count(0)
+    expect(page.locator('.phase[data-phase="VIEW_CHANGE"] [data-node]').first).to_be_attached()
+    expect(page.locator(f'.phase[data-phase="VIEW_CHANGE"] [data-node="{primary}"]')).to_have_count(0)
     shot("phases")
 
     page.goto(f"{own_platform.url}/#/search?q={task.offer.input_digest}")

@@ -137,7 +137,7 @@ def test_it_is_served_by_rest_and_shown_on_the_board(platform, page):
     page.goto(f"{platform.url}/#/papers")
     page.get_by_role("link", name="regret", exact=True).click()
     expect(page.locator(".question")).to_have_text(papers.paper("regret").about)
-    expect(page.locator(".plot-legend li")).to_have_text(["regret", "baseline: first-fit"])
+    expect(page.locator(".each-decision .plot-legend li")).to_have_text(["regret", "baseline: first-fit"])
     page.get_by_label("Another solver", exact=True).select_option("first-fit")
     page.get_by_role("button", name="Solve this instance").click()
     tried, baseline = (

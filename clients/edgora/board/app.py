@@ -41,6 +41,7 @@ from edgora.board.nodes import BoardNode, BoardNodes
 from edgora.board.problems import answer_problem
 from edgora.board.relay import calls_route, relay_route, solver_route
 from edgora.board.settings import BoardSettings, proxy_names, proxy_origins
+from edgora.board.trainings import trainings_route
 from edgora.own_hosts import NAMES_FIX, OwnHosts, OwnHostsMiddleware, named_origins
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.urls import NOT_A_NODE_FIX
@@ -206,6 +207,7 @@ def build_board(
             Route("/board.json", board_json),
             Route("/healthz", healthz),
             Route("/v1/{resource:path}", not_a_node),
+            trainings_route(),
             *model_routes(shelf),
             *faults,
             relay_route(nodes, relay),

@@ -21,14 +21,14 @@ function yRange(min, max, includeZero) {
   return uPlot.rangeNum(min - margin, max + margin, 0.05, true);
 }
 
-function lineOptions({ series, time, step }, columns, styles) {
+function lineOptions({ series, time, step, wholeX }, columns, styles) {
   const [first, last] = [columns[0][0], columns[0].at(-1)];
   const singlePointMargin = time ? 5_000 : 1;
   const margin = first < last ? 0 : singlePointMargin;
   return {
     data: columns,
     xScale: { time: Boolean(time), range: [first - margin, last + margin] },
-    xAxis: { space: 90, values: (_, ticks, _axis, _space, tickStep) => ticks.map((x) => (time ? formatPlotTime(x, tickStep) : formatNumber(x))) },
+    xAxis: { space: 90, ...(wholeX ? { incrs: Y_STEPS.filter((size) => size >= 1) } : {}), values: (_, ticks, _axis, _space, tickStep) => ticks.map((x) => (time ? formatPlotTime(x, tickStep) : formatNumber(x))) },
     series: styles.map(({ colour, dash, shape }, index) => ({
       stroke: colour, width: 2, dash, paths: step ? uPlot.paths.stepped({ align: 1 }) : uPlot.paths.linear(),
       points: { show: true, width: 1.5, fill: colour, paths: (u) => markers(u, series[index].points, shape) },
@@ -102,7 +102,7 @@ export class Chart extends HTMLElement {
     const line = { show: true, stroke: ink, width: 1, size: 4 };
     const axis = { stroke: ink, font: `12px ${fontFamily}`, labelFont: `600 12px ${fontFamily}`, labelSize: 18, gap: 3, border: line, ticks: line };
     return new uPlot({
-      width, height: 260, padding: [12, rightPadding, 0, 0], ms: 1, legend: { show: false }, series: [{}, ...series],
+      width, height: this.clientHeight || 260, padding: [12, rightPadding, 0, 0], ms: 1, legend: { show: false }, series: [{}, ...series],
       scales: { x: xScale, y: { range: (_, min, max) => yRange(min, max, spec.zero ?? true) } },
       axes: [
         { ...axis, label: spec.xLabel, size: 28, grid: { show: false }, ...xAxis },

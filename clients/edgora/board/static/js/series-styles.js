@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 
-const MAX_MARKERS = 40; // maximum number of markers per line
+const MARKER_SPACE = 24; // px of the plot's width for each marker of a line
 const STYLES = [
   { dash: [], shape: "M-4 0a4 4 0 1 0 8 0a4 4 0 1 0 -8 0" },
   { dash: [7, 4], shape: "M-3.5 -3.5h7v7h-7z", hatchAngle: 45 },
@@ -47,7 +47,7 @@ function shapesAt(shape, positions) {
 // Return the markers of a line as paths for uPlot. Of points with the same x, the last one counts.
 // Thinning starts at the end, so that the last point always has a marker.
 export function markers(plot, points, shape) {
-  const stride = Math.ceil(points.length / MAX_MARKERS);
+  const stride = Math.ceil((points.length * MARKER_SPACE) / plot.width);
   const markedPoints = [...new Map(points)].reverse().filter((_, index) => index % stride === 0);
   const path = shapesAt(shape, markedPoints.map(([x, y]) => [plot.valToPos(x, "x", true), plot.valToPos(y, "y", true)]));
   return { stroke: path, fill: path };

@@ -5,6 +5,7 @@
 // its TASK), the forwarding (from the source's advertised uplink) and the result's return to the UE. A pose is a task's
 // state at one instant. It is a pure function of the marks, so pausing and stepping back need no other state.
 
+import { programOf } from "../kernel-names.js";
 import { isBound } from "../market/terms.js";
 import { isRequestFailure } from "../platform.js";
 import { END_PHASES, PHASE_BY_STATE, TASK_STATES } from "./phases.js";
@@ -21,7 +22,7 @@ export class Track {
     this.id = id;
     this.ue = offer.ue;
     this.source = offer.source; // the server to which the UE uploaded the input
-    this.kernel = offer.module_digest;
+    this.kernel = programOf(offer);
     this.octets = offer.input_octets;
     this.executor = null;
     this.expectedMs = null; // the run's expected duration

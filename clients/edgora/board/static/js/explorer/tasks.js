@@ -1,7 +1,7 @@
 // The history of tasks, with filters and pages. Accounts, servers and batches show their tasks in the same table.
 
 import { append, formatDuration, h, link, money, shortHex, taskLink, timeElement } from "../dom.js";
-import { kernelName } from "../kernel-names.js";
+import { kernelName, programOf } from "../kernel-names.js";
 import { accountLink, batchLink, serverLink } from "../links.js";
 import { pageHead, sendOne, showList, stopAll } from "./pages.js";
 
@@ -16,13 +16,16 @@ export const TASK_TABLE = {
   headings: ["Task", "State", "Ordered", "Device", "Program", "Run by", { text: "Took", class: "num" }, { text: "Cost", class: "num" }, "Paid in"],
   cells: (task) => [
     taskLink(task.id), h("span", { class: "tag", title: task.why, "data-kind": KINDS[task.state] }, STATES[task.state] ?? task.state.toLowerCase()),
-    timeElement(task.opened_ms), accountLink(task.offer.ue), programLink(task.offer.module_digest), task.executor === null ? "" : serverLink(task.executor),
+    timeElement(task.opened_ms), accountLink(task.offer.ue), programLink(task.offer), task.executor === null ? "" : serverLink(task.executor),
     task.done_ms ? formatDuration(Math.max(0, task.done_ms - task.opened_ms)) : "",
     task.cost ? money(BigInt(task.cost) + BigInt(task.settling ?? 0)) : "", task.batch === null ? "" : batchLink(task.batch),
   ],
 };
 
-export const programLink = (digest) => link(`#/tasks?module_digest=${digest}`, kernelName(digest), { title: "all tasks of this program" });
+export function programLink(offer) {
+  const program = programOf(offer);
+  return program === offer.module_digest ? link(`#/tasks?module_digest=${program}`, kernelName(program), { title: "all tasks of this program" }) : kernelName(program);
+}
 
 export function mount(root, platform, params) {
   const filters = Object.fromEntries([...params.query].filter(([name, value]) => name !== TASK_TABLE.name && value));

@@ -4,7 +4,7 @@ import { append, copyableHex, factList, formatInteger, h, link, setChildren, tab
 import { accountLink, addressLink, batchLink, linkList, nodeLink, roundLink, txLink } from "../links.js";
 import { Poller } from "../requests.js";
 import { kindCountsText } from "./block-list.js";
-import { drawPhases } from "./phases.js";
+import { drawPhases, fetchPhases } from "./phases.js";
 import { fetchValidators, votersOf } from "./validators.js";
 
 const POLL_MS = 1_000;
@@ -33,10 +33,7 @@ export function mountBlock(root, platform, params) {
   const poller = new Poller(POLL_MS, async (signal) => {
     const block = await fetchBlock(platform, height, signal);
     const validators = block.notFoundMessage ? null : await fetchValidators(platform, block.header.epoch, signal);
-    const phases = block.notFoundMessage ? null : await platform.get(`/v1/blocks/${height}/phases`, { signal }).catch((error) => {
-      if (error.status !== 404) throw error; // a node of an earlier release has no such route
-      return null;
-    });
+    const phases = block.notFoundMessage ? null : await fetchPhases(platform, height, signal);
     const key = JSON.stringify([block.notFoundMessage, block.certified, block.signers, validators, phases]);
     if (key === shownKey) return;
     shownKey = key;

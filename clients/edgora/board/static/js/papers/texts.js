@@ -27,7 +27,7 @@ export const PAPERS = new Map(Object.entries({
 const SOLVERS = new Map(Object.entries({
   "qlearning-explore": "Q-learning (exploring)", ddqn: "double DQN (shared weights)", dqn: "DQN (shared weights)",
   qlearning: "Q-learning", dashf: "DASHF", daur: "DAUR", DRLO: "deep Q-network", RLO: "Q-learning",
-  greedy: "the paper's greedy", priced: "Edgora's solver", exact: "exact optimum", VI: "value iteration", myopic: "best for this slot", EO: "always send", NO: "never send",
+  greedy: "the paper's greedy", priced: "Edgora's solver", exact: "exact optimum", VI: "value iteration", blind: "blind to the channel", myopic: "best for this slot", EO: "always send", NO: "never send",
   gucaa: "greedy, equal shares", rucaa: "random, equal shares", aauco: "best servers, equal shares", gucro: "greedy, best shares",
 }));
 
@@ -47,7 +47,18 @@ export const NOTES = {
   round: "Utility is what the servers earn above their lowest prices. Latency is what the market expects. Exploring Q-learning tries a random server nine times in ten, as the paper's Algorithm 3 says.",
   plan: "The plan gives each phone a server, a share of its work to send, and a speed there. A task keeps to its server only if the scenario makes plans binding, and the task's page says what held. Fuel counts instructions. Values are as planned, by our reconstruction of the paper's model, in which its algorithm loads the servers evenly. For DASHF, sending, computing and returning add up to one delay, and the phone computes its own part meanwhile.",
   grants: "The winner of a race may send the next payment to Ethereum. The value is the reputation that the winner is expected to have. With shared weights, one network decides for each server.",
-  slot: "The reward is privacy minus cost, for this slot alone. A policy may accept less now, so that less work waits later. Privacy follows the paper's equation 8, with the new data in place of the buffer.",
+  slot: "The reward is privacy minus cost, for this slot alone. A policy may accept less now, so that less work waits later. The baseline has a buffer of its own; your try gets the deciding one's. Privacy follows the paper's equation 8, with the new data in place of the buffer. It does not measure what a server can guess.",
 };
+
+// Why a paper's own algorithm need not beat its baseline, by the kind of decision.
+export const WHY_NO_GAIN = new Map(Object.entries({
+  "mta:qlearning round": "It learns anew in each round, and rounds are small.",
+  "mta:qlearning-explore round": "It learns anew in each round, and rounds are small.",
+  "baas:ddqn grants": "Both have learned to favour reputable servers.",
+  "baas:ddqn round": "Both have learned to favour quick servers.",
+  "privacy:DRLO slot": "Both have learned, and single slots vary widely.",
+  "tcr:dashf plan": "Its method finds only a local optimum.",
+  "dpe:daur plan": "Its method finds only a local optimum.",
+}));
 
 export const KINDS = new Map(Object.entries({ round: "round", plan: "plan", grants: "mining race", slot: "time slot" }));

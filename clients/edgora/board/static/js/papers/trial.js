@@ -7,7 +7,7 @@ import { formatNumber } from "../plot-formats.js";
 import { drawDecision } from "./picture.js";
 import { solverName } from "./texts.js";
 
-export const formatValue = (value) => (Number.isFinite(value) ? formatNumber(value) : "none");
+const formatValue = (value) => (Number.isFinite(value) ? formatNumber(value) : "none");
 const formatTime = (ms) => (!Number.isFinite(ms) ? "not timed" : ms < 1 ? "under 1 ms" : formatDuration(ms));
 
 function verdict({ value, is_lower_better }, other) {

@@ -1,17 +1,20 @@
 // The "Envelope" section of a task: whose RSA key sealed it, who else may open it, and its sizes and hashes.
 // All of it is on the ledger or in the servers' public key documents. No ciphertext or wrapped key is asked for.
 
+import { hex0x, unhex } from "../../edgora/wire/bytes.js";
+import { keccak } from "../../edgora/wire/hashing.js";
 import { copyableHex, factList, formatBytes, formatInteger, h } from "../dom.js";
 import { accountLink, linkList, serverLink } from "../links.js";
 
 const SPKI_OVERHEAD_BYTES = 38; // of an RSA key's DER, beside its modulus
+const fingerprint = (spki) => hex0x(keccak(unhex(spki))); // the `kid` by which an envelope names the key
 
 // `servers` is the node's list of them, or null while it is not known.
 export function drawEnvelope({ task, events, servers }) {
   const { offer, result } = task;
   const withKey = (id) => {
     const key = servers?.find((server) => server.id === id)?.keys?.rsa_spki;
-    return [serverLink(id), key ? [`, whose public key today is RSA-${8 * (key.length / 2 - 1 - SPKI_OVERHEAD_BYTES)} `, copyableHex(key, "public RSA key")] : null];
+    return [serverLink(id), key ? [`, whose public key today is RSA-${8 * (key.length / 2 - 1 - SPKI_OVERHEAD_BYTES)} with the fingerprint `, copyableHex(fingerprint(key), "fingerprint of the RSA key")] : null];
   };
   const dataOf = (type) => events.filter((event) => event.type === type).map(({ data }) => data);
   const others = (ids) => [...new Set(ids)].filter((id) => id !== null && id !== offer.source);
@@ -25,7 +28,7 @@ export function drawEnvelope({ task, events, servers }) {
       ["Run at the source", task.executor === offer.source ? "yes, so the run needed no other key" : null],
       ["Sealed input", [`${formatInteger(offer.input_octets)} bytes, with the hash `, copyableHex(offer.input_digest, "digest of the sealed input")]],
       ["Its AES key", ["secret; the offer commits to it by ", copyableHex(offer.key_commit, "commitment to the input's key")]],
-      ["Result's RSA key", ["the device's own, with the hash ", copyableHex(offer.result_key, "hash of the result key")]],
+      ["Result's RSA key", ["the device's own, with the fingerprint ", copyableHex(offer.result_key, "hash of the result key")]],
       ["Sealed result", result?.cipher_digest ? [`at most ${formatBytes(offer.output_octets)} of output, with the hash `, copyableHex(result.cipher_digest, "digest of the sealed result")] : null],
       ["Kept, still sealed, by", result?.holders.length ? linkList(result.holders, serverLink) : null],
     ]),

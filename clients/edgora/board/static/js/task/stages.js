@@ -5,7 +5,7 @@
 
 import { copyableHex, formatBytes, formatCount, formatDuration, formatFinePrice, formatFuel, formatInteger, formatMoney, h, link } from "../dom.js";
 import { batchLink, chainTxLink, txLink, withLinks } from "../links.js";
-import { kernelName } from "../kernel-names.js";
+import { kernelName, programOf } from "../kernel-names.js";
 import { finePrice } from "../market/terms.js";
 
 // Return the stages in order, as [{key, title, at, height, notes: [node or text], kind, rank}]. `at` is null if the
@@ -43,7 +43,7 @@ const STAGE_BUILDERS = {
   TaskOpened(event, add, { task, signed }) {
     add("ordered", "Ordered on the ledger", event.time_ms, {
       height: event.height, notes: [
-        `${kernelName(task.offer.module_digest)}, at most ${formatFuel(task.offer.fuel_limit)} at ${formatFinePrice(finePrice(task.offer))} gwei/Mfuel; ${formatMoney(task.maximum)} reserved.`,
+        `${kernelName(programOf(task.offer))}, at most ${formatFuel(task.offer.fuel_limit)} at ${formatFinePrice(finePrice(task.offer))} gwei/Mfuel; ${formatMoney(task.maximum)} reserved.`,
         signed.task ? ["signed by the device ", copyableHex(signed.task.signature, "device's signature"), ", transaction ", txLink(signed.task.hash)] : null,
       ],
     });

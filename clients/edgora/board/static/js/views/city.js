@@ -15,6 +15,7 @@ import { Movement } from "../city/movement.js";
 import { PaperActivity } from "../city/paper-activity.js";
 import { PHASE_BY_NAME } from "../city/phases.js";
 import { Steps } from "../city/steps.js";
+import { presentDevices } from "../city/presence.js";
 import { Scene } from "../city/scene.js";
 import { Timeline } from "../city/timeline.js";
 
@@ -46,7 +47,7 @@ class CityView {
   #stopped = new AbortController();
   #servers = [];
   #movement = new Movement();
-  #serving = new Map(); // the server of each device that tells it; it changes at a handover
+  #reported = { items: [] }; // what fleets have told the node of their devices
   #positions = null; // of the devices, as they are drawn
   #dirty = true; // whether a paused scene still needs redrawing
 
@@ -194,7 +195,7 @@ class CityView {
   async #fetchPositions() {
     const positions = await this.#tryGet("/v1/positions");
     if (!positions) return null;
-    this.#serving = new Map(positions.items.flatMap(({ ue, server }) => (Number.isInteger(server) ? [[ue, server]] : [])));
+    this.#reported = positions;
     this.#movement.record(new Map(positions.items.map(({ ue, x_m, y_m }) => [ue, [x_m, y_m]])), this.platform.now());
     return positions;
   }
@@ -221,7 +222,7 @@ class CityView {
 
   #updateMap() {
     if (!this.#servers.length) return;
-    const sources = new Map([...[...this.model.tracks.values()].map((track) => [track.ue, track.source]), ...this.#serving]);
+    const sources = presentDevices([...this.model.tracks.values()], this.#reported, this.timeline.shownTime());
     this.#positions = this.#movement.at(this.timeline.shownTime());
     const ues = new Map([...this.#positions ?? []].filter(([ue]) => sources.has(ue)));
     this.layout.setPositions({ servers: new Map(this.#servers.map(({ id, position_m }) => [id, position_m])), ues, sources });

@@ -7,6 +7,7 @@ import { getFromAllNodes, Poller } from "../requests.js";
 import { mountBlock } from "../ledger/block-page.js";
 import { BlockList } from "../ledger/block-list.js";
 import { CheckpointTable, EvidenceTable, ViewChangeTable } from "../ledger/consensus-tables.js";
+import { NewestAgreement } from "../ledger/newest-agreement.js";
 import { describeQuorum, heardText, nodeStatusText, QuorumTracker, reachableText } from "../ledger/quorum.js";
 import { LiveTable } from "../live-table.js";
 
@@ -21,7 +22,8 @@ export function mount(root, platform, params) {
 
 function mountLedger(root, platform) {
   const tracker = new QuorumTracker();
-  const consensus = new ConsensusSection(platform, tracker);
+  const agreement = new NewestAgreement(platform);
+  const consensus = new ConsensusSection(platform, tracker, agreement.element);
   const blocks = new BlockList(platform);
   const views = new ViewChangeTable();
   const checkpoints = new CheckpointTable();
@@ -39,6 +41,7 @@ function mountLedger(root, platform) {
   const paintTimer = setInterval(() => consensus.paint(), TICK_MS);
   const pollers = [
     new Poller(BLOCKS_POLL_MS, (signal) => blocks.refresh(signal)),
+    new Poller(RECORDS_POLL_MS, (signal) => agreement.refresh(signal)),
     new Poller(RECORDS_POLL_MS, async (signal) => {
       views.show(await getFromAllNodes(platform, "/v1/views", signal));
       evidence.show(await getFromAllNodes(platform, "/v1/evidence", signal));
@@ -52,16 +55,16 @@ function mountLedger(root, platform) {
   };
 }
 
-// The consensus section: a sentence about the quorum, and a table with one row per node.
+// The consensus section: a sentence about the quorum, a picture of PBFT, and a table with one row per node.
 class ConsensusSection {
-  constructor(platform, tracker) {
+  constructor(platform, tracker, picture) {
     this.platform = platform;
     this.tracker = tracker;
     this.summary = h("p", { class: "quorum", id: "quorum" }, STILL_CONNECTING);
     this.table = new LiveTable("Validators, as the page and the other nodes see them", [
       "Node", "Answers this page", "Heard by the others", { text: "Height", class: "num" }, { text: "View", class: "num" }, "Part in the next block", "What it says",
     ], { class: "voters" });
-    this.element = h("section", { class: "consensus", "aria-label": "Consensus now" }, this.summary, this.table.element);
+    this.element = h("section", { class: "consensus", "aria-label": "Consensus now" }, this.summary, picture, this.table.element);
     this.silentKey = ""; // the silent nodes last announced to screen readers
   }
 

@@ -1,11 +1,13 @@
 // The list of the papers, and the page of one: its question, its newest decision, and its measure over time.
 
-import { append, capitalize, copyableCommand, h, link, setChildren, timeElement } from "../dom.js";
-import { pageHead, showRecord, stopAll } from "../explorer/pages.js";
+import { append, capitalize, copyableCommand, h, link, setChildren, setText, timeElement } from "../dom.js";
+import { pageHead, stopAll } from "../explorer/pages.js";
 import { roundLink } from "../links.js";
+import { GainFigures } from "../papers/gains.js";
 import { drawDecision } from "../papers/picture.js";
 import { KINDS, knownPapers, NOTES, PAPERS, solverName } from "../papers/texts.js";
-import { formatValue, Trial } from "../papers/trial.js";
+import { drawTraining } from "../papers/training.js";
+import { Trial } from "../papers/trial.js";
 import { lines } from "../plot.js";
 import { Poller } from "../requests.js";
 
@@ -16,25 +18,34 @@ const CONTESTS = new Map([[true, " It is the newest round in which tasks compete
 export const mount = (root, platform, params) => (params.route === "paper" ? mountPaper : mountPapers)(root, platform, params);
 
 function mountPapers(root, platform) {
-  append(root, pageHead("Papers", "Five papers each simulate a part of a market for edge computing. Here their algorithms can decide about real tasks."));
   const known = knownPapers(platform.config.papers);
-  return stopAll(showRecord(root, platform, "/v1/papers", ({ items }) => {
-    const decisions = new Map(items.map(({ name, newest }) => [name, newest]));
-    return h("div", { class: "cards paper-cards" }, [...new Set([...known.keys(), ...decisions.keys()])].map((name) => {
-      const [about, newest] = [known.get(name), decisions.get(name)];
-      return h("div", { class: "panel" }, h("h2", {}, link(`#/paper/${name}`, titleOf(name))), h("p", {}, about?.question),
-        h("p", { class: "muted" }, newest ? `Newest ${newest.measure}: ${formatValue(newest.value)} by ${solverName(newest.algorithm, name)}, and ${formatValue(newest.baseline_value)} by the baseline.`
-          : "This node knows no decision yet."));
-    }));
+  const [list, cards] = [h("div", { class: "cards paper-cards" }), new Map()];
+  append(root, pageHead("Papers", "What each algorithm has gained here over its baseline since this node's start, by its paper's own measure."), list);
+  return stopAll(new Poller(POLL_MS, async (signal) => {
+    const papers = new Map((await platform.get("/v1/papers", { signal })).items.map((paper) => [paper.name, paper]));
+    for (const name of new Set([...known.keys(), ...cards.keys(), ...papers.keys()])) {
+      if (!cards.has(name)) {
+        const card = { gains: new GainFigures(name), note: h("p", { class: "muted" }) };
+        cards.set(name, card);
+        list.append(h("div", { class: "panel", "data-paper": name }, h("h2", {}, link(`#/paper/${name}`, titleOf(name))), card.note, card.gains.element));
+      }
+      const [{ gains, note }, tallies] = [cards.get(name), papers.get(name)?.tallies ?? []];
+      gains.show(mainTally(tallies));
+      note.hidden = tallies.length > 0;
+      setText(note, `${known.get(name)?.question ?? ""} This node knows no decision ${papers.has(name) ? "with a baseline " : ""}yet.`);
+    }
   }));
 }
+
+// A card has room for one tally, and takes that with the most decisions. The paper's page has them all.
+const mainTally = (tallies) => tallies.toSorted((a, b) => a.sums.at(-1).decisions - b.sums.at(-1).decisions).slice(-1);
 
 const titleOf = (name) => (PAPERS.has(name) ? `${name}: ${PAPERS.get(name).title}` : name);
 
 function mountPaper(root, platform, { id: name, query }) {
   const about = knownPapers(platform.config.papers).get(name);
   const servers = platform.config.nodes.map(({ index }) => index);
-  const [waiting, picture, history] = [h("div", {}, h("p", {}, "Asking the node.")), h("div", {}), h("div", {})];
+  const [waiting, picture, history] = [h("div", {}, h("p", {}, "Asking the node.")), h("div", {}), h("div", { class: "each-decision" })];
   let [newest, plot, seenKey] = [null, null, ""];
   const showNewest = () => {
     const number = newest.kind === "round" ? roundLink(newest.number) : `${KINDS.get(newest.kind)} ${newest.number}`;
@@ -44,13 +55,16 @@ function mountPaper(root, platform, { id: name, query }) {
   };
   const trial = new Trial(platform.config.allocator, servers, showNewest);
   const others = h("p", { class: "tools" });
+  const [gains, training] = [new GainFigures(name), h("div", {})];
+  let trainedFor = null;
   const body = h("div", { class: "task-columns", hidden: true },
-    h("div", {}, h("h2", {}, "A recent decision"), picture, trial.picture), h("div", {}, h("h2", {}, "Beside other solvers"), trial.element, history, others));
+    h("div", {}, h("h2", {}, "A recent decision"), picture, trial.picture, h("h2", {}, "Since this node's start"), gains.element), h("div", {}, h("h2", {}, "Beside other solvers"), trial.element, history, others, training));
   append(root, pageHead(titleOf(name), about?.source), h("p", { class: "question" }, about?.question), waiting, body);
 
   const poller = new Poller(POLL_MS, async (signal) => {
     const get = async (path) => (await platform.get(`/v1/papers${path}`, { signal })).items;
-    const latest = (await get("")).find((paper) => paper.name === name)?.newest ?? null;
+    const { newest: latest = null, tallies = [] } = (await get("")).find((paper) => paper.name === name) ?? {};
+    gains.show(tallies.toSorted((a, b) => `${a.kind} ${a.algorithm}`.localeCompare(`${b.kind} ${b.algorithm}`)));
     if (JSON.stringify(latest) === seenKey) return;
     // baas decides two kinds of things, each with its own measure. The page stays with one.
     const all = latest ? await get(`/${name}/decisions?limit=${PLOTTED}`) : [];
@@ -72,6 +86,8 @@ function mountPaper(root, platform, { id: name, query }) {
     plot.update({ series: seriesOf(all.filter((decision) => decision.kind === kind).reverse()) });
     setChildren(others, [...KINDS].filter(([other]) => other !== kind && all.some((decision) => decision.kind === other))
       .map(([other, words]) => link(`#/paper/${name}?kind=${other}`, `It also decides ${words}s`)));
+    if (trainedFor !== first.algorithm) setChildren(training, await drawTraining(first, signal));
+    trainedFor = first.algorithm;
   });
   return stopAll(poller, trial);
 }

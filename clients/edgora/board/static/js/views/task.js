@@ -7,6 +7,7 @@ import { announce, append, capitalize, copyableHex, factList, formatClock, forma
   formatBytes, h, link, setChildren, setText, shortHex, timeElement, timeWithUtc } from "../dom.js";
 import { accountLink, batchLink, chainTxLink, roundLink, serverLink } from "../links.js";
 import { programLink } from "../explorer/tasks.js";
+import { programOf } from "../kernel-names.js";
 import { runtimeName } from "../market/terms.js";
 import { drawServerChoice } from "../task/server-choice.js";
 import { drawEnvelope } from "../task/envelope.js";
@@ -133,15 +134,23 @@ class TaskView {
     setChildren(this.parts[name], draw());
   }
 
+  #goToEnvelope() {
+    const section = this.parts.envelope.parentElement;
+    section.tabIndex = -1;
+    section.focus({ preventScroll: true });
+    section.scrollIntoView({ block: "center" });
+  }
+
   #summary(task) {
     const { offer } = task;
     const confirmedBy = task.confirmed_by?.map((id) => `server ${id}`).join(" and ");
     return factList([
       ["Task id", copyableHex(task.id, "task id")],
       ["Device", [accountLink(offer.ue), " ", copyableHex(offer.ue, "device's address")]],
-      ["Program", [programLink(offer.module_digest), " ", copyableHex(offer.module_digest, "module digest")]],
+      ["Program", [programLink(offer), " ", programOf(offer) === offer.module_digest ? copyableHex(offer.module_digest, "module digest") : null]],
       ["Runtime", offer.long ? runtimeName(offer.long.runtime) : null],
       ["Source", serverLink(offer.source)],
+      ["Sealed with RSA", h("button", { type: "button", onclick: () => this.#goToEnvelope() }, "Show the envelope")],
       ["Executor", task.executor === null ? "none yet" : serverLink(task.executor)],
       ["Allocated in", task.round === null ? null : roundLink(task.round)],
       ["Payment", task.batch === null ? null : batchLink(task.batch)],
