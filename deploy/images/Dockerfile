@@ -1,6 +1,6 @@
-# Three images: node (API and consensus processes), fleet (UEs), allocator (the only one with solvers, and with torch).
+# Three images: node (API and consensus processes), fleet (UEs), allocator (with solvers and torch).
 # A fourth, native, is built only on request: a node with onnxruntime, for models that its operator installs. So is science,
-# which serves that environment as uid 10002, and chat, which is native with what converts models for chat and speech.
+# which serves that environment as uid 10002, and chat, which is native with the allocator's torch, to convert models for chat and speech.
 # The image chain is Foundry's anvil under our keeper, which needs Python.
 # Classic instructions only, so that an engine without BuildKit builds them too. What changes seldom comes first: other
 # people's packages are a layer of their own, made from nothing but their pins; ours is one small wheel on top.
@@ -82,10 +82,12 @@ RUN pip install --quiet --no-cache-dir --no-deps --no-build-isolation --no-warn-
  && install -D -m 755 deploy/images/healthy.py /installed/dist/healthy
 
 # A volume takes owner and mode from the folder it is first mounted over: these are why uid 10001 can write to its own.
-FROM node-packages AS node-base
+FROM node-packages AS folders
 RUN install -d -o edgora -g edgora /genesis /nodes /models \
  && install -d -o edgora -g edgora -m 700 /node /deployer /backup /gateway /nodes/deployer $(seq -f /nodes/node%g 0 63) \
  && install -d -o 10002 -g edgora -m 750 /environments
+
+FROM folders AS node-base
 COPY --from=runtimes /opt/runtimes /opt/runtimes
 ENV EDGORA_RUNTIMES_DIR=/opt/runtimes
 
@@ -101,7 +103,8 @@ COPY --from=wheel /installed /
 USER 10001:10001
 ENTRYPOINT ["edgora"]
 
-FROM node-packages AS allocator
+# Other packages follow by pip: uv would compile all of torch with them.
+FROM folders AS torch
 COPY --from=lists /src/solve.txt /src/install_torch.sh /lists/
 RUN sh /lists/install.sh solve
 # One step of training compiles the part of torch that jobs import.
@@ -109,6 +112,8 @@ ARG EDGORA_TORCH_INDEX
 RUN HOME=/root PIP_NO_CACHE_DIR=1 sh /lists/install_torch.sh python /lists/constraints.txt \
  && HOME=/root python -c "import torch; w = torch.ones(1, requires_grad=True); w.sum().backward(); torch.optim.Adam([w]).step()" \
  && rm -rf /tmp/*
+
+FROM torch AS allocator
 RUN mkdir -p /jobs && chown edgora:edgora /jobs && chmod 700 /jobs
 COPY --from=wheel /installed /
 USER 10001:10001
@@ -138,10 +143,11 @@ COPY --from=wheel /installed /
 USER 10002:10001
 ENTRYPOINT ["edgora"]
 
-FROM native-packages AS chat
-COPY --from=lists /src/chat.txt /src/install_torch.sh /lists/
-ARG EDGORA_TORCH_INDEX
-RUN HOME=/root PIP_NO_CACHE_DIR=1 sh /lists/install_torch.sh python /lists/constraints.txt \
+FROM torch AS chat
+COPY --from=lists /src/native.txt /src/chat.txt /lists/
+COPY --from=runtimes /opt/runtimes /opt/runtimes
+ENV ORT_DISABLE_TELEMETRY=1 EDGORA_RUNTIMES_DIR=/opt/runtimes
+RUN HOME=/root pip install --quiet --no-cache-dir --constraint /lists/constraints.txt --requirement /lists/native.txt \
  && HOME=/root pip install --quiet --no-cache-dir --no-compile --constraint /lists/constraints.txt --requirement /lists/chat.txt
 # This compiles the part of torch and transformers that each conversion imports.
 RUN HOME=/root python -c "import onnxruntime_genai.models.builder" && rm -rf /tmp/*
