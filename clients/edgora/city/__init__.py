@@ -12,7 +12,7 @@ steps       computes each step: positions, cells and rates
 groups      draws what each phone is, and when it comes and goes
 mobility    how people move
 ways        gives each phone its mobility
-tracks      reads files of positions
+tracks      reads files of positions, and finds the senders of tasks in them
 channel     path loss, shadowing, fading and handover
 energy      the papers' formulas of energy, and batteries
 arrivals    when tasks arrive

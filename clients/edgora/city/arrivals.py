@@ -1,17 +1,19 @@
 """When the tasks of a workload arrive."""
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import count
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
 import numpy as np
 
-from edgora.allocator.formats.arrays import Count, Floats, NotNegative, Positive, StrictStruct
-from edgora.allocator.formats.traces import plain_seconds, read_trace_or_list
-from edgora.city.columns import Numbers, read_column, read_numbers
+from edgora.allocator.formats.arrays import Count, Floats, Ints, NotNegative, Positive, StrictStruct
+from edgora.allocator.formats.traces import read_trace_or_list
+from edgora.city.columns import Numbers, read_column, read_names, read_times
 from edgora.city.models import Kind
+from edgora.city.tracks.points import DAY_S
+from edgora.city.tracks.senders import Recording, find_senders, on_tracks_clock
 from edgora.wire.errors import Refused
 
 __all__ = ["ARRIVALS", "Arrivals", "Listed", "Trace"]
@@ -85,7 +87,9 @@ class Listed(NamedTuple):
 
     starts: Numbers
     shift_s: float
-    """The file's time at which the run starts."""
+    """The file's time at which the run starts, if it has a clock of its own."""
+    remarks: tuple[str, ...] = ()
+    """How it was joined with the files of positions."""
 
     @classmethod
     def of(cls, times: Numbers, seconds: float) -> "Listed":
@@ -113,7 +117,7 @@ class Trace(StrictStruct, frozen=True):
     unit: Positive | None = None
     """The seconds that 1 in that column stands for."""
     sender: str | int | None = None
-    """The column with each task's phone, counted from 0 among the workload's. If unset, phones are drawn."""
+    """The column with each task's track, or its phone counted from 0 among the workload's. If unset, phones are drawn."""
 
     def __post_init__(self) -> None:
         if self.unit if self.column is None else self.rate_per_s:
@@ -125,15 +129,25 @@ class Trace(StrictStruct, frozen=True):
         yield from self.play(seconds, ues, rng)[0]
 
     def play(
-        self, seconds: float, ues: int, rng: np.random.Generator
+        self, seconds: float, ues: int, rng: np.random.Generator, recordings: Sequence[Recording] = ()
     ) -> tuple[Iterable[tuple[float, int]], Listed | None]:
-        """Return the arrivals, and all of the file's times unless it only gives a rhythm."""
+        """Return the arrivals, and all of the file's times unless it only gives a rhythm.
+
+        `recordings` are the files that the phones follow. With them, a task may lie before the run, or have no phone.
+        """
         if self.column is not None:  # all rows, in the file's order, so that each meets its sizes
-            times = read_numbers(self.file, self.column, self.unit)
-            if self.unit is None:
-                times = times._replace(values=np.array(list(map(plain_seconds, times.values.tolist()))))
-            listed = Listed.of(times, seconds)
-            return zip(listed.starts.values.tolist(), self._senders(len(times.values), ues, rng), strict=True), listed
+            names = [] if self.sender is None else read_names(self.file, self.sender)
+            first_s = min(
+                (each.span_s[0] for each in recordings if each.span_s and each.span_s[0] < DAY_S), default=math.nan
+            )
+            times = read_times(self.file, self.column, self.unit, names, first_s)
+            senders, by_name = self._senders(names, ues, recordings)
+            joined, by_clock = on_tracks_clock(times.values, senders, seconds, recordings, self.file)
+            listed = Listed.of(times, seconds) if joined is None else Listed(times._replace(values=joined), 0.0)
+            phones = rng.integers(ues, size=len(times.values)) if senders is None else senders
+            return zip(listed.starts.values.tolist(), phones.tolist(), strict=True), listed._replace(
+                remarks=(by_name, by_clock)
+            )
         (source, moments), is_plain_list = read_trace_or_list(Path(self.file), "workloads.arrivals")
         if source.kind != "arrivals" or moments[-1] <= moments[0]:
             fix = "name a trace of arrivals: docs/experiments.md"
@@ -147,14 +161,25 @@ class Trace(StrictStruct, frozen=True):
         starts = listed.starts.values
         return ((at_s, int(rng.integers(ues))) for at_s in starts[starts < seconds].tolist()), listed
 
-    def _senders(self, tasks: int, ues: int, rng: np.random.Generator) -> list[int]:
-        senders = rng.integers(ues, size=tasks) if self.sender is None else read_column(self.file, self.sender, 1.0)
+    def _senders(self, names: Sequence[str], ues: int, recordings: Sequence[Recording]) -> tuple[Ints | None, str]:
+        """Return each task's phone if the file says it, and a sentence on how they were found."""
+        if self.sender is None:
+            return None, ""
+        if (named := find_senders(names, ues, recordings, self.file)) is not None:
+            return named, "Its senders are the tracks of the same names"
+        try:
+            senders = read_column(self.file, self.sender, 1.0)
+        except Refused as error:
+            fix = f"name the senders as the file of positions does, or number them 0 to {ues - 1}"
+            raise Refused(f"{error.detail}, and no track's name", field="workloads.arrivals.sender", fix=fix) from None
         if len(wrong := senders[(senders >= ues) | (senders % 1 > 0)]):
             fix = f"number the workload's phones 0 to {ues - 1}, or raise fleet.ues"
             raise Refused(
                 f"{self.file} has {wrong[0]:g} in column {self.sender!r}", field="workloads.arrivals.sender", fix=fix
             )
-        return list(map(int, senders.tolist()))
+        return senders.astype(
+            np.int64
+        ), "No sender is a track's name, so they count the phones from 0, in the order of the tracks" * bool(recordings)
 
 
 def _rhythm(gaps: Floats, seconds: float, ues: int, rng: np.random.Generator) -> Iterator[tuple[float, int]]:

@@ -108,7 +108,9 @@ class City:
     @cached_property
     def _counted_jobs(self) -> tuple[list[DecidedTask], list[RowCount]]:
         slowest = min(site.speed for site in self.sites)
-        return draw_counted_jobs(self._workloads, self.settings.seconds, self.profiles, self._seed, slowest)
+        return draw_counted_jobs(
+            self._workloads, self.settings.seconds, self.profiles, self._seed, slowest, self._ways.recordings()
+        )
 
     def first_calls(self) -> list[DecidedTask]:
         """Return the first task of each workload that has channels, for each phone that is there at the start."""

@@ -29,7 +29,7 @@ __all__ = ["WHOLE", "Choice", "Devices"]
 
 _STREAM = 31
 _GIVE_UP_MS = 30_000
-"""A phone stops a transfer this long after the deadline. Out of coverage, one could take years."""
+"""A phone stops a transfer this long after the deadline, and a firm task's upload at once. Out of coverage, one could take years."""
 _LAG_WEIGHT = 0.1
 """The weight of the newest result in a server's lag."""
 _LAG_KEPT = 0.99
@@ -229,7 +229,7 @@ class Devices:
         else:
             air_ms = 1000 * bits / (plan.rate_up if up else plan.rate_down)
         leaves_ms = self._profiles[ue].leaves_ms if job.number >= 0 else math.inf  # a miner plays all its slots
-        last_ms, reason = min(leaves_ms, max(due_ms, now_ms) + _GIVE_UP_MS), ""
+        last_ms, reason = min(leaves_ms, max(due_ms, now_ms) + _GIVE_UP_MS * (not (up and job.is_firm))), ""
         if begins_ms + air_ms > last_ms:
             air_ms, reason = max(0.0, last_ms - begins_ms), "DEVICE_LEFT" if last_ms == leaves_ms else "RADIO_TOO_SLOW"
         free_ms[ue] = begins_ms + air_ms

@@ -14,6 +14,7 @@ from edgora.city.models import make_model
 from edgora.city.row_counts import RowCount
 from edgora.city.settings import DEFAULT_DEADLINE_MS, MAX_BYTES, MAX_PRICE, MIN_PRICE, Workload, model_name, span
 from edgora.city.sizes import SIZES, draw_sizes
+from edgora.city.tracks.senders import NOBODY, Recording, recordings_of
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_DEADLINE_MS
 from edgora.wire.units import FINE_PER_WHOLE
@@ -103,7 +104,12 @@ def has_task_files(workloads: Sequence[Workload]) -> bool:
 
 
 def draw_counted_jobs(
-    workloads: Sequence[Workload], seconds: float, phones: Sequence[Profile], seed: int, slowest: int
+    workloads: Sequence[Workload],
+    seconds: float,
+    phones: Sequence[Profile],
+    seed: int,
+    slowest: int,
+    recordings: Sequence[Recording] = (),
 ) -> tuple[list[DecidedTask], list[RowCount]]:
     """Like `draw_jobs`. Also return what became of the rows of the workloads' files."""
     parents, roots = _graphs(workloads)
@@ -111,7 +117,9 @@ def draw_counted_jobs(
     times: list[_Times] = []
     for index, workload in enumerate(workloads):
         rng = np.random.default_rng([seed, _STREAM, index, 0])
-        times.append(times[roots[index]] if workload.after else _draw_times(workload, index, seconds, phones, rng))
+        times.append(
+            times[roots[index]] if workload.after else _draw_times(workload, index, seconds, phones, recordings, rng)
+        )
         _check_count(sum(len(drawn.rows) for drawn in times), index)
     if not times:
         return [], []
@@ -167,13 +175,19 @@ def _count_files(workload: Workload, index: int, drawn: _Times) -> list[RowCount
 
 def _count_times(field: str, file: str, listed: Listed, seconds: float, used: int, absent: int) -> RowCount:
     late = int(np.count_nonzero(listed.starts.values >= seconds))
+    early = int(np.count_nonzero(listed.starts.values < 0))
+    without_phone = len(listed.starts.values) - early - late - used - absent
     left_out = {
+        "because they lie before the tracks' first position, or before from_s": early,
+        "because no phone of the workload follows their sender's track (see fleet.ues)": without_phone,
         f"because city.seconds is {seconds:g} (set it to {listed.whole_s} for all)": late,
         "because their phone is absent then (see `sender`, and the groups' count, arrive_s and stay_s)": absent,
         **listed.starts.left_out,
     }
-    remark = f"Its second {listed.shift_s:.15g} is the start of the run" * bool(listed.shift_s)
-    return RowCount(f"{field}.arrivals", file, listed.starts.rows, used, left_out, remark)
+    start = f"Its second {listed.shift_s:.15g} is the start of the run" * bool(listed.shift_s)
+    return RowCount(
+        f"{field}.arrivals", file, listed.starts.rows, used, left_out, ". ".join(filter(None, (*listed.remarks, start)))
+    )
 
 
 def _graphs(workloads: Sequence[Workload]) -> tuple[list[list[int]], list[int]]:
@@ -202,7 +216,12 @@ def _check_count(tasks: int, index: int) -> None:
 
 
 def _draw_times(
-    workload: Workload, index: int, seconds: float, phones: Sequence[Profile], rng: np.random.Generator
+    workload: Workload,
+    index: int,
+    seconds: float,
+    phones: Sequence[Profile],
+    recordings: Sequence[Recording],
+    rng: np.random.Generator,
 ) -> _Times:
     field = f"workloads.{index}"
     ues = len(phones)
@@ -220,19 +239,20 @@ def _draw_times(
     arrivals: Arrivals = make_model(ARRIVALS, workload.arrivals, f"{field}.arrivals")
     senders = last - first + 1
     played, listed = (
-        arrivals.play(seconds, senders, rng)
+        arrivals.play(seconds, senders, rng, recordings_of(range(first, last + 1), recordings))
         if isinstance(arrivals, Trace)
         else (arrivals.times(seconds, senders, rng), None)
     )
     times = list(islice(played, MAX_JOBS + 1))
     _check_count(len(times), index)
-    for arrival in times:
+    for arrival in () if listed else times:
         is_pair = hasattr(arrival, "__len__") and len(arrival) == 2
         if not (is_pair and arrival[0] >= 0 and 0 <= arrival[1] < senders):
             fix = f"yield (second, phone), with phones 0 to {senders - 1}"
             raise Refused(f"{field}.arrivals gives {arrival!r:.60}", field=f"{field}.arrivals", fix=fix)
     at_s, sender = np.array(times, dtype=np.float64).reshape(-1, 2).T
-    rows = np.lexsort((sender, at_s))[: np.count_nonzero(at_s < seconds)]
+    rows = np.lexsort((sender, at_s))[np.count_nonzero(at_s < 0) : np.count_nonzero(at_s < seconds)]
+    rows = rows[sender[rows] != NOBODY]
     at_ms, owners = np.round(1000 * at_s[rows], 6), first + sender[rows].astype(np.int64)
     arrives_ms, leaves_ms = np.array([(phone.arrives_ms, phone.leaves_ms) for phone in phones])[owners].T
     is_there = (arrives_ms <= at_ms) & (at_ms < leaves_ms) & (not is_empty)

@@ -16,6 +16,7 @@ from edgora.city.settings import check_span, span
 from edgora.city.tracks import Tracks, read_tracks
 from edgora.city.tracks.headings import Role
 from edgora.city.tracks.points import Unit
+from edgora.city.tracks.senders import Recording
 from edgora.wire.errors import Refused
 
 __all__ = ["MOBILITY", "Crowd", "Drive", "Follow", "Mobility", "Point", "Stand", "Walk", "Waypoint"]
@@ -151,10 +152,24 @@ class Follow(StrictStruct, frozen=True, dict=True):
     @cached_property
     def _tracks(self) -> list[Floats]:
         """Those of the people who have not left before the run begins."""
-        if tracks := [track for track in self._read.tracks if track[-1, 0] + self._linger_s > self.from_s]:
+        if tracks := [track for track in self._read.tracks if self._takes_part(track)]:
             return tracks
         detail = f"from_s is {self.from_s:g}, and by then everybody in {self.file} has left"
         raise Refused(detail, field="city.mobility.from_s", fix="lower it; it counts from the file's first position")
+
+    def _takes_part(self, track: Floats) -> bool:
+        return bool(track[-1, 0] + self._linger_s > self.from_s)
+
+    def recording(self, phones: Sequence[int]) -> Recording:
+        """Return the file's people and its clock, if these phones follow it."""
+        read, free = self._read, iter(phones)
+        people = [
+            (name, next(free, None) if self._takes_part(track) else None)
+            for name, track in zip(read.names, read.tracks, strict=True)
+        ]
+        length_s = max(float(track[-1, 0]) for track in read.tracks)
+        span_s = (read.zero_s, read.zero_s + length_s) if read.zero_s is not None and length_s else None
+        return Recording(self.file, phones, people, span_s, self.from_s)
 
     @property
     def is_centred(self) -> bool:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from edgora.city.mobility import MOBILITY, Crowd, Follow, Mobility, Point, Waypoint
 from edgora.city.models import make_model
 from edgora.city.settings import CitySettings, Group, Model, members
+from edgora.city.tracks.senders import Recording
 from edgora.wire.errors import Refused
 
 __all__ = ["Ways"]
@@ -68,6 +69,9 @@ class Ways:
         for model, phones in self._files:
             for member, ue in enumerate(phones):
                 yield ue, model.presence_s(member)
+
+    def recordings(self) -> list[Recording]:
+        return [model.recording(phones) for model, phones in self._files]
 
     def crowd(self, starts: Sequence[Point], area_m: float, seed: int) -> Crowd:
         return Crowd(self.waypoints(starts, area_m, seed), partial(self._again, starts, area_m, seed))

@@ -40,7 +40,7 @@ def read_ns2(text: str, file: str) -> Found:
         values = [number(found[name], name, where) for name in ("value", "x", "y", "speed") if found[name]]
         at_s = -math.inf if found["at"] is None else number(found["at"], "the time", where)
         commands[int(found["node"])].append((at_s, found["axis"], values))
-    return Found({str(node): _way(commands[node]) for node in sorted(commands)}, "ns-2", "m")
+    return Found({f"node {node}": _way(commands[node]) for node in sorted(commands)}, "ns-2", "m")
 
 
 def _way(commands: list[_Command]) -> "array[float]":
@@ -73,5 +73,5 @@ def read_bonnmotion(text: str, file: str) -> Found:
         if len(values) % width or any(later < earlier for earlier, later in pairwise(values[::width])):
             fix = "if its waypoints have heights, begin the file with a line #3D"
             raise Refused(f"{where} is not waypoints of {width} numbers in order of time", field=FIELD, fix=fix)
-        rows[where] = array("d", (value for index, value in enumerate(values) if index % width < 3))
+        rows[where.replace(" ", "/")] = array("d", (value for index, value in enumerate(values) if index % width < 3))
     return Found(rows, "BonnMotion", "m")

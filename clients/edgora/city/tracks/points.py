@@ -9,18 +9,38 @@ from typing import Literal, NamedTuple
 from edgora.allocator.formats.traces import plain_seconds
 from edgora.wire.errors import Refused
 
-__all__ = ["CLOCK", "DEGREES", "FIELD", "METRES", "Found", "PlaceRow", "Rows", "Unit", "number", "seconds"]
+__all__ = [
+    "CLOCK",
+    "DAY_S",
+    "DEGREES",
+    "FIELD",
+    "LEAST_UNIX_S",
+    "METRES",
+    "Found",
+    "PlaceRow",
+    "Rows",
+    "Unit",
+    "after_midnights",
+    "number",
+    "seconds",
+]
 
 FIELD = "city.mobility"
 DEGREES = "degrees"
 METRES = {"m": 1.0, "km": 1e3, "cm": 1e-2, "mm": 1e-3, "ft": 0.3048, "mi": 1609.344}
 Unit = Literal["m", "km", "cm", "mm", "ft", "mi", "degrees"]
 CLOCK = re.compile(r"(\d{1,2}):(\d\d)(?::(\d\d(?:\.\d+)?))?")
+DAY_S = 86_400
+LEAST_UNIX_S = 1e8
+"""In 1973."""
 _DOTTED_DATE = re.compile(r"(\d{1,2})\.(\d{1,2})\.(\d{4})")
 _YEAR_FIRST_DATE = re.compile(r"(\d{4})/(\d\d)/(\d\d)")
 
 Rows = dict[str, "array[float]"]
-"""For each track, a flat list of (time or NaN, x or longitude, y or latitude)."""
+"""For each track, a flat list of (time or NaN, x or longitude, y or latitude).
+
+What follows the first space of a key is the track's name. The part before it keeps namesakes apart.
+"""
 
 
 class PlaceRow(NamedTuple):
@@ -60,7 +80,12 @@ def number(text: str, name: str, where: str) -> float:
     return value
 
 
-def seconds(text: str, where: str) -> float:
+def after_midnights(at_s: float, previous_s: float) -> float:
+    """Return a time of day, with the days that have passed if it lies far before the previous time."""
+    return at_s + DAY_S * round((previous_s - at_s) / DAY_S) if previous_s - at_s > DAY_S / 2 else at_s
+
+
+def seconds(text: str, where: str, field: str = FIELD) -> float:
     """Parse seconds, a time of day, or a date with a time. An empty text gives NaN."""
     if not text:
         return math.nan
@@ -78,5 +103,5 @@ def seconds(text: str, where: str) -> float:
         moment = datetime.fromisoformat(re.sub(r" (\d:)", r" 0\1", iso))
     except ValueError:
         fix = "write seconds, 14:30:05 or 2024-05-17 14:30:05"  # 05/06/2024 could be May or June
-        raise Refused(f"{where}: the time is {text[:40]!r}, which cannot be read", field=FIELD, fix=fix) from None
+        raise Refused(f"{where}: the time is {text[:40]!r}, which cannot be read", field=field, fix=fix) from None
     return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()

@@ -49,6 +49,10 @@ class Tracks(NamedTuple):
     """As `Found.lists_all_present`."""
     period_s: float
     """The usual time between two positions; infinite if all have one time."""
+    names: Sequence[str] = ()
+    """That of each track; empty where the file gives none."""
+    zero_s: float | None = None
+    """The file's own time at second 0 of the tracks. None if they share no clock."""
 
 
 class PlaceTable(NamedTuple):
@@ -86,8 +90,11 @@ def read_tracks(
     if not tracks:
         raise Refused(f"{path} has no positions", field=FIELD, fix="name a file with at least one")
     unit, count = _unit_of(path, found.unit, unit, tracks), sum(map(len, tracks))
+    names = [key.partition(" ")[2] for key in found.rows]
     if unit == DEGREES:
         tracks = _with_a_fix(tracks)
+        names = [name for name, track in zip(names, tracks, strict=True) if len(track)]
+        tracks = list(filter(len, tracks))
         _to_metres(tracks, origin)
     else:
         tracks = [track * (1, METRES[unit], METRES[unit]) for track in tracks]
@@ -104,7 +111,7 @@ def read_tracks(
         raise Refused(detail, field=f"{FIELD}.columns", fix='add a column `user`, or give columns = { who = "" }')
     if not starts and list(found.rows) == [""] and "who" not in (columns or ()) and _is_scattered(tracks[0], metres):
         tracks = list((tracks[0] * (0, 1, 1))[:, None])
-        found = found._replace(layout="a list of places")
+        found, names = found._replace(layout="a list of places"), [""] * len(tracks)
     is_like_days = zero_s is not None and _DAYS_OF_SPREADSHEETS[0] < zero_s < _DAYS_OF_SPREADSHEETS[1]
     if is_like_days and metres.sum() > _FASTEST_M_S * took_s.sum() > 0:
         detail = f"{path}: times such as {zero_s:g} seem to be a spreadsheet's days, since nobody is so fast"
@@ -115,7 +122,15 @@ def read_tracks(
     if not gaps_s.any():  # each was seen once
         gaps_s = np.diff(np.sort([track[0, 0] for track in tracks]))
     period_s = float(np.median(gaps_s[gaps_s > 0])) if gaps_s.any() else math.inf
-    return Tracks(tracks, unit == DEGREES and origin is None, summary, found.lists_all_present, period_s)
+    return Tracks(
+        tracks,
+        unit == DEGREES and origin is None,
+        summary,
+        found.lists_all_present,
+        period_s,
+        names,
+        zero_s if starts else None,
+    )
 
 
 def read_place_table(path: Path, columns: Columns, unit: str | None) -> PlaceTable:
@@ -171,7 +186,10 @@ def _read_folder(folder: Path, columns: Columns, time_unit_s: float | None) -> F
                 f"{path} has another layout or unit than {files[0]}", field=FIELD, fix="move one of them away"
             )
         for name, values in found.rows.items():
-            rows.setdefault(name if name and found.shares_clock else f"{path} {name}", array("d")).extend(values)
+            # A track without a name of its own takes that of its file.
+            rows.setdefault(name if name and found.shares_clock else f"{len(rows)}: {path.stem}", array("d")).extend(
+                values
+            )
         whole = found._replace(rows=rows, skipped=whole.skipped + found.skipped)
     return whole
 
@@ -213,7 +231,7 @@ def _with_a_fix(tracks: Sequence[Floats]) -> list[Floats]:
     distances = np.abs(np.concatenate(tracks)[:, 1:]).max(axis=1)
     if not distances.any() or distances[distances > 0].min() < 1:
         return list(tracks)
-    return [kept for track in tracks if len(kept := track[track[:, 1:].any(axis=1)])]
+    return [track[track[:, 1:].any(axis=1)] for track in tracks]
 
 
 def _summary(path: Path, found: Found, tracks: Sequence[Floats], *, has_times: bool) -> str:

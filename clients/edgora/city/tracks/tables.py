@@ -15,14 +15,23 @@ import numpy as np
 from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.formats.spreadsheets import with_decimal_point
 from edgora.city.tracks.headings import HEAD_LINES, SECONDS, Columns, Role, Table, find_table, name_and_unit
-from edgora.city.tracks.points import CLOCK, DEGREES, FIELD, METRES, Found, PlaceRow, Rows, number, seconds
+from edgora.city.tracks.points import (
+    CLOCK,
+    DEGREES,
+    FIELD,
+    LEAST_UNIX_S,
+    METRES,
+    Found,
+    PlaceRow,
+    Rows,
+    after_midnights,
+    number,
+    seconds,
+)
 from edgora.wire.errors import Refused
 
 __all__ = ["read_table"]
 
-_DAY_S = 86_400
-_LEAST_UNIX_S = 1e8
-"""In 1973."""
 _NUMBER = re.compile(r"[-+]?(\d{1,30}\.?\d*|\.\d+)([eE][-+]?\d\d?)?")
 _LIKE_A_TIME = re.compile(r".*(time|date|zeit|epoch|step|frame|tick|slot|second|minute|hour|edat)s?|time(?!zone).*")
 _LIKE_A_NAME = re.compile(
@@ -177,14 +186,12 @@ class _Reader:
                 detail = f"{where}: the time is in {self._time_unit!r}"
                 raise Refused(detail, field=FIELD, fix=f"give it in one of {', '.join(SECONDS)}")
             return float(text) * SECONDS[self._time_unit]
-        if not text and _NUMBER.fullmatch(day := row.get("date", "")) and abs(float(day)) < _LEAST_UNIX_S:
+        if not text and _NUMBER.fullmatch(day := row.get("date", "")) and abs(float(day)) < LEAST_UNIX_S:
             self._refuse_as_time(day, where)
         if row.get("date") and (not text or CLOCK.fullmatch(text)):
             text = f"{row['date']} {text}".strip()
         at_s = seconds(text, where)
-        if CLOCK.fullmatch(text) and previous_s - at_s > _DAY_S / 2:  # midnight has passed
-            at_s += _DAY_S * round((previous_s - at_s) / _DAY_S)
-        return at_s
+        return after_midnights(at_s, previous_s) if CLOCK.fullmatch(text) else at_s
 
     def _refuse_as_time(self, date: str, where: str) -> NoReturn:
         """A day of the month, or 20240517, would be read as so many seconds."""

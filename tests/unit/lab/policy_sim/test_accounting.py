@@ -85,6 +85,7 @@ def test_a_file_of_sizes_is_accounted_for_too(tasks, said):
         ("n,x\na,1.200\nb,1 200\nc,1'200.5", [1.2, 1200, 1200.5]),
         ("n\tx\n0.5\t1,200", [1200]),
         ('n,x\na,"1,200"', "may be 1200 or 1.200"),
+        ("n;x\na;1.200", "may be 1.200 or 1200"),
         ("n\tx\na\t1,200", "may be 1200 or 1.200"),
         ('n,x\na,"12,00.5"', "is no number"),
         ("n,x\na,1\nSubtotal,1\nb,2", "line 3 is a row of totals"),
@@ -97,6 +98,14 @@ def test_numbers_of_spreadsheets_are_read_where_they_are_unambiguous(text, expec
             read_column("tasks.csv", "x", None)
     else:
         assert read_column("tasks.csv", "x", None).tolist() == expected
+
+
+@both
+def test_a_late_upload_frees_the_radio_at_its_deadline(platform):
+    Path("tasks.csv").write_text("time,size\n0,500000\n6,100\n")
+    workload = {"arrivals": FILE, "input_bytes": FILE | {"column": "size"}}
+    large, small = run_virtual(study(workload, platform=platform, fleet={"ues": 1}, city={"rate_bits_s": 1e5})).tasks
+    assert (large.reason, large.upload_ms, small.reason) == ("RADIO_TOO_SLOW", 5_000, "IN_TIME")
 
 
 @both
