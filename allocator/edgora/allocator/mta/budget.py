@@ -7,6 +7,7 @@ budget, the same seed gives bit-identical results.
 import dataclasses
 from collections.abc import Callable
 
+from edgora.allocator.compiled import COMPILED
 from edgora.allocator.solvers import Search
 
 __all__ = ["Budget"]
@@ -15,6 +16,8 @@ _HORIZON_S = 60.0
 """Time budget, in seconds, of a search that has no deadline."""
 _SLICE_ITERATIONS = 50
 """Iterations per slice of work under an iteration budget. The budget is checked between slices."""
+_PUNCTUAL_SLICE_ITERATIONS = 10 if COMPILED else 1
+"""The same for a search that must end at its deadline."""
 _SLICE_FRACTION = 0.01
 """Target duration of a slice of work under a time budget, as a fraction of that budget."""
 _MAX_SLICE_S = 0.005
@@ -24,7 +27,10 @@ _MAX_SLICE_S = 0.005
 class Budget:
     """Counts iterations if `rounds` is given, else seconds. The search's deadline applies in both cases."""
 
-    def __init__(self, search: Search, rounds: int | None) -> None:
+    def __init__(self, search: Search, rounds: int | None, *, punctual: bool = False) -> None:
+        """Under an iteration budget, a step that has begun runs past the deadline, unless the search is `punctual`."""
+        self._cuts_steps = punctual or rounds is None
+        self._slice = _PUNCTUAL_SLICE_ITERATIONS if punctual else _SLICE_ITERATIONS
         self._search = search
         self._rounds = rounds
         self._spent = 0
@@ -51,20 +57,20 @@ class Budget:
         return self.fraction_spent() >= 1.0 or self._search.should_stop()
 
     def should_interrupt(self) -> bool:
-        """Whether to interrupt the current step. With an iteration budget, only a stop by the caller interrupts it."""
-        return self._search.should_stop() if self.timed else self._search.stopped()
+        """Whether to interrupt the current step."""
+        return self._search.should_stop() if self._cuts_steps else self._search.stopped()
 
     def has_time_for(self, seconds: float) -> bool:
-        """Whether at least `seconds` are left. Always true with an iteration budget."""
-        return not self.timed or self._search.left_s() >= seconds
+        """Whether at least `seconds` are left. Always true if steps run to completion."""
+        return not self._cuts_steps or self._search.left_s() >= seconds
 
     def shortened_search(self, seconds: float) -> Search | None:
         """Return a copy of the search whose deadline is `seconds` earlier.
 
-        With an iteration budget, return None: steps then run to completion.
+        Return None if steps run to completion.
         """
         deadline = self._search.deadline
-        if not self.timed:
+        if not self._cuts_steps:
             return None
         return dataclasses.replace(self._search, deadline=None if deadline is None else deadline - seconds)
 
@@ -81,7 +87,7 @@ class Budget:
         clock = self._search.clock
         slice_s = min(_SLICE_FRACTION * self.horizon_s, _MAX_SLICE_S)
         adapts = self.timed and self._search.steps is None  # on a clock of steps, any amount of work takes one
-        units = 1 if adapts else max(1, _SLICE_ITERATIONS // cost)
+        units = 1 if adapts else max(1, self._slice // cost)
         while self.fraction_spent() < until and not self.over():
             before = clock()
             done = work(units)

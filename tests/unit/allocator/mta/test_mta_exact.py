@@ -1,5 +1,6 @@
 """The mixed-integer program of `exact`: it means the plans of the table."""
 
+import itertools
 import tracemalloc
 
 import highspy
@@ -85,3 +86,16 @@ def test_the_program_takes_memory_in_proportion_to_its_pairs() -> None:
             tracemalloc.stop()
 
     assert octets(12_000) < 5 * octets(3_000)
+
+
+@pytest.mark.slow
+def test_a_seed_fixes_the_work_however_fast_the_clock_runs() -> None:
+    instance = draw(1, {"n": 12, "m": 30})
+    fast, slow = (
+        exact.Exact().on_table(instance.table, Search(1, 1e9, clock=itertools.count(0.0, tick_s).__next__))
+        for tick_s in (1e-5, 1.0)
+    )
+    assert (fast.status, fast.info, fast.plan.tolist()) == ("optimal", slow.info, slow.plan.tolist())
+    assert fast.info["rounds"]
+    priced = solve("mta", "priced", instance, settings={"rounds": 500})
+    assert instance.table.worth(fast.plan) >= priced.objective * (1 - 1e-9)

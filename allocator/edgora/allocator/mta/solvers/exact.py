@@ -11,6 +11,8 @@ numbers. The incumbent is the best plan so far, and `worth` is a plan's total va
 The program also has integer variables for sums of x, such as the number of tasks on a server. Branching on these cuts
 a proof for 20 servers and 50 tasks from thousands of nodes to a few hundred.
 
+The steps count iterations, so a search that ends well within its time limit does the same work on a busy machine.
+
 HiGHS computes in doubles and tolerates small violations. Therefore every plan from HiGHS is checked exactly against the
 table and repaired if needed, and the reported bound is never below the value of the incumbent.
 """
@@ -24,8 +26,10 @@ from typing import Any
 import numpy as np
 import scipy.sparse as sp
 
+from edgora.allocator.compiled import COMPILED
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.mta.anytime import Anytime, precompile
+from edgora.allocator.mta.budget import Budget
 from edgora.allocator.solvers import Found, Search, SolverOptions, Status
 from edgora.allocator.table import Plan, Table
 
@@ -34,14 +38,20 @@ __all__ = ["Exact"]
 _log = logging.getLogger(__name__)
 
 
+_NOMINAL_S = 10.0
+_ROUNDS = 1_000_000 if COMPILED else 10_000
+"""The budget of the steps before HiGHS: the iterations that stand for `_NOMINAL_S`, whatever the machine."""
 _FIRST_PLAN_UNTIL = 0.1
-"""Fraction of the time limit at which the initial `refine_and_rebuild` and `tighten_bound` steps must stop."""
-_TURNS = 2
-"""How often ruin and recreate (the local search, `improve`) and `tighten_bound` alternate before HiGHS starts."""
+"""Fraction of the budget at which the initial `refine_and_rebuild` and `tighten_bound` steps must stop."""
+_TURNS = (1 / 16, 1 / 4, 1.0, 1.0)
+"""The relative lengths of the turns of ruin and recreate (`improve`), each followed by `tighten_bound`.
+
+Annealing finds its best plans at the end of a turn. The short ones end before an early deadline.
+"""
 _TURN_S = 0.1
-"""Duration of one turn of ruin and recreate, in seconds per 1,000 pairs. A Lagrangian turn may take four times that."""
+"""Length of a whole turn, in seconds of the budget per 1,000 pairs. A Lagrangian turn may take four times that."""
 _MAX_TURN_FRACTION = 0.08
-"""Upper limit on one turn of ruin and recreate, as a fraction of the time limit."""
+"""Upper limit on a whole turn, as a fraction of the budget."""
 _MAX_MIP_PAIRS = 50_000
 """If more pairs than this remain, HiGHS would not finish a proof, so ruin and recreate gets the remaining time."""
 _MAX_PAIRS_WITH_SUMS = 5_000
@@ -290,9 +300,15 @@ class Exact(SolverOptions, frozen=True):
         precompile()
 
     def on_table(self, table: Table, search: Search) -> Found:
-        anytime = Anytime(table, search, None)  # None: the budget counts seconds, not iterations
+        anytime = Anytime(table, search, None)
+        if search.steps is None:  # a clock of steps counts work already
+            anytime.budget = Budget(search, _ROUNDS, punctual=True)
         self._prepare(anytime)
-        if anytime.over():
+        if anytime.pair_count > _MAX_MIP_PAIRS:
+            anytime.budget = Budget(search, None)
+            anytime.improve(1.0)
+            return anytime.found()
+        if anytime.proven or search.should_stop():
             return anytime.found()
         run = _HighsRun(anytime, search)
         run.run()
@@ -315,9 +331,9 @@ class Exact(SolverOptions, frozen=True):
         if anytime.scarce:  # servers hold few tasks
             anytime.tighten_bound(_FIRST_PLAN_UNTIL)
             anytime.dive()  # round the Lagrangian solution to a plan
-        turn_fraction = min(_MAX_TURN_FRACTION, _TURN_S * anytime.pair_count / 1_000.0 / max(budget.horizon_s, 1e-9))
-        for _ in range(_TURNS):
-            anytime.improve(budget.fraction_spent() + turn_fraction)
-            anytime.tighten_bound(budget.fraction_spent() + 4.0 * turn_fraction)
-        if anytime.pair_count > _MAX_MIP_PAIRS:
-            anytime.improve(1.0)
+        # A timed budget knows its end, and needs no short turns.
+        horizon_s, turns = (max(budget.horizon_s, 1e-9), _TURNS[-2:]) if budget.timed else (_NOMINAL_S, _TURNS)
+        whole = min(_MAX_TURN_FRACTION, _TURN_S * anytime.pair_count / 1_000.0 / horizon_s)
+        for length in turns:
+            anytime.improve(budget.fraction_spent() + length * whole)
+            anytime.tighten_bound(budget.fraction_spent() + 4.0 * length * whole)
