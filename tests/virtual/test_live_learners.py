@@ -18,12 +18,11 @@ def test_q_learning_nearly_reaches_the_optimum_of_its_rounds() -> None:
 
 
 @pytest.mark.slow
-def test_double_dqn_beats_even_grants_and_is_level_with_asking_the_most() -> None:
+def test_double_dqn_closes_half_of_the_gap_between_asking_the_most_and_the_optimum() -> None:
     reputation = compare(race_reputation, SEEDS)
     assert all(exceeds(reputation[LIVE], reputation[rival]) for rival in ("constant", "random"))
-    assert reputation[LIVE] == pytest.approx(reputation["constant, the most"], abs=0.001)
-    # The page reports this mean. On single seeds, Q-learning's table is up to 0.003 better or worse.
-    assert np.mean(reputation[LIVE]) == pytest.approx(np.mean(reputation["qlearning"]), abs=0.001)
+    for own, constant, best in zip(*(reputation[name] for name in (LIVE, "constant, the most", "exact")), strict=True):
+        assert (constant + best) / 2 <= own <= best
 
 
 def test_the_miners_network_beats_the_table_both_constants_and_chance() -> None:

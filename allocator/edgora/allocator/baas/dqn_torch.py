@@ -159,7 +159,7 @@ def train(request: Request) -> Trained:
         assign, level = greedy_heads(heads, slots, ablation, np.random.default_rng(explore_rng.integers(2**63)))
         best = seen.from_places(Choice(assign, np.asarray(LEVELS)[level]))
         choice = epsilon_greedy(slots, best, explore_rng, epsilon, by_server=is_shared)
-        result = envs.step(choice)
+        result = options.earned(envs.step(choice), params)
         memory.remember(slots, result, choice.request, envs.next_slots)
         state.log_values(reward=result.reward, epsilon=epsilon)
 

@@ -14,13 +14,13 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import numpy as np
 from numpy.typing import NDArray
 
 from edgora.allocator.baas.instance import Batch, Streams
-from edgora.allocator.baas.model import SLOT_ARRAYS, Choice, Params, play_slot, read_params, split
+from edgora.allocator.baas.model import SLOT_ARRAYS, Choice, Params, Slots, grant_all, play_slot, read_params, split
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, WEIGHTS, Policy, load_policy
 from edgora.allocator.baas.problem import UserPolicy, write_trace
 from edgora.allocator.baas.solvers import Random, reward_bound
@@ -163,6 +163,19 @@ class EvaluateSettings(StrictStruct, frozen=True):
     """Slots to play per seed. The default is one episode."""
     policy_seed: Seed = 0
     """Seed for stochastic policies."""
+    race: Literal["fixed", "shares"] = "fixed"
+    """With `shares`, the hash power that a policy leaves is handed out too, as for the learners of live races."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Filled:
+    """A policy whose requests are filled up to the total."""
+
+    policy: Policy
+
+    def decide(self, slots: Slots) -> Choice:
+        choice = self.policy.decide(slots)
+        return Choice(choice.assign, grant_all(slots.params, choice.request, slots.cap))
 
 
 class BaasLearning:
@@ -212,6 +225,8 @@ class BaasLearning:
             settings = _implied_by(Path(policy), {"idle": True}) | dict(settings)
         seeds = seed_range(seeds)
         params, slots, name, loaded_policy = _prepare_evaluation(policy, seeds, settings)
+        if settings.get("race") == "shares":
+            loaded_policy = _Filled(loaded_policy)
 
         def progress(done: int) -> None:
             note(Progress(done, len(seeds) * slots, {}))
@@ -247,7 +262,8 @@ class BaasLearning:
         model_settings, _ = split(settings)
         params = read_params(model_settings, "baas trial")
         data = f"{params.U} users and {params.M} servers, drawn as {params.profile}"
-        return Trial(data, baseline="greedy", seeds=SCORE_SEEDS[:16], settings=model_settings)
+        race = {"race": "shares"} if settings.get("race") == "shares" else {}
+        return Trial(data, baseline="greedy", seeds=SCORE_SEEDS[:16], settings={**model_settings, **race})
 
 
 def _implied_by(file: Path, implied: Settings) -> dict[str, object]:

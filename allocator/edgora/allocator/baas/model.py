@@ -53,6 +53,7 @@ __all__ = [
     "drop_duplicates",
     "fill_idle",
     "grant",
+    "grant_all",
     "latency",
     "mining_value",
     "play_slot",
@@ -321,6 +322,14 @@ def grant(params: Params, request: Floats, cap: Floats) -> Floats:
     # The factor is at most 1. 1e-300 avoids 0 / 0 when the chain has nothing above the minimum.
     extra *= (max_extra / np.maximum(_sum(extra), max(max_extra, 1e-300)))[..., None]
     return P_MIN + extra
+
+
+def grant_all(params: Params, request: Floats, cap: Floats) -> Floats:
+    """Like `grant`, but hand out the rest of H too, in proportion to each server's room below its cap."""
+    granted = grant(params, request, cap)
+    room = cap - granted
+    share: Floats = np.clip((params.H - _sum(granted)) / np.maximum(_sum(room), 1e-9), 0.0, 1.0)
+    return granted + room * share[..., None]
 
 
 def drop_duplicates(assign: Ints) -> Ints:

@@ -28,7 +28,7 @@ A work round, the servers' race by proof of work (market.md 11), is one slot tha
 
 import numpy as np
 
-from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Params, Slots, grant
+from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Params, Slots, grant, grant_all
 from edgora.allocator.baas.policies import SOLVERS, WEIGHTS, FlatPolicy, Policy, Solver, TablePolicy
 from edgora.allocator.baas.problem import UserPolicy
 from edgora.allocator.baas.small_rounds import PaddedPolicy, SmallPolicy
@@ -199,7 +199,9 @@ def powers(instance: GrantsInstance, policy: Policy) -> tuple[int, ...]:
     """Return the hash power that the policy grants each server, as integers within the ledger's limits."""
     limits = instance.params
     slots = work_round_slot(instance)
-    granted = grant(slots.params, policy.decide(slots).request, slots.cap)[0]
+    # The live learners choose shares. Hash power that they leave unused would only make the race longer.
+    rule = grant_all if isinstance(policy, SmallPolicy) else grant
+    granted = rule(slots.params, policy.decide(slots).request, slots.cap)[0]
     grant_in_range = (granted - P_MIN) / (P_MAX - P_MIN)  # 0..1
     # 1e-6 keeps a rounding error from costing a whole unit.
     extras = np.floor(grant_in_range * (limits.greatest - limits.least) + 1e-6).astype(np.int64)

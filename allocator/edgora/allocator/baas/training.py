@@ -7,6 +7,7 @@ U is the number of UEs and M the number of servers. d, xi, tau, b, f, A, B and r
 """
 
 from abc import abstractmethod
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, NamedTuple
 
@@ -67,6 +68,16 @@ class PaperOptions(TrainingOptions, frozen=True):
     """The order of the servers: by falling speed, or as drawn."""
     reward: Literal["total", "server"] = "total"
     """`total` is the paper's: the slot's utility. `server` gives each server its own part of it (`rewards`)."""
+    race: Literal["fixed", "shares"] = "fixed"
+    """A server's chance to win is its hash power over the paper's `fixed` total H, or as in live races over all grants."""
+
+    def earned(self, result: SlotResult, params: Params) -> SlotResult:
+        """Return the result with the mining income of this kind of race."""
+        if self.race == "fixed":
+            return result
+        income = result.income * params.H / result.hash.sum(axis=1, keepdims=True)
+        mining = income.sum(axis=1)
+        return replace(result, income=income, mining=mining, reward=result.reward - result.mining + mining)
 
     @property
     def view(self) -> View:
@@ -81,9 +92,10 @@ def implied_settings(algo: str) -> Settings:
     """Return the settings that a run of `algo` had if its checkpoint or policy file does not name them."""
     if algo in {"pair-q", "struct-ddqn"}:
         return {"idle": True}
+    shared = {"idle": True, "servers": "drawn", "race": "fixed"}
     if algo == "qlearning":
-        return {"idle": True, "users": "sorted", "servers": "drawn", "reward": "server", "picks": "fifths"}
-    return {"idle": True, "users": "drawn", "servers": "drawn", "reward": "total", "weights": "flat"}
+        return shared | {"users": "sorted", "reward": "server", "picks": "fifths"}
+    return shared | {"users": "drawn", "reward": "total", "weights": "flat"}
 
 
 class Step(NamedTuple):
@@ -128,6 +140,8 @@ class Learner(Agent):
         epsilon = self._epsilon.at(slot)
         choice = self.decide(slots, epsilon, self._explore_rng)
         result = self._batch.step(choice)
+        if isinstance(self.options, PaperOptions):
+            result = self.options.earned(result, self.params)
         self.log_values(reward=result.reward, epsilon=epsilon)
         self.learn(Step(slots, choice, result, self._batch.next_slots, slot, slot + self.copies))
 

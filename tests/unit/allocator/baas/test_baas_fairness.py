@@ -172,3 +172,13 @@ def test_a_shipped_network_grants_no_more_to_a_worse_reputation(name: str) -> No
     for trusts in np.sort(np.random.default_rng(7).integers(500_000, 1_000_000, (40, 4))).tolist():
         grants = propose_grants(GrantsInstance(1, WorkParams(), tuple(enumerate(trusts))), policy, 1.0).grants
         assert all(worse[1] <= better[1] for worse, better in itertools.pairwise(grants))
+
+
+@pytest.mark.parametrize("algo", ["ddqn", "qlearning"])
+def test_in_a_race_by_shares_no_request_forfeits_the_blocks_reward(algo: str, tmp_path: Path) -> None:
+    only_mining = {"rho": 0, "eta": 0, "k_T": 0, "mu": 1e-9}
+    rewards = {}
+    for race in ("fixed", "shares"):
+        trained(algo, tmp_path / race, race=race, **only_mining)
+        rewards[race] = json.loads((tmp_path / race / "log.jsonl").read_text().splitlines()[-1])["reward"]
+    assert rewards["fixed"] + 1 < rewards["shares"] == pytest.approx(30)

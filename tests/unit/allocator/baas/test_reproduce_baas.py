@@ -45,12 +45,15 @@ def test_every_item_runs_quickly(item: str, tmp_path: Path) -> None:
     ("beaten", "expected"),
     [
         ({"dqn": READINGS, "qlearning": READINGS, "ga": READINGS}, "yes"),
-        ({"dqn": READINGS, "qlearning": ["sorted"]}, "in part"),
-        ({"dqn": ["sorted", "as they come"], "qlearning": ["reward by server"], "ga": ["sorted"]}, "in part"),
-        ({"dqn": ["as they come"], "qlearning": ["shared weights"]}, "no"),
+        ({"dqn": READINGS, "qlearning": ["shared weights"]}, "in part"),
+        (
+            {"dqn": ["shared weights", "as they come"], "qlearning": ["reward by server"], "ga": ["shared weights"]},
+            "in part",
+        ),
+        ({"dqn": ["as they come"], "qlearning": ["sorted"]}, "no"),
     ],
 )
-def test_a_rival_is_beaten_if_under_the_most_likely_reading(
+def test_a_rival_is_beaten_if_all_share_their_weights(
     beaten: Mapping[str, Collection[str]], expected: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def outcomes(_protocol: Protocol, scheme: str, _params: object, reading: str = "sorted") -> list[Outcome]:
@@ -63,3 +66,16 @@ def test_a_rival_is_beaten_if_under_the_most_likely_reading(
     assert made.verdict.partition(":")[0] == expected
     short = reproduction.training(Setting(quick=True, library="numpy", length=0.5), lambda _: None)
     assert short.verdict.partition(":")[0] == ("yes" if expected == "yes" else "undecided")
+
+
+@pytest.mark.parametrize(("in_the_end", "expected"), [(1.0, "yes"), (3.0, "no")])
+def test_a_full_training_decides_what_a_short_one_leaves_open(
+    in_the_end: float, expected: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def outcomes(protocol: Protocol, scheme: str, _params: object) -> list[Outcome]:
+        latency = 2.0 if scheme != "ddqn" else in_the_end if protocol.steps == 2_000 else 3.0
+        return [Outcome(0.0, 0.0, 0.0, 0.0, latency, 0.0, ())] * protocol.seeds
+
+    monkeypatch.setattr(Protocol, "outcomes", outcomes)
+    monkeypatch.setattr(Protocol, "rate", lambda *_: 0.1)
+    assert reproduction.table2(Setting(library="numpy"), lambda _: None).verdict.partition(":")[0] == expected
