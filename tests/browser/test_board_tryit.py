@@ -12,8 +12,6 @@ from typer.testing import CliRunner
 
 import web
 from board_platform import BoardPlatform
-from edgora.allocator.fleet.mining import SlotObservation
-from edgora.allocator.privacy.mining import MINERS
 from edgora.cli import app
 from edgora.client import Wallet
 from edgora.client.kernels import to_kernel_input
@@ -218,8 +216,6 @@ def test_this_device_computes_the_same_and_the_page_says_why_it_should(
     source = picture(tmp_path)
     page.locator("#try-file").set_input_files(source)
     page.locator(".try-more summary").click()
-    page.get_by_label("Computed by").select_option("private")
-    expect(page.locator(".try-price")).to_contain_text("This device: what you send")
     page.get_by_label("Computed by").select_option("advised")
     expect(page.locator(".try-price")).to_contain_text("This device: it needs about")
     known = {task["id"] for task in platform.json("/v1/tasks")["items"]}
@@ -229,17 +225,6 @@ def test_this_device_computes_the_same_and_the_page_says_why_it_should(
     output = Raster.from_file(saved(page, card, "Save")).to_octets()
     assert verify_output("sobel", to_kernel_input("sobel", source.read_bytes(), {}), output)
     assert {task["id"] for task in platform.json("/v1/tasks")["items"]} == known
-
-    miner = MINERS.create_miner("myopic", 0.5)
-    for kb in (50.0, 100.0):
-        for good in (True, False):
-            told = page.evaluate(
-                "async ([bits, good]) => (await import('/static/js/tryit/privacy.js')).rewards(bits, good)",
-                [1000 * kb, good],
-            )
-            seen = SlotObservation(kb, 0.0, channel_good=good, load_level=0)
-            assert told["send"] == pytest.approx(miner.payoff(seen, offloaded=True).reward)
-            assert told["stay"] == pytest.approx(miner.payoff(seen, offloaded=False).reward)
 
 
 @pytest.mark.usefixtures("first_visit")

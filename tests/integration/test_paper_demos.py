@@ -90,7 +90,9 @@ def test_tasks_meet_the_server_and_the_speed_of_the_papers_plan(tmp_path: Path, 
 def test_privacy_is_decided_by_the_deep_q_network(tmp_path: Path) -> None:
     short = ("fleet.tasks=2", "fleet.rate_per_s=10", "fleet.mining.slots=5", "fleet.mining.slot_ms=100")
     run = demo("privacy", tmp_path, *short)
-    text = check(run, "fleet.mining.policy", ["DRLO", "RLO", "VI"], *short)
+    text = check(run, "fleet.mining.policy", ["DRLO", "RLO", "VI", "blind"], *short)
+    assert "share of channels guessed" in text
+    assert run["comparisons"][2]["rows"][0]["value"] == run["report"]["privacy"][0]["guessed"] is not None
     slots = run["report"]["mined"]
     assert {slot["sent"] for slot in slots} == {True, False}
     assert all((slot["amount"] > 0) == slot["sent"] for slot in slots)

@@ -6,8 +6,8 @@ advertised load. Then a real puzzle over the data is solved in one of two ways:
     sent    all data goes to the platform as one `hashpuzzle` task, which is sealed, run, audited and paid as usual
     kept    the UE's own sandbox processes as much data as fits into one slot; the rest stays queued
 
-A slot's privacy, cost, energy and latency come from the paper's model (`allocator.fleet.mining`), because neither
-energy nor what an observer guesses about the UE can be measured here. The measured time of the puzzle is recorded too.
+A slot's privacy, cost, energy and latency come from the paper's model (`allocator.fleet.mining`), because
+energy cannot be measured here. The puzzle's time is measured, and so is what the decisions tell about the channel.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ import msgspec
 import numpy as np
 
 from edgora.allocator import papers
-from edgora.allocator.fleet.mining import Miner, MinerFactory, SlotObservation
+from edgora.allocator.fleet.mining import Miner, MinerFactory, SlotObservation, guessed_share
 from edgora.allocator.registry import PolicyError
 from edgora.client import Order
 from edgora.client.kernels import order_for_kernel
@@ -95,6 +95,8 @@ class PolicyMeans(msgspec.Struct, kw_only=True):
     cost: float
     energy_mj: float
     latency_ms: float
+    guessed: float | None = None
+    """The share of slots in which an observer of the decisions guesses the channel. Chance gives 0.5."""
 
 
 class Puzzle(NamedTuple):
@@ -310,4 +312,6 @@ def compare_policies(mining: Mining, slots: Sequence[MinedSlot]) -> list[PolicyM
 def _means(policy: str, slots: Sequence[MinedSlot]) -> PolicyMeans:
     names = ("reward", "privacy", "cost", "energy_mj", "latency_ms", "sent")
     means: Mapping[str, float] = {name: float(np.mean([getattr(slot, name) for slot in slots])) for name in names}
-    return PolicyMeans(policy=policy, slots=len(slots), **means)
+    by_ue = sorted(slots, key=lambda slot: slot.ue)
+    guessed = guessed_share([slot.sent for slot in by_ue], [slot.good for slot in by_ue])
+    return PolicyMeans(policy=policy, slots=len(slots), guessed=guessed, **means)

@@ -19,7 +19,7 @@ from edgora.allocator.papers import GrowthBenchmark
 from edgora.allocator.reproduce import Comparison, Reproduction, Setting, items, reproduce
 from edgora.allocator.reproduce.item import Document, plot_lines, spread
 from edgora.allocator.reproduce.page import page
-from edgora.allocator.reproduce.verdict import assess, exceeds, is_ahead, judge
+from edgora.allocator.reproduce.verdict import assess, exceeds, is_ahead, judge, unless_short
 from edgora.cli import app
 from edgora.wire.errors import NotFound
 
@@ -147,6 +147,18 @@ def test_noise_leaves_a_lead_open_and_a_tie_does_not() -> None:
         False,
     ]
     assert exceeds([2.0], [1.0]) is None
+
+
+def test_a_tie_is_half_a_percent() -> None:
+    assert [exceeds([100 - noise, 100, 100 + noise], [100.0] * 3) for noise in (0.2, 0.21)] == [False, None]
+
+
+def test_short_training_is_no_excuse_where_a_perfect_learner_fails() -> None:
+    assert [unless_short(None, 1, 2, perfect=perfect) for perfect in (True, None, False)] == [None, None, False]
+
+
+def test_what_is_not_testable_is_named_and_counts_for_neither_side() -> None:
+    assert assess({"likely": {"a": True}}, untestable="b")["verdict"] == "yes: it is not testable whether b"
 
 
 def test_a_verdict_is_about_the_first_reading() -> None:

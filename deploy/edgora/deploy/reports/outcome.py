@@ -140,7 +140,9 @@ def _papers_figures(report: Report, events: Sequence[TimedEvent]) -> dict[str, f
         figures["plan_objective"] = _mean(wave.objective for wave in report.waves)
         figures["plan_met_objective"] = _mean(wave.met for wave in report.waves)
     if report.privacy:  # the run's own policy comes first
-        figures |= {f"mining_{name}": getattr(report.privacy[0], name) for name in ("reward", "privacy", "cost")}
+        figures |= {
+            f"mining_{name}": getattr(report.privacy[0], name) for name in ("reward", "privacy", "guessed", "cost")
+        }
     if report.miners:
         races = [opened for _, opened in of_kind(events, WorkRoundOpened)]
         # Grants are proposed for the reputations of the round before.

@@ -113,7 +113,7 @@ def run_paper(
     real = report.outcome.figures()
 
     role = "the paper's" if algorithm == attrgetter(key)(load(name)) else "as set"
-    roles = {algorithm: role, _baseline_of(paper, key): "its baseline", demo.best: "our best"}
+    roles = {algorithm: role, _baseline_of(paper, key): "its baseline", demo.best: "our best", **dict(demo.others)}
     roles.pop("", None)  # a paper need not name either
     seeds = list(range(scenario.seed, scenario.seed + repeats))
     progress.print(f"comparing {', '.join(roles)} in virtual time", highlight=False)

@@ -172,7 +172,7 @@ def report_metrics(report: Report) -> dict[str, Cell]:
     metrics |= {f"gas_{name}": value for name, value in report.gas.items()}
     if report.privacy:
         means = report.privacy[0]  # per-slot means of the mining UEs; the run's own policy comes first
-        names = ("reward", "privacy", "cost", "energy_mj", "latency_ms", "sent")
+        names = ("reward", "privacy", "guessed", "cost", "energy_mj", "latency_ms", "sent")
         metrics |= {f"mining_{name}": getattr(means, name) for name in names}
     if report.mined:
         metrics["mining_met_ms"] = _mean(slot.met_ms for slot in report.mined)

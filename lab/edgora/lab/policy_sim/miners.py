@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from edgora.allocator.fleet.mining import SlotObservation, SlotPayoff
+from edgora.allocator.fleet.mining import SlotObservation, SlotPayoff, guessed_share
 from edgora.city.city import City
 from edgora.deploy.scenario import Scenario
 from edgora.lab.policy_sim.errands import CountedTask, errand_of
@@ -34,6 +34,8 @@ class Miners:
         self._phones, self._mining = phones, scenario.fleet.mining
         self._miner = load_miner(self._mining)
         self._payoffs: list[SlotPayoff] = []
+        self._decisions: list[tuple[int, int, bool, bool]] = []
+        """The phone, the slot, whether it sent, and whether its channel was good."""
         senders = (errand.job.ue for errand in errands if scenario.workloads or errand.job.workload == PUZZLE_KERNEL)
         ues = list(dict.fromkeys(senders))[: self._mining.ues]
         self.slots_left = len(ues) * self._mining.slots
@@ -45,7 +47,7 @@ class Miners:
         return {
             f"mining_{name}": statistics.fmean(getattr(slot, name) for slot in self._payoffs) if self._payoffs else None
             for name in ("reward", "privacy", "cost")
-        }
+        } | {"mining_guessed": guessed_share(*np.array(sorted(self._decisions)).T[2:]) if self._decisions else None}
 
     def _play_slot(self, ue: int, rng: np.random.Generator, number: int, is_good: bool, waiting_kb: float) -> None:
         if number == self._mining.slots:
@@ -58,6 +60,7 @@ class Miners:
         is_sent = miner.should_offload(observation)
         payoff = miner.payoff(observation, offloaded=is_sent)
         self._payoffs.append(payoff)
+        self._decisions.append((ue, number, is_sent, is_good))
         puzzle_kb = round(new_kb + waiting_kb - payoff.left_kb, 6)
         if is_sent and puzzle_kb > 0:
             order = draw_puzzle(puzzle_kb, self._mining.bits, seed * 1_000_003 + ue * 1_009 + number).order

@@ -185,8 +185,8 @@ class _Optimum(NamedTuple):
         if self.is_cheaper() is not False:
             return ""
         least = min(self.by_weight)
-        holds = f"from {least:g} down" if self.is_cheaper(least) else "at no weight"
-        return f"at our fitted weight of privacy, `w_P` = {PRINTED.w_P:g}, even the optimal policy is no cheaper than RLO; it is {holds}"
+        holds = f"cheaper at {least:g}" if self.is_cheaper(least) else "never cheaper"
+        return f"at our fitted weight of privacy, `w_P` = {PRINTED.w_P:g}, even the optimal policy is no cheaper than RLO; going down by tens, it is {holds}"
 
     def points(self) -> Points:
         costs = [own[0] for own, _ in self.by_weight.values()]

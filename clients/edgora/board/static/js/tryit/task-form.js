@@ -47,8 +47,7 @@ export class TaskForm {
     this.sizeSelect = h("select", { id: "try-size", onchange: () => this.#onChange() });
     this.placeSelect = h("select", { id: "try-place", onchange: () => this.#onChange() },
       h("option", { value: "server" }, "A server, paid and proven"),
-      h("option", { value: "here" }, "This device"), h("option", { value: "advised" }, "Whichever is quicker"),
-      h("option", { value: "private" }, "Whichever hides more of me"));
+      h("option", { value: "here" }, "This device"), h("option", { value: "advised" }, "Whichever is quicker"));
     this.optionFields = h("div", { class: "try-options" });
     this.priceLine = h("p", { class: "try-price", role: "status" });
     this.submitButton = h("button", { class: "primary", disabled: true }, "Compute it");

@@ -55,8 +55,8 @@ const callPage = connectRpc(self, {
   requestExit: () => ue.leave(),
   withdraw: () => ue.withdraw(),
   card: async (task) => (await modelOf(task)).card,
-  // Read the file and return a price quote. `job.place` says who computes: "server", "here", "advised" for whichever is
-  // quicker, or "private" for whichever hides more. A job with `pixels` stands for all frames of the camera.
+  // Read the file and return a price quote. `job.place` says who computes: "server", "here", or "advised" for whichever is
+  // quicker. A job with `pixels` stands for all frames of the camera.
   async quote(job) {
     quoteCount += 1;
     const quoteNumber = quoteCount; // quotes may overlap, and only the newest may set `lastQuoted`
@@ -71,7 +71,6 @@ const callPage = connectRpc(self, {
       return { here: true, why };
     };
     let advice = { send: job.place !== "here", why: "" };
-    if (job.place === "private") advice = (await import("./privacy.js")).adviseOffloading(inputBytes, mbits);
     if (!advice.send) return stayHere(advice.why);
     const kernel = job.model ? await modelOf(job.model) : job.module ? new Uint8Array(await job.module.arrayBuffer()) : job.kernel;
     const agreed = await ue.quote(kernel, input, options);
