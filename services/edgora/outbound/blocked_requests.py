@@ -31,12 +31,13 @@ class BlockedRequests:
 
     @contextmanager
     def watching(self, request: httpx2.Request) -> Iterator[None]:
-        under_way = threading.Lock()
-        request.extensions = {"trace": partial(self._note, under_way), **request.extensions}
+        under_way, given = threading.Lock(), request.extensions
+        request.extensions = {"trace": partial(self._note, under_way), **given}
         with under_way:
             try:
                 yield
             finally:
+                request.extensions = given  # a redirect takes them over
                 self._waiting.discard(under_way)
 
     def _note(self, under_way: "threading.Lock", event: str, details: dict[str, Any]) -> None:

@@ -109,7 +109,8 @@ class Positions:
     paper's method has done there. Only the MAX_POSITIONS most recently reported UEs are kept.
     """
 
-    def __init__(self, now_ms: Callable[[], int]) -> None:
+    def __init__(self, now_ms: Callable[[], int] = lambda: 0) -> None:
+        """Without a clock, no device falls silent."""
         self._now_ms = now_ms
         self._positions = BoundedMap[str, tuple[rest.Position, int]](MAX_POSITIONS)
         """Each with the time of its report."""

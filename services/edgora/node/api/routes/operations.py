@@ -30,7 +30,7 @@ def router(
     faucet: Faucet | None,
     installers: Sequence[Callable[[str], rest.Installation | None]] = (),
     *,
-    now_ms: Callable[[], int],
+    now_ms: Callable[[], int] = lambda: 0,
     development: bool = False,
     why_not_voting: Callable[[], Awaitable[str]] | None = None,
 ) -> APIRouter:

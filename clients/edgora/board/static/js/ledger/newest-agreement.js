@@ -17,9 +17,10 @@ export class NewestAgreement {
     const get = (path) => this.platform.get(path, { signal });
     const [task] = (await get("/v1/tasks?limit=1")).items;
     const height = task && (await get(`/v1/tx/${task.tx_hash}`)).height;
+    if (height === null) return; // this node has skipped that block, and is fetching it
     const record = task && await fetchPhases(this.platform, height, signal);
     const key = JSON.stringify([height, record]);
-    const isBeingRead = this.element.matches(":focus-within") || this.element.querySelector("details[open]");
+    const isBeingRead = this.element.querySelector("details[open], :focus-visible");
     if (key === this.#shownKey || isBeingRead) return;
     this.#shownKey = key;
     setChildren(this.element, task ? [h("h2", {}, "How they agreed on ", blockLink(height), ", the newest with a task"), drawPhases(record, height)]

@@ -25,17 +25,18 @@ function reasonOf(paper, { algorithm, baseline, kind, uncontested, equal }, deci
   if (outcome === "gain") return decisions < FEW ? TOO_FEW : "";
   if (solverName(algorithm, paper) === solverName(baseline ?? "", paper)) return "The baseline itself decides here.";
   if (outcome === "tie" && 2 * Math.min(uncontested, equal) > decisions) return `In ${formatInteger(uncontested)} of these rounds, no tasks competed.`;
-  const known = PAPERS.has(paper) && WHY_NO_GAIN.get(`${paper}:${algorithm.replace(/^[\w-]+:/, "")} ${kind}`);
   if (equal === decisions) return "Every decision was worth the same to both.";
   if (decisions < FEW) return TOO_FEW;
-  return known || (outcome === "tie" ? "Its gains and losses cancel out." : "Its losses outweigh its gains.");
+  const known = PAPERS.has(paper) && WHY_NO_GAIN.get(`${paper}:${algorithm.replace(/^[\w-]+:/, "")} ${kind}`);
+  if (outcome === "tie" && 2 * equal > decisions) return "Most decisions were worth the same to both.";
+  return known || (outcome === "tie" ? "The differences are small, or cancel out." : "Its losses outweigh its gains.");
 }
 
 class GainFigure {
-  constructor(paper, { kind, measure }) {
+  constructor(paper, { kind, measure, is_lower_better: isLowerBetter }) {
     this.paper = paper;
     [this.sentence, this.reason] = [h("span", {}), h("span", { class: "muted" })];
-    this.plot = lines({ title: `${capitalize(measure)}, summed`, xLabel: `${KINDS.get(kind)}s`, yLabel: "sum", series: [], wholeX: true });
+    this.plot = lines({ title: `${capitalize(measure)}; ${isLowerBetter ? "lower" : "higher"} is better`, xLabel: kind === "round" ? "rounds that took its plan" : `${KINDS.get(kind)}s`, yLabel: "sum", series: [], wholeX: true });
     this.element = h("div", { class: "gain" }, h("p", {}, this.sentence, " ", this.reason), this.plot.element);
   }
 

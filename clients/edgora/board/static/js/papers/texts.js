@@ -54,8 +54,8 @@ export const NOTES = {
 export const WHY_NO_GAIN = new Map(Object.entries({
   "mta:qlearning round": "It learns anew in each round, and rounds are small.",
   "mta:qlearning-explore round": "It learns anew in each round, and rounds are small.",
-  "baas:ddqn grants": "Both have learned to favour reputable servers.",
-  "baas:ddqn round": "Both have learned to favour quick servers.",
+  "baas:ddqn grants": "The baseline has learned the same race.",
+  "baas:ddqn round": "The baseline has learned the same task.",
   "privacy:DRLO slot": "Both have learned, and single slots vary widely.",
   "tcr:dashf plan": "Its method finds only a local optimum.",
   "dpe:daur plan": "Its method finds only a local optimum.",
