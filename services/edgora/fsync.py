@@ -5,20 +5,25 @@ Linux has fdatasync. macOS lacks it, and its fsync leaves data in the drive's ca
 
 import errno
 import os
-import sys
 
-if sys.platform != "win32":  # the client also runs there
+from edgora.systems import IS_WINDOWS
+
+if not IS_WINDOWS:
     import fcntl
 
-__all__ = ["UNSUPPORTED", "sync"]
+__all__ = ["UNSUPPORTED", "full_fsync_command", "sync"]
 
 UNSUPPORTED = frozenset((errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY))
 """The errors by which a file system says that it lacks a call."""
 
 
+def full_fsync_command() -> int | None:
+    return None if IS_WINDOWS else getattr(fcntl, "F_FULLFSYNC", None)
+
+
 def sync(descriptor: int, *, only_data: bool = False) -> None:
     """Flush a file or folder to the disk. `only_data` allows fdatasync; use it if the file's size is unchanged."""
-    if sys.platform != "win32" and (full_fsync := getattr(fcntl, "F_FULLFSYNC", None)) is not None:
+    if (full_fsync := full_fsync_command()) is not None:
         try:
             fcntl.fcntl(descriptor, full_fsync)
         except OSError as error:

@@ -2,10 +2,10 @@
 
 import io
 import os
-import sys
 from pathlib import Path
 from typing import BinaryIO, Final, cast
 
+from edgora.systems import IS_WINDOWS
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.text import decode_text, detect_encoding, format_bytes
 
@@ -32,7 +32,7 @@ def read_file(path: str | os.PathLike[str], limit: int, field: str) -> bytes:
 
 def denial_fix(path: Path, access: int = os.R_OK) -> str | None:
     """Return a fix if this user is denied `path` because it, or a folder above it, belongs to another user."""
-    if sys.platform == "win32":
+    if IS_WINDOWS:
         return None
     nearest = next((place for place in (path, *path.absolute().parents) if os.path.exists(place)), None)  # noqa: PTH110 - Path.exists raises if it is denied
     if nearest is None or os.access(nearest, access) or (uid := nearest.stat().st_uid) == os.geteuid():

@@ -9,9 +9,11 @@ every string that they print. `sanitise` replaces the control characters of a si
 Exit codes: 0 success, 1 failure, 2 bad usage or bad input.
 """
 
+import codecs
 import errno
 import functools
 import inspect
+import json
 import os
 import re
 import sys
@@ -28,6 +30,7 @@ from rich.table import Table
 from rich.text import Text
 
 from edgora.cli.options import Json
+from edgora.systems import IS_WINDOWS
 from edgora.wire import extras
 from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
@@ -54,6 +57,7 @@ P = ParamSpec("P")
 
 _NEVER_STREAMS = ("out_dir", "keep", "folder", "home", "homes", "key", "trace")
 """Options of any command that name a folder, or a file that is opened again."""
+_NOT_ON_WINDOWS = "servers do not run on Windows: use WSL 2, or `docker compose up`"
 _EXACT_JSON = "EDGORA_EXACT_JSON"
 _UNSAFE_IN_JSON = re.compile("[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 """Characters that JSON does not escape but terminals interpret: DEL, C1 controls, line separators and bidi marks."""
@@ -105,7 +109,9 @@ def print_json(document: object) -> None:
     """Print the command's JSON document to stdout."""
     encode = exact_json if os.environ.get(_EXACT_JSON) == "1" else msgspec.json.encode
     text = msgspec.json.format(encode(document)).decode()
-    sys.stdout.write(_UNSAFE_IN_JSON.sub(lambda match: f"\\u{ord(match[0]):04x}", text) + "\n")
+    is_utf8 = codecs.lookup(sys.stdout.encoding or "utf-8").name == "utf-8"  # a pipe on Windows has a code page
+    escaped = _UNSAFE_IN_JSON if is_utf8 else "[^\0-~]"
+    sys.stdout.write(re.sub(escaped, lambda match: json.dumps(match[0])[1:-1], text) + "\n")
 
 
 def format_gwei(wei: str | int) -> str:
@@ -167,11 +173,14 @@ class CommandResult:
             raise typer.Exit(1)
 
 
-def cli_command(needs_extra: str = "") -> Callable[[Callable[P, CommandResult | None]], Callable[P, None]]:
+def cli_command(
+    needs_extra: str = "", *, starts_servers: bool = False
+) -> Callable[[Callable[P, CommandResult | None]], Callable[P, None]]:
     """Return a decorator that turns a function into a command: it adds --json, prints the result and reports errors.
 
     A function that has its own `as_json` parameter may print its output itself. `needs_extra` names the pip extras that
-    the command needs, separated by commas. If a dependency is missing, the user is told to install them.
+    the command needs, separated by commas. If a dependency is missing, the user is told to install them. A command that
+    `starts_servers` is refused on Windows.
     """
 
     def decorate(command: Callable[P, CommandResult | None]) -> Callable[P, None]:
@@ -185,6 +194,8 @@ def cli_command(needs_extra: str = "") -> Callable[[Callable[P, CommandResult | 
             as_json = bool(kwargs.get("as_json"))
             if not has_json_option:
                 kwargs.pop("as_json", None)
+            if starts_servers and IS_WINDOWS:
+                fail(Refused(_NOT_ON_WINDOWS), as_json=as_json)
             if needs_extra:  # only such commands run servers in this process
                 from edgora.telemetry.logs import explain_warnings
 
@@ -198,6 +209,8 @@ def cli_command(needs_extra: str = "") -> Callable[[Callable[P, CommandResult | 
             except MemoryError:
                 fail(TooLarge("this takes more memory than there is", fix="give it a smaller input"), as_json=as_json)
             except ModuleNotFoundError as error:
+                if IS_WINDOWS and error.name in sys.stdlib_module_names:  # it has come upon a server's code
+                    fail(Refused(_NOT_ON_WINDOWS), as_json=as_json)
                 is_dependency = error.name and not error.name.startswith("edgora")
                 if not (needs_extra and is_dependency):  # a bug: no extra would install the module
                     raise

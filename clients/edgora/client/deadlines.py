@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-import threading
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextvars import ContextVar
@@ -11,6 +10,7 @@ from numbers import Real
 from typing import NamedTuple
 
 from edgora.client.raising import asynccontextmanager, contextmanager
+from edgora.systems import LONGEST_WAIT_S
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -89,7 +89,7 @@ def is_bounded() -> bool:
     return _DEADLINE.get() is not None
 
 
-def wait_s(wanted_s: float = threading.TIMEOUT_MAX / 2) -> float:
+def wait_s(wanted_s: float = LONGEST_WAIT_S) -> float:
     """Return how long this thread may block. Raises TimeoutError once its deadline has passed."""
     if (deadline := _DEADLINE.get()) is None:
         return wanted_s

@@ -1,16 +1,17 @@
 """Build the command that installs an extra: optional libraries that some packages need and a device does not."""
 
 import importlib.util
-import shlex
 import sys
+
+from edgora.systems import shell_line
 
 __all__ = ["install_command"]
 
 
 def install_command(extra: str) -> str:
     """Return the shell command that installs `extra` into the running Python environment."""
-    python = shlex.quote(sys.executable)
-    requirement = shlex.quote(f"edgora[{extra}]")
+    python = shell_line(sys.executable)
+    requirement = shell_line(f"edgora[{extra}]")
     if importlib.util.find_spec("pip") is None:  # uv creates environments without pip
         return f"uv pip install --python {python} {requirement}"
     return f"{python} -m pip install {requirement}"

@@ -18,7 +18,7 @@ from edgora import __version__, cli
 from edgora.cli.summaries import SUMMARIES
 
 START = {"edgora", "edgora.cli", "edgora.compat"}
-MESSAGES = START | {"edgora.wire", "edgora.decoding", "edgora.gc_at_start"}
+MESSAGES = START | {"edgora.wire", "edgora.decoding", "edgora.gc_at_start", "edgora.systems"}
 CLIENT = MESSAGES | {
     f"edgora.{name}"
     for name in ("client", "kernels", "crypto", "outbound", "fsync", "user_files", "ports", "telemetry", "timeouts")

@@ -1,12 +1,12 @@
 """`edgora compose`: a compose project with more validators."""
 
-import shlex
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from edgora.cli.output import CommandResult, cli_command
+from edgora.systems import shell_line
 
 __all__ = ["app_commands"]
 
@@ -30,7 +30,7 @@ def compose(
     return CommandResult(
         {"folder": str(folder), "validators": count},
         f"{count} validators, of which {count - quorum(count)} may fail. Start them with:",
-        f"cd {shlex.quote(str(folder))} && docker compose up",
+        f"cd {shell_line(folder)} && docker compose up",
     )
 
 

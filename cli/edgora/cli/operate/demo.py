@@ -18,7 +18,7 @@ _PLOTS = Path("run/papers")
 _REPEATS = 10
 
 
-@cli_command(needs_extra="lab")
+@cli_command(needs_extra="lab", starts_servers=True)
 def demo(
     scenario: ScenarioFile = None,
     settings: ScenarioOverrides = None,

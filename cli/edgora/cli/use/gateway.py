@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import signal
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
@@ -13,6 +12,7 @@ import typer
 
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls, nodes_or_local
 from edgora.cli.output import announce_server, cli_command, progress
+from edgora.systems import on_stop_signal
 from edgora.wire.errors import Refused
 
 __all__ = ["app_commands"]
@@ -140,8 +140,7 @@ def _offered(given: list[str]) -> dict[str, Path]:
 
 async def _until_signal(server: AbstractAsyncContextManager[str], announce: Callable[[str], None]) -> None:
     stop = asyncio.Event()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        asyncio.get_running_loop().add_signal_handler(number, stop.set)
+    on_stop_signal(stop.set)
     async with server as url:
         announce(url)
         await stop.wait()

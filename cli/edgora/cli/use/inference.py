@@ -298,7 +298,7 @@ def _save_vectors(vectors: Any, out: Path) -> None:
     import numpy as np
 
     if out.suffix.lower() == ".csv":
-        with out.open("w", newline="") as text:
+        with out.open("w", encoding="utf-8", newline="") as text:
             csv.writer(text).writerows(vectors)
     elif out.suffix.lower() == ".json":
         out.write_bytes(msgspec.json.encode(vectors.tolist()))

@@ -2,7 +2,6 @@
 
 import functools
 import inspect
-import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -15,6 +14,7 @@ from edgora.cli.output import progress
 from edgora.cli.use.limits import LimitOptions, limit_option, parameters_of
 from edgora.client.tools import LIMITS, parse_bytes
 from edgora.kernels import names
+from edgora.systems import shell_line
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -143,7 +143,7 @@ class SubmitOptions(LimitOptions):
         if (self.kernel is None) == (self.module is None):
             fix = f"or name a script.py; kernels: {', '.join(names())}"
             if self.kernel is None and self.file is not None and self.file.suffix.lower() in {".wasm", ".wat"}:
-                fix = f"to run that program, write --module {shlex.quote(str(self.file))}"
+                fix = f"to run that program, write --module {shell_line(self.file)}"
             raise Refused("give either --kernel or --module", field="kernel", fix=fix)
         if self.packages and not self.is_script:
             raise Refused("--package is for a Python script", field="package", fix="leave it out")

@@ -1,6 +1,5 @@
 """`edgora kernel check`: check offline whether servers would accept a user's module, and what a run of it needs."""
 
-import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -18,6 +17,7 @@ from edgora.cli.use.programs import STDOUT, build_program, check_out_dir, write_
 from edgora.cli.use.submit import check_writable, print_log
 from edgora.client import Program
 from edgora.client.tools import LocalFile, edgora_home, format_bytes, save_files
+from edgora.systems import shell_line
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.files import CHUNK_BYTES
@@ -96,7 +96,7 @@ def kernel_check(
         to = progress if out == STDOUT else console
         _print_result(to, file, program.info, result, output)
         if not result.code:
-            to.print(f"have it run: {shlex.join(_submit_command(job, out, out_dir))}", soft_wrap=True)
+            to.print(f"have it run: {shell_line(*_submit_command(job, out, out_dir))}", soft_wrap=True)
     if result.code:  # 0 is OK
         raise typer.Exit(1)
 

@@ -2,7 +2,6 @@
 
 import math
 import os
-import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -62,6 +61,7 @@ from edgora.client.tools import (
     largest_file,
     require_runtime,
 )
+from edgora.systems import shell_line
 from edgora.wire.errors import Refused
 from edgora.wire.urls import redact
 
@@ -421,7 +421,7 @@ def connection_options(nodes: Sequence[str] | None, key: Path | None) -> str:
     """Return the options, each after a space, that a suggested command needs to find the same tasks."""
     is_named = nodes and not os.environ.get("EDGORA_NODE")
     words = [*(("--node", redact(nodes[0])) if nodes and is_named else ()), *(("--key", str(key)) if key else ())]
-    return "".join(f" {shlex.quote(word)}" for word in words)
+    return "".join(f" {shell_line(word)}" for word in words)
 
 
 def check_writable(out: Path | None, proof: Path | None) -> None:

@@ -18,6 +18,7 @@ from edgora.client.functions.calls import Outcome, fix_shown
 from edgora.client.maps.sizing import Unit
 from edgora.client.methods import to_its_end
 from edgora.client.network.steps import Flow
+from edgora.systems import IS_WINDOWS
 from edgora.wire.errors import Refused
 
 __all__ = ["Channel", "in_own_thread"]
@@ -182,7 +183,7 @@ def _next_of(queue: SimpleQueue[T]) -> T:
 
 def _awaited(future: Future[T]) -> T:
     try:
-        while is_bounded() and not future.done():
+        while (IS_WINDOWS or is_bounded()) and not future.done():
             wait([future], wait_s())
         return future.result()
     finally:

@@ -7,6 +7,7 @@ import weakref
 from collections.abc import Mapping
 from contextlib import closing, suppress
 from pathlib import Path
+from urllib.parse import quote
 
 from edgora.wire.errors import Refused
 
@@ -20,6 +21,7 @@ __all__ = [
     "is_journal",
     "merge_journals",
     "restore",
+    "sqlite_uri",
 ]
 
 Error = sqlite3.Error
@@ -84,7 +86,7 @@ class Snapshot:
         # In a folder that cannot be written, SQLite could not make its log.
         is_frozen = not (has_journal(database) or os.access(database.parent, os.W_OK))
         try:
-            _backup(_uri(database, "immutable=1" if is_frozen else "mode=rw"), _uri(self.path))
+            _backup(sqlite_uri(database, "immutable=1" if is_frozen else "mode=rw"), sqlite_uri(self.path))
         except sqlite3.Error as error:
             fix = "end its open transaction, or close the program that uses it"
             raise Refused(f"the database {database} cannot be sent: {error}", field="file", fix=fix) from None
@@ -97,7 +99,7 @@ def restore(database: Path, content: bytes) -> None:
     """Give a database new content in one transaction, which its open connections see. Raises sqlite3.Error."""
     with tempfile.TemporaryDirectory(prefix="edgora-") as folder:
         (source := Path(folder, "new")).write_bytes(content)
-        _backup(_uri(source), _uri(database))
+        _backup(sqlite_uri(source), sqlite_uri(database))
 
 
 def merge_journals(files: Mapping[str, bytes]) -> dict[str, bytes]:
@@ -129,8 +131,9 @@ def _size_before(journal: bytes) -> int:
     return int.from_bytes(journal[16:20]) * int.from_bytes(journal[24:28])
 
 
-def _uri(path: Path, query: str = "mode=rw") -> str:
-    return f"{path.absolute().as_uri()}?{query}"
+def sqlite_uri(path: Path, query: str = "mode=rw") -> str:
+    """`as_uri` would make a host of a Windows share's server, which SQLite refuses."""
+    return f"file:{quote(os.fsencode(path.absolute()), safe='')}?{query}"
 
 
 def _backup(source_uri: str, target_uri: str) -> None:

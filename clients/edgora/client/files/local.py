@@ -16,6 +16,7 @@ from weakref import WeakValueDictionary
 
 from edgora.client.files.databases import Snapshot, has_journal, is_in_wal_mode, is_journal
 from edgora.crypto.files import checksum
+from edgora.systems import changed_ns
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.tasks.files import CHUNK_BYTES, MAX_CHUNKS, chunk_count
@@ -48,7 +49,7 @@ class Entry(NamedTuple):
 
 
 class Version(NamedTuple):
-    """What changes when a file does. No program can set the change time back."""
+    """What changes when a file does. Only on Windows can a program set the change time back."""
 
     size: int
     modified_ns: int
@@ -57,7 +58,7 @@ class Version(NamedTuple):
 
     @classmethod
     def of(cls, status: os.stat_result) -> Self:
-        return cls(status.st_size, status.st_mtime_ns, status.st_ctime_ns, status.st_ino)
+        return cls(status.st_size, status.st_mtime_ns, changed_ns(status), status.st_ino)
 
 
 class _OnDisk(NamedTuple):
@@ -257,10 +258,10 @@ class LocalFile:
         return f"LocalFile({self.label}, {self.size} bytes)"
 
 
-def wait_for_next_tick(changed_ns: int) -> None:
+def wait_for_next_tick(latest_ns: int) -> None:
     """Wait until a write would give a file a later time than this."""
-    tick_s = _FINE_TICK_S if changed_ns % 10_000_000 else _COARSE_TICK_S
-    time.sleep(min(tick_s, max(0.0, changed_ns / 1e9 + tick_s - time.time())))
+    tick_s = _FINE_TICK_S if latest_ns % 10_000_000 else _COARSE_TICK_S
+    time.sleep(min(tick_s, max(0.0, latest_ns / 1e9 + tick_s - time.time())))
 
 
 def _identity(part: _OnDisk | bytes | InMemory) -> object:

@@ -12,6 +12,7 @@ import msgspec
 from edgora.client.files.databases import JOURNAL_SUFFIXES, MAGIC
 from edgora.client.files.outputs import OURS, Outputs, Report, enclosing, some
 from edgora.decoding import prepared
+from edgora.systems import portable_path
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.inputs import TEMP_FOLDER
 
@@ -31,10 +32,11 @@ class Places:
         depth = max((PurePath(os.path.normpath(path)).parts.count("..") for path in paths), default=0)
         self._start = _OURS + "/_" * depth if depth else ""
         """The function's working folder. The root has no folder above it."""
-        self.has_absolute = any(path.is_absolute() for path in paths)
+        self.has_absolute = any(path.root for path in paths)
+        _check_drives(paths)
         self.files = [(self._place(path if name is None else name), path) for name, path in files]
         # A file from elsewhere is also found by its bare name, unless that is taken.
-        far = [path for name, path in files if name is None and (path.is_absolute() or ".." in path.parts)]
+        far = [path for name, path in files if name is None and (path.root or ".." in path.parts)]
         bare = [(self._place(_absolute(path).name), path) for path in far]
         below: dict[str, list[str]] = {}
         for place, _path in (*self.files, *bare):
@@ -66,9 +68,7 @@ class Places:
         return self.is_output(str(namesake)) and namesake.exists() and namesake.resolve() != path.resolve()
 
     def _place(self, path: str | PurePath) -> str:
-        path = PurePath(path)
-        parts = path.parts[1:] if path.is_absolute() else (self._start, *path.parts)
-        return posixpath.normpath(posixpath.join("/", *parts)).lstrip("/")
+        return posixpath.normpath(posixpath.join("/", self._start, portable_path(PurePath(path)))).lstrip("/")
 
     def _shown(self, place: str) -> str:
         return posixpath.relpath(f"/{place}", f"/{self._start}")
@@ -106,6 +106,17 @@ class Places:
     def without_report(self, written: Mapping[str, bytes]) -> dict[str, bytes]:
         """Return a task's files without the guest's report."""
         return {name: content for name, content in written.items() if name != _REPORT}
+
+
+def _check_drives(paths: Sequence[PurePath]) -> None:
+    """A task has no drives. Raise Refused if that would put one path at or below another."""
+    on_drives = {PurePath(portable_path(path)): path for path in paths if path.drive}
+    for path in (path for path in paths if path.drive):
+        bare = PurePath(portable_path(path))
+        for other in filter(None, map(on_drives.get, (bare, *bare.parents))):
+            if not path.is_relative_to(other):
+                detail = f"{other} and {path} would overlap, because a task has no drives"
+                raise Refused(detail, field="files", fix="rename one, or give it as a relative path")
 
 
 def _is_free(path: Path, wanted: Sequence[str]) -> bool:

@@ -27,6 +27,7 @@ from edgora.client.files.places import OutputPaths, Places
 from edgora.client.files.values import LARGE_BYTES, uploads_of
 from edgora.client.functions.array_uses import array_among, is_writable_map, lacks_numpy
 from edgora.client.functions.capture import PROTOCOL, Capture, capture
+from edgora.client.functions.conventions import check_conventions, check_spelling, is_windows_path
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
 from edgora.client.functions.guest_code import boot_script, part
 from edgora.client.functions.imports import NeedsNative
@@ -40,6 +41,7 @@ from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted, checked
 from edgora.client.programs.program import Files, Program, listed_files
 from edgora.client.programs.results import Result
 from edgora.client.raising import add_note, contextmanager
+from edgora.systems import IS_WINDOWS
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.transactions import MAX_FILES, ResultCode
 from edgora.wire.tasks.imports import IMPORTS
@@ -405,9 +407,14 @@ class Function:
         for path in sorted(captured.mentions.saved) if captured.sources else ():
             if PurePath(path).suffix and "tmp" not in PurePath(path).parts and not self._is_output(path):
                 warn(f"{self.name} writes {path}, which stays on the server; name it in outputs= of a call or a map")
+        check_conventions(captured.mentions, captured.libraries, self.name)
+        self._check_spelling(captured, captured.windows_paths | captured.texts)
         if looks_for_files(captured.mentions, captured.libraries):
             texts = {argument for argument in arguments if type(argument) is str}
             check_paths(captured.mentions, texts | captured.texts, self.files, self.name)
+
+    def _check_spelling(self, captured: Capture, values: Iterable[object]) -> None:
+        check_spelling(captured.mentions, captured.libraries, values, self.name, has_files=self._places is not None)
 
     def _is_output(self, path: str) -> bool:
         return self._places is not None and self._places.is_output(path)
@@ -443,6 +450,8 @@ class Function:
         arguments = *args, *call[1].values()
         apart = [e for e in arguments if type(e) not in _SCALARS or sys.getsizeof(e) >= LARGE_BYTES]
         if not (apart or self._looks_for_files):
+            if IS_WINDOWS and any(map(is_windows_path, arguments)):
+                self._check_spelling(self.captured, arguments)
             return pickle.dumps(call, PROTOCOL)
         with self._lock:
             last, whole = self._stages[-1].capture, list(call)

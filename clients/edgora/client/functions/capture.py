@@ -10,6 +10,7 @@ import abc
 import copyreg
 import functools
 import io
+import os
 import pickle
 import random
 import re
@@ -39,6 +40,7 @@ from edgora.client.functions.classes import (
     reduce_class,
     registrations,
 )
+from edgora.client.functions.conventions import is_windows_path, reduce_windows_function
 from edgora.client.functions.guest import calls, classes, pickles, states
 from edgora.client.functions.guest.instances import fields_of
 from edgora.client.functions.handed import Handed, is_of_sklearn
@@ -67,6 +69,7 @@ from edgora.client.functions.sharing import SentObjects
 from edgora.client.functions.sources import Definition, Source, definition_of, with_callers_maxsize, without_salted_hash
 from edgora.client.functions.surroundings import check_surroundings, warn
 from edgora.client.raising import contextmanager
+from edgora.systems import IS_WINDOWS
 from edgora.wire.errors import Refused
 
 __all__ = ["PROTOCOL", "UNSENDABLE_FIX", "Capture", "capture", "sent_as_none"]
@@ -203,6 +206,8 @@ class Capture(pickle.Pickler):
         self.spared: set[str] = set()
         self.texts: set[str] = set()
         """The paths in the data, and the texts in variables and defaults, which may be paths."""
+        self.windows_paths: set[str] = set()
+        """On Windows, the texts anywhere in it that look like such paths."""
         self.used_up: list[tuple[str, object]] = []
         """The random generators and iterators, each with the label of what holds it."""
         self._sent: _Sent = earlier._sent.copy() if isinstance(earlier, Capture) else _Sent()  # noqa: SLF001 - of this class
@@ -373,6 +378,8 @@ class Capture(pickle.Pickler):
         if self._withheld and id(value) in self._withheld:
             return None, None
         if type(value) in _SIMPLE:
+            if IS_WINDOWS and is_windows_path(value) and not any(value in source for source in self.sources):
+                self.windows_paths.add(value)
             return None
         for stream, objects in enumerate(self.streams):
             if (number := objects.number_of(value, self._unchanged)) is not None:
@@ -394,6 +401,9 @@ class Capture(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
         if id(value) in self._sent.keys and 0 <= (key := self._key(value)) < self._earlier_keys:
             return calls.known, (key,)
+        is_code = IS_WINDOWS and isinstance(value, type | FunctionType | BuiltinFunctionType)
+        if is_code and (reduced := reduce_windows_function(value)):
+            return reduced
         if isinstance(value, type):
             return self._class(value)
         if isinstance(value, FunctionType):
@@ -403,7 +413,8 @@ class Capture(pickle.Pickler):
                 self._sent.modules[value.__name__] = value
                 return calls.same, (self._home(vars(value)),)
             self._need(value.__name__)
-            return calls.library, (value.__name__,)
+            is_os_path = IS_WINDOWS and value is os.path and ("ntpath", "ntpath") not in self._sent.aliases
+            return calls.library, ("posixpath" if is_os_path else value.__name__,)
         return self._instance(value)
 
     def _instance(self, value: Any) -> Any:

@@ -56,6 +56,16 @@ _CANNOT_RUN = {
 _NEEDS_NO_THREAD = frozenset(("threading.Lock", "threading.RLock", "threading.local"))
 _TAKES_A_PATH = re.compile(r"((os|os\.path|glob|pathlib)\.)?(Path|join|i?glob|walk|exists|isfile|isdir)")
 _SAVES = re.compile(r"save(fig|txt|z|z_compressed)?|(to|write)_(csv|parquet|json|excel|pickle|feather)")
+_OPENS_TEXT = {
+    "open": ("r", "file mode buffering encoding errors newline"),
+    "fdopen": ("r", "fd mode buffering encoding errors newline"),
+    "read_text": ("r", "encoding"),
+    "write_text": ("w", "data encoding errors newline"),
+    "TextIOWrapper": ("r+", "buffer encoding errors newline"),
+    "TemporaryFile": ("b", "mode buffering encoding newline"),
+    "NamedTemporaryFile": ("b", "mode buffering encoding newline"),
+}
+"""Each with its default mode and its parameters."""
 _FORGIVING = frozenset(("ImportError", "ModuleNotFoundError", "Exception", "BaseException"))
 
 
@@ -102,6 +112,8 @@ class Mentions:
     """The variables and attributes whose content is changed in place."""
     saved: set[str] = field(default_factory=set)
     """The paths of files that are written, and named nowhere else."""
+    text_defaults: set[str] = field(default_factory=set)
+    """What the code leaves to the system when it opens text: "encoding", and "newline" if it writes."""
 
     def add(self, other: "Mentions") -> None:
         for name, words in vars(other).items():
@@ -194,6 +206,8 @@ def _note_words(node: ast.AST, mentions: Mentions, before_a_dot: set[ast.AST]) -
             mentions.names.add(name.rpartition(".")[2])
         case ast.MatchClass():
             mentions.attributes.update(node.kwd_attrs)
+        case ast.FormattedValue():
+            mentions.names.add("format")
         case ast.Constant(str(text)):
             mentions.texts.add(text)
         case ast.Subscript(ast.Call(ast.Name("globals")), key) | ast.Compare(key, _, [ast.Call(ast.Name("globals"))]):
@@ -214,6 +228,7 @@ def _texts_in(node: ast.AST) -> list[str]:
 def _note_call(call: ast.Call, mentions: Mentions) -> None:
     word, args = _last_word(call.func), call.args
     mentions.calls.add((word, len(args) + len(call.keywords)))
+    mentions.text_defaults |= _text_defaults(call)
     if args and isinstance(args[0], ast.Constant) and _TAKES_A_PATH.fullmatch(ast.unparse(call.func)):
         mentions.paths.add(str(args[0].value))
     else:
@@ -233,6 +248,25 @@ def _note_call(call: ast.Call, mentions: Mentions) -> None:
             mentions.members.update((_last_word(owner), text) for text in _texts_in(name))
         case _, [first, *_] if word == "defaultdict":
             mentions.factories.add(_last_word(first))
+
+
+def _text_defaults(call: ast.Call) -> set[str]:
+    word, keywords = _last_word(call.func), {each.arg: each.value for each in call.keywords}
+    if word == "savetxt" or (word == "to_csv" and "lineterminator" not in keywords):
+        return {"newline"}
+    if word not in _OPENS_TEXT:
+        return set()
+    mode, parameters = _OPENS_TEXT[word]
+    if word == "open" and isinstance(call.func, ast.Attribute) and _last_word(call.func.value) != "io":
+        if not call.args or re.fullmatch("'[rwaxbt+]+'", ast.unparse(call.args[0])):  # of a Path
+            parameters = parameters.removeprefix("file ")
+        elif not any(re.fullmatch("[rwax]t", text) for text in _texts_in(call)):  # of gzip, say, or Pillow
+            return set()
+    given = {**dict(zip(parameters.split(), call.args, strict=False)), **keywords}
+    if "mode" in given:
+        mode = "".join(_texts_in(given["mode"])) or "r+"
+    needed = () if "b" in mode else ("encoding", "newline") if mode.strip("rt") else ("encoding",)
+    return {name for name in needed if name not in given or ast.unparse(given[name]) == "None"}
 
 
 def _walk(tree: ast.AST, may_skip_functions: bool) -> Iterator[tuple[ast.AST, bool]]:

@@ -44,7 +44,7 @@ import sys, importlib.machinery as machinery
 sys.path[:] = sys.argv[2:]
 sources = machinery.FileFinder.path_hook((machinery.SourceFileLoader, [".py"]))
 usual = sys.path_hooks[-1]
-sys.path_hooks[-1] = lambda folder: (usual if folder.endswith("lib-dynload") else sources)(folder)
+sys.path_hooks[-1] = lambda folder: (usual if folder.endswith(("lib-dynload", "DLLs")) else sources)(folder)
 sys.path_importer_cache.clear()
 module, *names = sys.argv[1].split()
 __import__(module, fromlist=names)
@@ -289,7 +289,8 @@ def _distribution(name: str) -> _Package | None:
 
 def _requirements(name: str, extra: str) -> tuple[str, ...]:
     required = map(Requirement, metadata.requires(name) or ())
-    return tuple(each.name for each in required if each.marker is None or each.marker.evaluate({"extra": extra}))
+    on_a_server = {"extra": extra, "os_name": "posix", "sys_platform": "linux", "platform_system": "Linux"}
+    return tuple(each.name for each in required if each.marker is None or each.marker.evaluate(on_a_server))
 
 
 def _package(name: str, files: Mapping[str, Path], requires: tuple[str, ...]) -> _Package:

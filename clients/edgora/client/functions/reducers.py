@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 from edgora.client.files.values import LARGE_BYTES
 from edgora.client.functions.guest import calls, classes, instances
 from edgora.client.functions.imports import NeedsNative
+from edgora.systems import portable_path
 
 __all__ = ["Call", "by_name", "needs_taking_apart", "reduce_instance", "reduce_known"]
 
@@ -100,8 +101,9 @@ def reduce_known(value: Any, *, has_numpy: bool = False) -> Any:
     if library == "numpy" and not has_numpy:
         return _reduce_array(value)
     if library == "pathlib" and isinstance(value, PurePath):
-        is_foreign = kind.__name__ == "PureWindowsPath"
-        return Path if isinstance(value, Path) else kind if is_foreign else PurePosixPath, (value.as_posix(),)
+        if isinstance(value, Path):
+            return Path, (portable_path(value),)
+        return kind if kind.__name__ == "PureWindowsPath" else PurePosixPath, (value.as_posix(),)
     if kind.__name__ in {"Future", "Task"} and library in {"concurrent", "_asyncio", "asyncio"}:
         raise TypeError("only the executor waits for a future, as an argument or inside a list, tuple or dict")
     if library == "queue":

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from edgora.client.files import LocalFile
+from edgora.client.functions.conventions import check_conventions, check_spelling
 from edgora.client.functions.imports import Import, NeedsNative, Uses, check_import, not_installed, origin_of, uses_of
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.programs.environments import NATIVE
@@ -60,6 +61,9 @@ def _own_modules(script: Path, packages: Packages) -> dict[str, Path]:
             continue
         except (RecursionError, MemoryError):  # the second is how Python's parser reports a full stack
             raise Refused(f"{file} is nested too deeply for Python", field="FILE") from None
+        libraries = {statement.module.partition(".")[0] for statement in uses.imports}
+        check_conventions(uses.mentions, libraries, file.name)
+        check_spelling(uses.mentions, libraries, (), file.name, has_files=False)
         may_find_more |= any(path.startswith("sys.path") for path in uses.paths)
         for statement in uses.imports:
             if _is_beside(statement, folder):

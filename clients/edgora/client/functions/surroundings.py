@@ -16,9 +16,9 @@ from pathlib import Path, PurePath
 from edgora.client.functions.imports import Mentions
 from edgora.wire.errors import Refused
 
-__all__ = ["check_paths", "check_surroundings", "looks_for_files", "warn"]
+__all__ = ["FILE_LIBRARIES", "check_paths", "check_surroundings", "looks_for_files", "warn"]
 
-_FILE_LIBRARIES = frozenset(("os", "posix", "nt", "posixpath", "ntpath", "genericpath", "glob", "pathlib"))
+FILE_LIBRARIES = frozenset(("os", "posix", "nt", "posixpath", "ntpath", "genericpath", "glob", "pathlib"))
 _LISTINGS = ("glob", "iglob", "rglob", "walk")
 _QUIET_QUERIES = frozenset((*_LISTINGS, "exists", "isfile", "isdir", "is_file", "is_dir"))
 """These raise nothing for a path that is not there."""
@@ -58,7 +58,7 @@ def check_surroundings(code: Mentions, libraries: Collection[str], user: str) ->
 
 
 def looks_for_files(code: Mentions, libraries: Collection[str]) -> bool:
-    return not _FILE_LIBRARIES.isdisjoint(libraries) and code.has_call(*_QUIET_QUERIES)
+    return not FILE_LIBRARIES.isdisjoint(libraries) and code.has_call(*_QUIET_QUERIES)
 
 
 def check_paths(code: Mentions, data: Iterable[str], files: Sequence[tuple[str | None, Path]], user: str) -> None:

@@ -1,11 +1,13 @@
 """Which of a journal's unfinished runs somebody is still busy with, so that only interrupted ones are taken up."""
 
-import fcntl
 import os
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 from hashlib import sha256
 from pathlib import Path
+
+from edgora.systems import is_byte_locked, lock_byte, unlock_byte
 
 __all__ = ["Claims", "claims_of"]
 
@@ -25,31 +27,20 @@ class Claims:
 
     def add(self, name: str) -> None:
         self._names.add(name)
-        self._lock(name, fcntl.LOCK_EX)
+        self._at_byte(name, lock_byte)
 
     def discard(self, name: str) -> None:
         self._names.discard(name)
-        self._lock(name, fcntl.LOCK_UN)
+        self._at_byte(name, unlock_byte)
 
     def __contains__(self, name: str) -> bool:
-        if name in self._names or not self._lock(name, fcntl.LOCK_EX):
-            return True
-        self._lock(name, fcntl.LOCK_UN)
-        return False
+        return name in self._names or bool(self._at_byte(name, is_byte_locked))
 
-    def _lock(self, name: str, operation: int) -> bool:
-        """Return False if another process has the name."""
+    def _at_byte(self, name: str, operation: Callable[[int, int], bool | None]) -> bool | None:
         if self._fd is not None:
-            position = int.from_bytes(sha256(name.encode()).digest()[:7])
-            try:
-                fcntl.lockf(
-                    self._fd, operation if operation == fcntl.LOCK_UN else operation | fcntl.LOCK_NB, 1, position
-                )
-            except (BlockingIOError, PermissionError):
-                return False
-            except OSError:  # a network drive may have no locks
-                return True
-        return True
+            with suppress(OSError):  # a network drive may have no locks
+                return operation(self._fd, int.from_bytes(sha256(name.encode()).digest()[:7]))
+        return None
 
 
 @cache

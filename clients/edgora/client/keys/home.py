@@ -16,6 +16,7 @@ import msgspec
 
 from edgora.client.keys.keystore import import_wallet, is_keystore, stored_passphrase
 from edgora.client.keys.wallet import Wallet
+from edgora.systems import when_not_in_use
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
@@ -74,7 +75,7 @@ class Pins:
     def __init__(self) -> None:
         self._path = edgora_home() / "consortia.json"
         try:
-            stored = msgspec.json.decode(self._path.read_bytes(), type=dict[str, str])
+            stored = msgspec.json.decode(when_not_in_use(self._path.read_bytes), type=dict[str, str])
         except FileNotFoundError:
             stored = {}
         except OSError as error:
@@ -138,4 +139,4 @@ class Pins:
         self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         temporary = self._path.with_suffix(f".{os.getpid()}")
         temporary.write_bytes(msgspec.json.format(msgspec.json.encode(self.genesis_ids)))
-        temporary.replace(self._path)
+        when_not_in_use(lambda: temporary.replace(self._path))

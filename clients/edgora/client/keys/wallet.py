@@ -1,9 +1,9 @@
 """A user's two keys: one signs, and one decrypts results. Both stay on the device, in one file of mode 0600."""
 
 import os
-import shlex
+import sys
 from pathlib import Path
-from tempfile import NamedTemporaryFile
+from tempfile import mkstemp
 from typing import Self
 
 import msgspec
@@ -12,7 +12,8 @@ from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.decoding import prepared
 from edgora.fsync import sync
-from edgora.user_files import SMALL_FILE_BYTES, read_file
+from edgora.systems import IS_WINDOWS, others_rights, shell_line, when_not_in_use
+from edgora.user_files import SMALL_FILE_BYTES, read_file, read_stream
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import Upload
@@ -24,12 +25,14 @@ __all__ = ["Wallet", "read_secret_file", "write_secret_file"]
 
 def read_secret_file(path: Path) -> bytes:
     """Read a key file. Raises Refused if it is unreadable, or if other users have access to it."""
+    if IS_WINDOWS and path == Path("/dev/stdin"):  # it has no name for that
+        return read_stream(sys.stdin.buffer, "standard input", SMALL_FILE_BYTES, "key")
     data = read_file(path, SMALL_FILE_BYTES, "key")
-    if (mode := path.stat().st_mode & 0o777) & 0o077 and path.is_file():  # a pipe keeps nothing for others to read
+    if others_rights(mode := path.stat().st_mode & 0o777) and path.is_file():  # a pipe keeps nothing for others to read
         is_mounted = hasattr(os, "statvfs") and os.statvfs(path).f_flag & os.ST_RDONLY
         if is_mounted and not mode & 0o037:  # Kubernetes gives a Secret to root, and the pod reads it by its group
             return data
-        chmod = f"chmod 600 {shlex.quote(str(path))}"
+        chmod = f"chmod 600 {shell_line(path)}"
         raise Refused(
             f"key file {path} has mode {mode:04o}; others can read it",
             field="key",
@@ -42,11 +45,12 @@ def write_secret_file(path: Path, data: bytes) -> None:
     """Write a new file of mode 0600. Raises Refused if the file exists, because a lost key is a lost deposit."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        with NamedTemporaryFile(dir=path.parent) as draft:  # has mode 0600
-            draft.write(data)
-            draft.flush()
-            sync(draft.fileno())
-            _publish(Path(draft.name), path)
+        descriptor, draft = mkstemp(dir=path.parent)  # has mode 0600
+        try:
+            _write_and_close(descriptor, data)
+            _publish(Path(draft), path)
+        finally:
+            when_not_in_use(Path(draft).unlink)
     except OSError as error:
         exists = isinstance(error, FileExistsError) and path.exists()
         reason = "exists; it is not overwritten" if exists else f"cannot be made: {error.strerror}"
@@ -61,10 +65,14 @@ def _publish(draft: Path, path: Path) -> None:
     except FileExistsError:
         raise
     except OSError:  # a memory stick has no links
-        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as out:
-            out.write(draft.read_bytes())
-            out.flush()
-            sync(out.fileno())
+        _write_and_close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), draft.read_bytes())
+
+
+def _write_and_close(descriptor: int, data: bytes) -> None:
+    with os.fdopen(descriptor, "wb") as file:
+        file.write(data)
+        file.flush()
+        sync(descriptor)
 
 
 class _KeyFile(msgspec.Struct, forbid_unknown_fields=True):
@@ -111,7 +119,7 @@ class Wallet:
             )
         except (msgspec.DecodeError, ValueError) as error:
             reason = f": {error}" if text.lstrip().startswith("{") else ""
-            fix = f"if it has a private key: edgora wallet import {shlex.quote(str(path))} --key new.key"
+            fix = f"if it has a private key: edgora wallet import {shell_line(path)} --key new.key"
             raise Refused(f"key file {path} does not hold Edgora keys{reason}", field="key", fix=fix) from None
         if file.address != "0x" + wallet.address.hex():
             raise Refused(f"key file {path} names {file.address}, its key is 0x{wallet.address.hex()}", field="key")

@@ -15,6 +15,7 @@ import msgspec
 from edgora.client.maps.progress import has_screen
 from edgora.client.models import require_libraries
 from edgora.client.models.cards import CARD, DEFAULTS, GRAPH, folder_for, is_whole
+from edgora.systems import changed_ns
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
 if TYPE_CHECKING:
@@ -76,7 +77,7 @@ def version_of(source: object) -> str:
             files = [file for file in files if file.suffix in {".json", ".safetensors"}]
         for file in files:
             with suppress(OSError, ValueError):
-                versions.append((file.absolute(), (status := file.stat()).st_ino, status.st_size, status.st_ctime_ns))
+                versions.append((file.absolute(), (status := file.stat()).st_ino, status.st_size, changed_ns(status)))
     return sha256(repr(versions).encode()).hexdigest()
 
 

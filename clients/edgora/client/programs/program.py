@@ -17,6 +17,7 @@ from edgora.client.files.local import Databases
 from edgora.client.keys.trust import hex0x
 from edgora.client.programs.environments import Wanted, checked_cores
 from edgora.client.programs.history import Entries, Known, known_needs
+from edgora.systems import portable_path
 from edgora.user_files import read_file
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused, TooLarge
@@ -137,7 +138,7 @@ class Program:
         if self.runtime == PYTHON:
             self._script, private = _place_script(module, private, public)
         upward = [(name, path) for name, path in (*private, *public) if ".." in path.parts]
-        self.args = tuple(_inside(str(argument), upward) for argument in args)
+        self.args = tuple(_inside(_portable(str(argument), (*private, *public)), upward) for argument in args)
         self.env = tuple(_variable(name, value) for name, value in (env or {}).items())
         self.salt: int | None = None
         """64 bits that give the program other random numbers, which follow from its input, but no other `fingerprint`."""
@@ -400,11 +401,19 @@ def listed_files(files: Files) -> _Listed:
     return list(dict.fromkeys((name, Path(path)) for name, path in pairs))
 
 
+def _portable(argument: str, files: _Listed) -> str:
+    """If an argument names one of `files`, or something in it, with a drive or backslashes, return it without them."""
+    if os.altsep and ((given := PurePath(argument)).drive or os.sep in argument):
+        is_sent = any(name is None and given.is_relative_to(path) for name, path in files)
+        return portable_path(given) if is_sent and os.path.lexists(given) else argument
+    return argument
+
+
 def _inside(argument: str, files: _Listed) -> str:
     """If an argument is the path of one of `files`, or leads through it, return its path inside the sandbox."""
     for name, path in files:
-        if name is None and f"{argument}/".startswith(f"{path}/"):
-            return _names_of(path, "")[0] + argument.removeprefix(str(path))
+        if name is None and f"{argument}/".startswith(f"{portable_path(path)}/"):
+            return _names_of(path, "")[0] + argument.removeprefix(portable_path(path))
     return argument
 
 
@@ -441,15 +450,15 @@ def _names_of(path: Path, mentioned: str) -> Sequence[str]:
 
     An absolute path keeps its folders only if an argument or a variable has it: they are nobody else's business.
     """
-    if not path.is_absolute() and ".." not in path.parts:
+    if not path.root and ".." not in path.parts:
         return (_plain_name(path),)
     last = Path(os.path.abspath(path)).name  # noqa: PTH100 - resolve() would follow a link, and lose its name
-    is_mentioned = path.is_absolute() and ".." not in path.parts and str(path) in mentioned
+    is_mentioned = ".." not in path.parts and portable_path(path) in mentioned
     return tuple(dict.fromkeys((last, _plain_name(path)))) if is_mentioned else (last,)
 
 
 def _plain_name(path: PurePath) -> str:
-    return "/".join(path.parts[1:] if path.is_absolute() else path.parts)
+    return "/".join(path.parts[1:] if path.anchor else path.parts)
 
 
 _places = WeakKeyDictionary[LocalFile, dict[object, list[InputFile]]]()

@@ -8,7 +8,6 @@ the fee that the person agreed to.
 If another request comes between, a saved transaction that carries money is set aside under the name of its call.
 """
 
-import fcntl
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -26,6 +25,7 @@ from edgora.adapters.disk.durable import write_file
 from edgora.crypto.sign import SigningKey
 from edgora.decoding import prepared
 from edgora.ports.chain import FeeAboveCap
+from edgora.systems import lock_file
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable, Unknown
@@ -319,14 +319,12 @@ class Payer:
         """Lock the key's transaction file. Without the lock, two commands would replace each other's transactions."""
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         with path.with_suffix(".lock").open("w") as lock:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
+            if not lock_file(lock.fileno(), wait=False):
                 raise Conflict(
                     "another command waits for a transaction of this key",
                     field="key",
                     fix="try again when it has ended",
-                ) from None
+                )
             yield
 
     async def _find_tx(self, saved: _SavedTx) -> Mapping[str, Any] | None:

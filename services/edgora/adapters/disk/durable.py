@@ -1,16 +1,18 @@
 """Durable file writes, with the best sync call that the operating system offers (`edgora.fsync`)."""
 
-import fcntl
 import os
 from pathlib import Path
 
-from edgora.fsync import UNSUPPORTED, sync
+from edgora.fsync import UNSUPPORTED, full_fsync_command, sync
+from edgora.systems import IS_WINDOWS, when_not_in_use
 
 __all__ = ["describe_durability", "preallocate", "sync_directory", "write_file"]
 
 
 def sync_directory(path: Path) -> None:
     """Flush a folder's entries to the disk."""
+    if IS_WINDOWS:  # it cannot open a folder
+        return
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         sync(descriptor)
@@ -25,7 +27,7 @@ def write_file(path: Path, content: bytes) -> None:
         file.write(content)
         file.flush()
         sync(file.fileno())
-    temporary.replace(path)
+    when_not_in_use(lambda: temporary.replace(path))
     sync_directory(path.parent)
 
 
@@ -44,7 +46,7 @@ def preallocate(descriptor: int, octets: int) -> None:
 
 def describe_durability() -> str:
     """Describe for the user which sync call this system uses and which failures the data survives."""
-    if hasattr(fcntl, "F_FULLFSYNC"):
+    if full_fsync_command() is not None:
         return "by F_FULLFSYNC, which outlasts a power cut"
     if hasattr(os, "fdatasync"):
         return "by fdatasync, which outlasts a power cut"

@@ -1,6 +1,5 @@
 """One SQLite file that threads, processes and forked children share. Its failures are raised as Refused."""
 
-import fcntl
 import os
 import sqlite3
 import threading
@@ -10,12 +9,13 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from edgora.client.files.databases import sqlite_uri
+from edgora.systems import around_fork, is_on_network, lock_file
 from edgora.wire.errors import Refused
 
 __all__ = ["Database", "locked"]
 
 _BUSY_S = 60
-_NETWORK_DRIVES = ("nfs", "cifs", "smb", "9p", "afs", "ceph", "lustre", "gpfs", "beegfs", "fuse.", "virtiofs", "vboxsf")
 _FIXES = {
     sqlite3.SQLITE_FULL: "free some space on its disk",
     sqlite3.SQLITE_IOERR: "free some space on its disk",
@@ -70,7 +70,7 @@ class Database:
             # An existing file is not opened here: closing it would drop the locks of all this process's connections.
             with suppress(FileExistsError):
                 self.path.touch(0o600, exist_ok=False)
-            uri = self.path.as_uri() + ("" if has_locks else "?nolock=1")
+            uri = sqlite_uri(self.path, "" if has_locks else "nolock=1")
             connection = sqlite3.connect(uri, timeout=_BUSY_S, isolation_level=None, check_same_thread=False, uri=True)
             self._disconnect = weakref.finalize(self, connection.close)
             self._disconnect.atexit = False  # an exit handler may still cancel a task
@@ -78,7 +78,7 @@ class Database:
             try:
                 connection.execute("PRAGMA fullfsync = ON")  # see `edgora.fsync`
                 # A write-ahead log saves most flushes, but needs memory that all its users share.
-                wanted = "WAL" if has_locks and not _is_on_network(self.path) else "TRUNCATE"
+                wanted = "WAL" if has_locks and not is_on_network(self.path) else "TRUNCATE"
                 self._has_log = connection.execute(f"PRAGMA journal_mode = {wanted}").fetchone() == ("wal",)
                 connection.execute(f"PRAGMA journal_size_limit = {2**23}")
                 self._prepare(self)
@@ -101,21 +101,10 @@ def locked(journal: Path) -> Iterator[bool]:
     try:
         has_locks = False
         with suppress(OSError):
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-            has_locks = True
+            has_locks = lock_file(descriptor)
         yield has_locks
     finally:
         os.close(descriptor)
-
-
-def _is_on_network(path: Path) -> bool:
-    """Only Linux tells."""
-    try:
-        mounts = [line.split(" ") for line in os.fsdecode(Path("/proc/self/mounts").read_bytes()).split("\n") if line]
-    except OSError:
-        return False
-    kinds = {mount[1].replace("\\040", " "): mount[2] for mount in mounts}
-    return next((kinds[folder] for folder in map(str, path.parents) if folder in kinds), "").startswith(_NETWORK_DRIVES)
 
 
 _DATABASES = weakref.WeakSet[Database]()
@@ -136,4 +125,4 @@ def _after_fork() -> None:
     _REGISTRY.release()
 
 
-os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_after_fork)
+around_fork(_before_fork, _after_fork)

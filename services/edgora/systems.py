@@ -1,0 +1,174 @@
+"""What a user's side does in one way on Linux and macOS, and in another on Windows. Servers do not run on Windows."""
+
+import os
+import re
+import shlex
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path, PurePath
+from typing import TypeVar
+
+__all__ = [
+    "IS_WINDOWS",
+    "LONGEST_WAIT_S",
+    "around_fork",
+    "changed_ns",
+    "is_byte_locked",
+    "is_on_network",
+    "lock_byte",
+    "lock_file",
+    "on_stop_signal",
+    "others_rights",
+    "portable_path",
+    "shell_line",
+    "unlock_byte",
+    "when_not_in_use",
+]
+
+T = TypeVar("T")
+
+IS_WINDOWS = sys.platform == "win32"
+LONGEST_WAIT_S = 0.5 if IS_WINDOWS else threading.TIMEOUT_MAX / 2
+"""For a lock or a queue, at a time. On Windows, Ctrl-C does not end such a wait."""
+_NETWORK_DRIVES = ("nfs", "cifs", "smb", "9p", "afs", "ceph", "lustre", "gpfs", "beegfs", "fuse.", "virtiofs", "vboxsf")
+
+# ---- locks, which end with their descriptor or their process. A drive without locks raises OSError.
+
+if sys.platform == "win32":
+    import ctypes
+    import msvcrt
+
+    # `msvcrt.locking` cannot wait for long, and takes its place from the file's position, which threads share.
+    _KERNEL = ctypes.WinDLL("kernel32", use_last_error=True)
+    _AT_ONCE, _EXCLUSIVE, _LOCK_VIOLATION = 1, 2, 33
+    _BEYOND_CONTENT = 2**62
+    """Nobody else can read a locked byte, so this one stands for a whole file."""
+
+    class _Overlapped(ctypes.Structure):
+        _fields_ = (("status", ctypes.c_void_p * 2), ("offset", ctypes.c_uint64), ("event", ctypes.c_void_p))
+
+    def _at_byte(function: Callable[..., int], descriptor: int, position: int, *flags: int) -> bool:
+        handle = ctypes.c_void_p(msvcrt.get_osfhandle(descriptor))
+        if function(handle, *flags, 0, 1, 0, ctypes.pointer(_Overlapped(offset=position))):
+            return True
+        if (code := ctypes.get_last_error()) != _LOCK_VIOLATION:
+            raise ctypes.WinError(code)
+        return False
+
+    def lock_file(descriptor: int, *, wait: bool = True) -> bool:
+        return _at_byte(_KERNEL.LockFileEx, descriptor, _BEYOND_CONTENT, _EXCLUSIVE | (0 if wait else _AT_ONCE))
+
+    def lock_byte(descriptor: int, position: int) -> bool:
+        return _at_byte(_KERNEL.LockFileEx, descriptor, position, _EXCLUSIVE | _AT_ONCE)
+
+    def unlock_byte(descriptor: int, position: int) -> None:
+        _at_byte(_KERNEL.UnlockFileEx, descriptor, position)
+
+    def _probe_byte(descriptor: int, position: int) -> bool:
+        """The lock is shared: an exclusive one would also keep out this process's other threads."""
+        return _at_byte(_KERNEL.LockFileEx, descriptor, position, _AT_ONCE)
+
+else:
+    import fcntl
+
+    def lock_file(descriptor: int, *, wait: bool = True) -> bool:
+        """Without `wait`, return False if the file is locked through another descriptor."""
+        with suppress(BlockingIOError):
+            fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
+            return True
+        return False
+
+    def lock_byte(descriptor: int, position: int) -> bool:
+        """Return False if another process has locked it."""
+        with suppress(BlockingIOError, PermissionError):
+            fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, position)
+            return True
+        return False
+
+    def unlock_byte(descriptor: int, position: int) -> None:
+        fcntl.lockf(descriptor, fcntl.LOCK_UN, 1, position)
+
+    _probe_byte = lock_byte
+
+
+def is_byte_locked(descriptor: int, position: int) -> bool:
+    """Whether another process has locked a byte. This one must not have."""
+    if is_free := _probe_byte(descriptor, position):
+        unlock_byte(descriptor, position)
+    return not is_free
+
+
+# ---- files
+
+
+def portable_path(path: PurePath) -> str:
+    """Return a path as a task spells it: with "/", and without a drive."""
+    return path.as_posix()[len(path.drive) :]
+
+
+def changed_ns(status: os.stat_result) -> int:
+    """Return when a file last changed. On Windows, `st_ctime` is that for `fstat`, but the file's birth for `stat`."""
+    return status.st_mtime_ns if IS_WINDOWS else status.st_ctime_ns
+
+
+def others_rights(mode: int) -> int:
+    """Return what a file's mode allows other users. On Windows it says nothing: a file inherits its folder's rights."""
+    return 0 if IS_WINDOWS else mode & 0o077
+
+
+def is_on_network(path: Path) -> bool:
+    """macOS does not tell."""
+    if IS_WINDOWS:
+        return path.resolve().drive.startswith("\\\\")
+    try:
+        mounts = [line.split(" ") for line in os.fsdecode(Path("/proc/self/mounts").read_bytes()).split("\n") if line]
+    except OSError:
+        return False
+    kinds = {mount[1].replace("\\040", " "): mount[2] for mount in mounts}
+    return next((kinds[folder] for folder in map(str, path.parents) if folder in kinds), "").startswith(_NETWORK_DRIVES)
+
+
+def when_not_in_use(operation: Callable[[], T]) -> T:
+    """Read or replace a file. Windows denies either while another process does the other, so it gets two seconds."""
+    for _ in range(100 if IS_WINDOWS else 0):
+        with suppress(PermissionError):
+            return operation()
+        time.sleep(0.02)
+    return operation()
+
+
+# ---- processes
+
+
+def around_fork(before: Callable[[], object], after: Callable[[], object]) -> None:
+    """`after` is called in both processes."""
+    if not IS_WINDOWS:
+        os.register_at_fork(before=before, after_in_parent=after, after_in_child=after)
+
+
+def on_stop_signal(callback: Callable[[], object] | None) -> None:
+    """Have the running event loop call this at Ctrl-C and SIGTERM. None restores Python's defaults."""
+    import asyncio  # many commands start without it
+
+    loop = asyncio.get_running_loop()
+    for number, default in (signal.SIGINT, signal.default_int_handler), (signal.SIGTERM, signal.SIG_DFL):
+        if IS_WINDOWS and callback is not None:
+            signal.signal(number, lambda *_: loop.is_closed() or loop.call_soon_threadsafe(callback))
+        elif IS_WINDOWS:
+            signal.signal(number, default)
+        elif callback is not None:
+            loop.add_signal_handler(number, callback)
+        else:
+            loop.remove_signal_handler(number)
+
+
+def shell_line(*words: object) -> str:
+    """Return words as a user would type them. Of Windows' shells, only PowerShell knows single quotes."""
+    if not IS_WINDOWS:
+        return shlex.join(map(str, words))
+    escaped = (str(word).replace('"', '""') for word in words)
+    return " ".join(word if re.fullmatch(r"[\w+=:./\\-]+", word) else f'"{word}"' for word in escaped)
