@@ -3,14 +3,13 @@
 `--hypothesis-profile=random` looks at more, which nobody has seen; `make test-full` does.
 """
 
-import atexit
 import gc
 import itertools
 import logging
 import os
+import socket
 import sys
 import tempfile
-import warnings
 from collections.abc import Iterator
 from functools import cache, wraps
 from pathlib import Path
@@ -36,13 +35,6 @@ settings.register_profile("same", settings.get_profile("random"), derandomize=Tr
 settings.load_profile("same")
 
 gc.disable()
-
-
-@atexit.register
-def _ignore_swigs_last_warning() -> None:
-    """It comes so late that Python applies the filters that the warning before it has met, which would be pytest's."""
-    warnings.filterwarnings("ignore", "builtin type swigvarlink")
-    warnings.warn("builtin type swigvarlink", stacklevel=1)
 
 
 @pytest.fixture(autouse=True)
@@ -92,6 +84,9 @@ def pytest_sessionfinish() -> None:
 
 
 allow_many_files()  # macOS begins with 256
+
+# `HTTPServer` looks up its own name when it binds, which takes 35 s on GitHub's Macs (actions/setup-python#1223).
+socket.getfqdn = lambda name="": name or "localhost"
 
 # On GitHub's runners, Typer would colour its messages even in a pipe.
 os.environ["_TYPER_FORCE_DISABLE_TERMINAL"] = "1"

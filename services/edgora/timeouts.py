@@ -1,6 +1,6 @@
-"""`asyncio.wait_for`, without the fault that it has in Python 3.11.
+"""`asyncio.wait_for` and `asyncio.shield`, without the faults that they have in some versions of Python.
 
-There, a cancellation is lost if it comes just as the work ends. A loop that serves until it is cancelled then never
+In 3.11, a cancellation is lost if it comes just as the work ends. A loop that serves until it is cancelled then never
 ends. `asyncio.timeout` is no cure: up to 3.11.2, which Debian has, it fails in a task that was cancelled before.
 """
 
@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Awaitable
 from typing import TypeVar
 
-__all__ = ["within"]
+__all__ = ["shielded", "within"]
 
 T = TypeVar("T")
 
@@ -25,3 +25,21 @@ async def within(work: Awaitable[T], seconds: float) -> T:
     if is_late and (task.cancelled() or isinstance(task.exception(), asyncio.CancelledError)):
         raise TimeoutError
     return task.result()
+
+
+async def shielded(work: Awaitable[T]) -> T:
+    """Return the result of `work`, which goes on if the caller is cancelled. Unlike in 3.14, its error is not logged then."""
+    future = asyncio.ensure_future(work)
+    try:
+        if not future.done():
+            await asyncio.wait([future])
+    except asyncio.CancelledError:
+        future.remove_done_callback(_retrieve_error)  # one is enough, however many callers give up
+        future.add_done_callback(_retrieve_error)
+        raise
+    return future.result()
+
+
+def _retrieve_error(future: asyncio.Future[T]) -> None:
+    if not future.cancelled():
+        future.exception()

@@ -36,6 +36,7 @@ from edgora.city.city import City
 from edgora.client.split import splittable
 from edgora.decoding import prepared
 from edgora.outbound.clients import async_http_client, describe
+from edgora.timeouts import shielded
 from edgora.ue.plan import Arrival, Fleet
 from edgora.ue.workload import DrawnTask, air_bits, draw_task, job_task
 from edgora.wire import rest
@@ -128,7 +129,7 @@ class TaskCache:
             else:
                 drawing = asyncio.to_thread(job_task, arrival.job)
             self._drawn[number] = asyncio.ensure_future(drawing)
-        return await asyncio.shield(self._drawn[number])
+        return await shielded(self._drawn[number])
 
     def forget(self, number: int) -> None:
         """Drop a finished task from the cache."""

@@ -4,6 +4,7 @@ A signature is the 65 bytes r || s || v, where v is 27 or 28 and s is in the low
 address can be recovered from it.
 """
 
+import atexit
 import warnings
 from functools import lru_cache
 
@@ -23,6 +24,13 @@ _V_OFFSET = 27
 _HEADER_OFFSET = 31
 """wallycore writes this offset plus the recovery id before r and s."""
 _RECOVERABLE = wallycore.EC_FLAG_ECDSA | wallycore.EC_FLAG_RECOVERABLE
+
+
+@atexit.register
+def _ignore_swigs_last_warning() -> None:
+    """wallycore warns again as Python ends, under the filters that the warning before has met. An error there is a crash."""
+    warnings.filterwarnings("ignore", "builtin type swigvarlink")
+    warnings.warn("builtin type swigvarlink", stacklevel=1)
 
 
 def public_key_of(secret: bytes) -> bytes:

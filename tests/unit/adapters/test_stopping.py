@@ -1,6 +1,7 @@
 """Waits and background tasks end when they are told to."""
 
 import asyncio
+import gc
 from contextlib import suppress
 from types import SimpleNamespace
 
@@ -9,7 +10,7 @@ import pytest
 from edgora.adapters.background import BackgroundTasks
 from edgora.lab.platform_sim.idle_time import run_in_virtual_time
 from edgora.node.duties.duty import supervise
-from edgora.timeouts import within
+from edgora.timeouts import shielded, within
 
 
 async def test_late_work_is_cancelled_also_in_the_clean_up_of_a_cancelled_task():
@@ -46,3 +47,15 @@ def test_a_duty_whose_clean_up_fails_is_still_stopped():
         return task
 
     assert run_in_virtual_time(start_and_stop()).cancelled()
+
+
+async def test_shielded_work_outlives_its_waiter_and_its_error_is_not_logged(caplog) -> None:
+    work = asyncio.get_running_loop().create_future()
+    waiter = asyncio.create_task(shielded(work))
+    asyncio.get_running_loop().call_soon(waiter.cancel)
+    await asyncio.wait([waiter])
+    work.set_exception(OSError())
+    await asyncio.wait([work])
+    del work, waiter
+    gc.collect()
+    assert not caplog.records

@@ -1,5 +1,6 @@
 """`make` takes a Python that fits, and says in one line what is lacking before it installs anything."""
 
+import shlex
 import shutil
 import subprocess
 import sys
@@ -31,7 +32,7 @@ class Machine:
         """This Python, which claims another version."""
         claims = f"import sys, sysconfig, importlib.util as u; sys.version_info = (3, {minor}, 1); "
         claims += f"sys.executable = '{self.bin / name}'; u.find_spec = lambda _: {has_venv}; exec(sys.argv[1])"
-        self.program(name, f'exec {sys.executable} -S -c "{claims}" "$2"')
+        self.program(name, f'exec {shlex.quote(sys.executable)} -S -c "{claims}" "$2"')
 
     def make(self, *words: str) -> subprocess.CompletedProcess[str]:
         command = [shutil.which("make"), *words]

@@ -23,6 +23,7 @@ from edgora.allocator.live import LivePolicy, propose, propose_grants
 from edgora.allocator.policies import is_available, live_policy, paper_of
 from edgora.allocator.registry import PolicyError
 from edgora.allocator.sole import SolePolicy
+from edgora.timeouts import shielded
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.market.transactions import Allocation, LiveServer, OpenTask, Reason, RoundInstance
@@ -213,7 +214,7 @@ class ProcessEngine:
         self._busy_since = time.monotonic()
         self._solve_task = call = asyncio.create_task(self._call_child(self._child, budget_ms, function, arguments))
         # Shielded: if the caller stops waiting, the engine stays busy until the computation ends or is killed.
-        outcome = await asyncio.shield(call)
+        outcome = await shielded(call)
         if outcome is None:
             raise Unavailable(f"the process of policy {self.policy} ended")
         return outcome[0]

@@ -6,7 +6,7 @@ from contextvars import Context
 
 from edgora.client import AsyncClient
 from edgora.client.tools import require_quorum
-from edgora.timeouts import within
+from edgora.timeouts import shielded, within
 from edgora.wire.errors import EdgoraError, NoAnswer, NoQuorum, Unavailable
 
 __all__ = ["QuorumWatch"]
@@ -30,7 +30,7 @@ class QuorumWatch:
         is_old = asyncio.get_running_loop().time() - self._checked_s >= _FRESH_S
         if self._checking is None or (self._checking.done() and is_old):
             self._checking = asyncio.create_task(self._check(), context=Context())
-        return await asyncio.shield(self._checking)
+        return await shielded(self._checking)
 
     async def lost(self) -> NoQuorum:
         """Wait until the nodes have said several times in a row that they have no quorum."""

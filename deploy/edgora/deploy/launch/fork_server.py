@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 
 from edgora.adapters.child_group import ChildGroup
+from edgora.timeouts import shielded
 
 __all__ = ["ForkServer", "ForkedProcess", "start_fork_server"]
 
@@ -46,7 +47,7 @@ class ForkedProcess:
         return self.returncode
 
     async def wait(self) -> int:
-        return await asyncio.shield(self._exit)
+        return await shielded(self._exit)
 
     def send_signal(self, number: int) -> None:
         if self.returncode is not None:  # its id may be another process's by now
@@ -77,7 +78,7 @@ class ForkServer:
         """Return a new process, or None if the server has ended. `errors` is a descriptor, or `subprocess.PIPE`."""
         starting = asyncio.create_task(self._fork(arguments, environment, errors))
         try:
-            return await asyncio.shield(starting)
+            return await shielded(starting)
         except asyncio.CancelledError:  # a request cannot be taken back
             if not (await asyncio.wait([starting], timeout=_STUCK_S))[0]:
                 self._process.kill()

@@ -29,6 +29,7 @@ from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.run_folder import Setup
 from edgora.lab.demo import wait_live
 from edgora.outbound.clients import async_http_client
+from edgora.timeouts import shielded
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 
@@ -235,7 +236,7 @@ async def node_processes(
         )
         starting = asyncio.create_task(start)
         try:
-            services = await asyncio.shield(starting)
+            services = await shielded(starting)
         finally:  # a thread cannot be cancelled, and what it starts has to be on the stack before that closes
             await asyncio.wait([starting])
         nodes = NodeProcesses(

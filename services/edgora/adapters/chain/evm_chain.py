@@ -24,6 +24,7 @@ from edgora.adapters.chain.json_rpc import NonceTaken
 from edgora.adapters.chain.transactions import signed_transaction
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import ChainBlock, Mined
+from edgora.timeouts import shielded
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.rest.explorer import ContractCall
@@ -130,7 +131,7 @@ class EvmChain(ContractChain):
 
     async def wait_for_pending(self, sender: bytes) -> int:
         while self._miner is not None and any(tx.sender == sender for tx in self._pending):
-            await asyncio.shield(self._miner)
+            await shielded(self._miner)
         return int(await self._in_evm_thread(self._backend.get_nonce, sender))
 
     # ---- primitives of ContractChain

@@ -32,6 +32,7 @@ from edgora.node.consensus.relay import Relay
 from edgora.ports.clock import Clock
 from edgora.ports.store import HISTORY_BYTES
 from edgora.ports.transport import Registration, Transport
+from edgora.timeouts import shielded
 from edgora.wire.consortium.genesis import Genesis, GenesisValidator
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Broken, Refused, Unavailable
@@ -179,7 +180,7 @@ class ConsensusNode:
         if self._driver is None:
             raise Unavailable("the node is not started")
         with contextlib.suppress(asyncio.CancelledError):
-            await asyncio.shield(self._driver.failed)
+            await shielded(self._driver.failed)
 
     async def stop(self) -> None:
         """Stop immediately. A later start resumes from the data directory. Idempotent."""

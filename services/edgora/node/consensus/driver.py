@@ -45,9 +45,10 @@ from edgora.ports.consensus import Admission, CheckpointView, PeerHandler, ViewS
 from edgora.ports.log import Log
 from edgora.ports.store import BlockStore, PastBlock
 from edgora.ports.transport import Registration, Transport
+from edgora.timeouts import shielded
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
-from edgora.wire.ledger.blocks import SignedTx
+from edgora.wire.ledger.blocks import Kind, SignedTx
 from edgora.wire.ledger.pbft import (
     GetBlocks,
     GetChunk,
@@ -253,7 +254,7 @@ class Driver:
                 seen = self.stored_height
                 yield seen
             else:
-                await asyncio.shield(self._height_changed)  # a cancelled reader must not cancel the shared future
+                await shielded(self._height_changed)  # a cancelled reader must not cancel the shared future
 
     async def store_history(self, blocks: Sequence[PastBlock]) -> None:
         """Queue skipped blocks for the store, as one job, so that they do not count as a backlog of the replica."""
@@ -340,7 +341,8 @@ class Driver:
             if send.dest == ALL:  # what goes to one peer repeats or forwards a message
                 self.phases.note(None, send.message, now_ms)
         for executed in effects.executed:
-            self.phases.note_executed(executed.block.header.height, now_ms)
+            has_task = any(signed.tx.kind == Kind.TASK for signed in executed.block.txs)
+            self.phases.note_executed(executed.block.header.height, now_ms, has_task=has_task)
 
     def _record_history(self, effects: Effects) -> None:
         """Record view transitions and stable checkpoints for later status queries."""

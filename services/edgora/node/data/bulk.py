@@ -26,6 +26,7 @@ from edgora.node.data.task_files import TaskFiles
 from edgora.node.limits.threads import MAX_INLINE_OCTETS, to_thread_if_large
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
+from edgora.timeouts import shielded
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import TooMany, Unavailable, WireError
 from edgora.wire.market.transactions import MAX_MODULE, Held, HeldPart, Offer
@@ -238,7 +239,7 @@ class Bulk:
                     future.exception()  # marks an error as retrieved, in case every caller has been cancelled
 
             fetch.add_done_callback(on_done)
-        return await asyncio.shield(self._fetching[key])
+        return await shielded(self._fetching[key])
 
     async def _fetch_result(
         self, offer_id: bytes, code: int, cipher_digest: bytes, servers: Sequence[int]

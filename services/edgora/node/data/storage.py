@@ -18,6 +18,7 @@ from edgora.node.limits.threads import to_thread_if_large
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member
 from edgora.ports.blobs import Blobs, StorageArea
+from edgora.timeouts import shielded
 from edgora.wire.errors import TooMany
 from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.transactions import TaskState
@@ -83,7 +84,7 @@ class Storage:
             strangers.drop(key)
         elif key not in accounts:  # a blob that an account pays for stays with that account
             self._evicted |= {(area, victim) for victim in strangers.add(owner, key, len(data))}
-        await asyncio.shield(self._write_serialized(area, key, data, durable))
+        await shielded(self._write_serialized(area, key, data, durable))
 
     def reserve(self, area: StorageArea, key: bytes, octets: int) -> None:
         """Set space aside for a task's blob, whose `put` is then not refused. Raises TooMany, and keeps what it had."""

@@ -9,6 +9,7 @@ from edgora.node.view import resources
 from edgora.node.view.archive import TaskRecord
 from edgora.node.view.member import Member
 from edgora.node.view.queries import Queries
+from edgora.timeouts import shielded
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import TaskState
@@ -83,7 +84,7 @@ class Progresses:
         if question is None or (question.done() and now_ms - asked_ms >= _FRESH_MS):
             question = asyncio.ensure_future(self._ask(offer_id, executor))
             self._asked[key] = now_ms, question
-        return await asyncio.shield(question)
+        return await shielded(question)
 
     async def _ask(self, offer_id: bytes, executor: int) -> peer.Progress:
         try:

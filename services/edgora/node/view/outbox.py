@@ -22,6 +22,7 @@ from typing import Protocol
 
 from edgora.crypto.sign import SigningKey
 from edgora.ports.consensus import Consensus
+from edgora.timeouts import shielded
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import Kind, LedgerCode, Receipt, SignedTx, Tx
@@ -99,7 +100,7 @@ class Outbox:
         self._assign_seq(order)
         await self._submit(order)
         # Shielded: the transaction may still be executed after a cancellation, so the order must keep its number.
-        return await asyncio.shield(order.done)
+        return await shielded(order.done)
 
     def _assign_seq(self, order: _Order) -> None:
         """Give the order the lane's next free number and sign it."""

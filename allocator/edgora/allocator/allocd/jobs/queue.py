@@ -46,6 +46,7 @@ from edgora.allocator.allocd.jobs.requests import (
 )
 from edgora.allocator.allocd.jobs.short_runner import ShortRunner
 from edgora.allocator.formats.files import write_atomically, write_json
+from edgora.timeouts import shielded
 from edgora.wire.errors import Broken, Conflict, EdgoraError, NotFound, Refused, TooMany, Unavailable
 from edgora.wire.problems import problem_from_error
 
@@ -240,7 +241,7 @@ class Jobs:
         elif entry.task is not None:
             entry.stop_state = "cancelled"
             entry.stop.set()
-            await asyncio.shield(entry.task)
+            await shielded(entry.task)
         else:
             raise Conflict(f"job {name} is {entry.job.state}: nothing to cancel", field="path.id")
         return self.job(name)
