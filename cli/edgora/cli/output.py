@@ -57,6 +57,7 @@ P = ParamSpec("P")
 
 _NEVER_STREAMS = ("out_dir", "keep", "folder", "home", "homes", "key", "trace")
 """Options of any command that name a folder, or a file that is opened again."""
+_SERVERS_EXTRAS = frozenset(("node", "lab", "dev"))
 _NOT_ON_WINDOWS = "servers do not run on Windows: use WSL 2, or `docker compose up`"
 _EXACT_JSON = "EDGORA_EXACT_JSON"
 _UNSAFE_IN_JSON = re.compile("[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
@@ -174,13 +175,13 @@ class CommandResult:
 
 
 def cli_command(
-    needs_extra: str = "", *, starts_servers: bool = False
+    needs_extra: str = "", *, on_windows: bool = False
 ) -> Callable[[Callable[P, CommandResult | None]], Callable[P, None]]:
     """Return a decorator that turns a function into a command: it adds --json, prints the result and reports errors.
 
     A function that has its own `as_json` parameter may print its output itself. `needs_extra` names the pip extras that
-    the command needs, separated by commas. If a dependency is missing, the user is told to install them. A command that
-    `starts_servers` is refused on Windows.
+    the command needs, separated by commas. If a dependency is missing, the user is told to install them. Windows refuses
+    a command that needs a server's extra, unless it works `on_windows`.
     """
 
     def decorate(command: Callable[P, CommandResult | None]) -> Callable[P, None]:
@@ -194,7 +195,7 @@ def cli_command(
             as_json = bool(kwargs.get("as_json"))
             if not has_json_option:
                 kwargs.pop("as_json", None)
-            if starts_servers and IS_WINDOWS:
+            if IS_WINDOWS and not on_windows and _SERVERS_EXTRAS.intersection(needs_extra.split(",")):
                 fail(Refused(_NOT_ON_WINDOWS), as_json=as_json)
             if needs_extra:  # only such commands run servers in this process
                 from edgora.telemetry.logs import explain_warnings

@@ -14,7 +14,7 @@ __all__ = ["bench_agreement"]
 _STUDIES = ("rush", "commute", "headsets", "papers")
 
 
-@cli_command(needs_extra="lab", starts_servers=True)
+@cli_command(needs_extra="lab")
 def bench_agreement(
     scenarios: Annotated[
         list[str] | None, typer.Argument(metavar="[SCENARIO]...", help=f"By default {', '.join(_STUDIES)}.")

@@ -37,7 +37,7 @@ class Rival(StrEnum):
 
 
 @bench_app.command("spine")
-@cli_command(needs_extra="lab", starts_servers=True)
+@cli_command(needs_extra="lab")
 def bench_spine(
     tasks: Annotated[int, typer.Option(help="Number of tasks in each mode.")] = 40,
     mode: Annotated[
@@ -156,7 +156,7 @@ def bench_virtual(
 
 
 @bench_app.command("ledger")
-@cli_command(needs_extra="lab", starts_servers=True)
+@cli_command(needs_extra="lab")
 def bench_ledger(
     connections: Annotated[
         int, typer.Option(help="Number of connections. Each sends its next request as soon as it gets a response.")
@@ -206,7 +206,7 @@ def bench_ledger(
 
 
 @bench_app.command("queue")
-@cli_command(needs_extra="lab", starts_servers=True)
+@cli_command(needs_extra="lab")
 def bench_queue() -> CommandResult:
     """Measure the processor time of a block while 50, 500 and 5,000 tasks wait."""
     from edgora.lab.benchmarks.waiting_tasks import bench_queue as measure
@@ -218,7 +218,7 @@ def bench_queue() -> CommandResult:
 
 
 @bench_app.command("recovery")
-@cli_command(needs_extra="lab", starts_servers=True)
+@cli_command(needs_extra="lab")
 def bench_recovery(
     kills: Annotated[int, typer.Option(help="Number of times to kill the primary.")] = 20,
     log_mib: Annotated[int, typer.Option(help="MiB of blocks that a node holds when it restarts.")] = 1024,
@@ -247,7 +247,7 @@ def bench_recovery(
 
 
 @bench_app.command("growth")
-@cli_command(needs_extra="lab", starts_servers=True)
+@cli_command(needs_extra="lab")
 def bench_growth(
     phones: Annotated[int, typer.Option(help="Number of phones that each send one task at the same moment.")] = 1_000,
     quick: Annotated[

@@ -25,7 +25,7 @@ _UNUSED_OPTIONS = {
 }
 
 
-@cli_command(needs_extra="dev", starts_servers=True)
+@cli_command(needs_extra="dev")
 def bench_calls(
     context: typer.Context,
     calls: Annotated[int, typer.Option(min=1, help="Number of trivial calls, one after another.")] = 50,

@@ -12,7 +12,7 @@ from edgora.cli.output import CommandResult, build_table, cli_command, progress
 __all__ = ["bench_history", "bench_journal", "bench_retention"]
 
 
-@cli_command(needs_extra="lab", starts_servers=True)
+@cli_command(needs_extra="lab")
 def bench_history(
     tasks: Annotated[int, typer.Option(help="Number of tasks to complete before the last measurement.")] = 100_000,
 ) -> CommandResult:
@@ -39,7 +39,7 @@ def bench_history(
     )
 
 
-@cli_command(needs_extra="lab", starts_servers=True)
+@cli_command(needs_extra="lab")
 def bench_retention(
     seconds: Annotated[int, typer.Option(min=0, help="Real time for which a platform with fast adverts idles.")] = 300,
     days: Annotated[int, typer.Option(min=0, help="Ledger time for which one node's stores idle.")] = 30,
@@ -63,7 +63,7 @@ def bench_retention(
     return CommandResult(result, *tables)
 
 
-@cli_command(needs_extra="lab", starts_servers=True)
+@cli_command(needs_extra="lab")
 def bench_journal(
     tasks: Annotated[int, typer.Option(min=1, help="Ended tasks in the long journal.")] = 100_000,
     rounds: Annotated[int, typer.Option(min=1, help="Starts with each journal; the medians are reported.")] = 30,

@@ -11,7 +11,7 @@ from edgora.wire.extras import install_command
 __all__ = ["bench_models", "bench_programs"]
 
 
-@cli_command(needs_extra="lab,zig", starts_servers=True)
+@cli_command(needs_extra="lab,zig")
 def bench_programs(
     seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Native time of each program, in seconds.")] = 3.0,
     megabytes: Annotated[int, typer.Option(min=1, max=2_000, help="Size of the file.")] = 1_000,
@@ -68,7 +68,7 @@ def bench_programs(
     )
 
 
-@cli_command(needs_extra="dev", starts_servers=True)
+@cli_command(needs_extra="dev")
 def bench_models(
     calls: Annotated[int, typer.Option(min=1, help="Number of calls in each row, one after another.")] = 21,
     sentences: Annotated[int, typer.Option(min=4, help="Number of sentences to embed at once.")] = 2_000,

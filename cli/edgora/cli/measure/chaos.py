@@ -11,7 +11,7 @@ from edgora.cli.output import CommandResult, build_table, cli_command, progress
 __all__ = ["app_commands"]
 
 
-@cli_command(needs_extra="node", starts_servers=True)
+@cli_command(needs_extra="node")
 def chaos(
     scenario: Annotated[
         Path | None,

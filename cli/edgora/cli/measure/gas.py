@@ -16,7 +16,7 @@ from edgora.wire.urls import shown_url, with_scheme
 __all__ = ["gas"]
 
 
-@cli_command(needs_extra="lab", starts_servers=True)
+@cli_command(needs_extra="lab")
 def gas(
     compare: Annotated[
         bool, typer.Option("--compare", help="Compare the gas of a paid task with that of a trade in other systems.")

@@ -11,7 +11,7 @@ from edgora.wire.urls import with_scheme
 __all__ = ["app_commands"]
 
 
-@cli_command(needs_extra="node", starts_servers=True)
+@cli_command(needs_extra="node")
 def board(
     node: Annotated[
         list[str] | None,

@@ -17,7 +17,7 @@ _LOCAL_PORTS = (8080, 8100, 8110, 8120, 8130, 8545)
 """The ports of a local platform: the board, the four nodes and the chain."""
 
 
-@cli_command(needs_extra="node", starts_servers=True)
+@cli_command(needs_extra="node")
 def doctor(
     node: Annotated[
         list[str] | None, typer.Option("--node", help="Also check the running node at this URL; may be repeated.")

@@ -11,7 +11,7 @@ from edgora.systems import shell_line
 __all__ = ["app_commands"]
 
 
-@cli_command(needs_extra="node")
+@cli_command(needs_extra="node", on_windows=True)
 def compose(
     validators: Annotated[
         int | None, typer.Option(min=4, max=64, help="Add or drop servers to have so many. Default: the scenario's.")

@@ -18,7 +18,7 @@ _PLOTS = Path("run/papers")
 _REPEATS = 10
 
 
-@cli_command(needs_extra="lab", starts_servers=True)
+@cli_command(needs_extra="lab")
 def demo(
     scenario: ScenarioFile = None,
     settings: ScenarioOverrides = None,

@@ -62,7 +62,7 @@ def break_(
     return CommandResult({"nodes": states}, build_table("faults", "node | state | lie", rows))
 
 
-@cli_command(needs_extra="node", starts_servers=True)
+@cli_command(needs_extra="node")
 def faults(
     project: Annotated[str, typer.Option("--project", help="Compose project whose nodes may be broken.")],
     scenario: Annotated[Path, typer.Option("--scenario", help="The project's scenario file, which must allow faults.")],

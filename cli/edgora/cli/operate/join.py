@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 __all__ = ["node_join"]
 
 
-@cli_command(needs_extra="node", starts_servers=True)
+@cli_command(needs_extra="node")
 def node_join(
     node: Annotated[str, typer.Argument(envvar="EDGORA_NODE", help="URL of any node of the consortium.")],
     home: Annotated[

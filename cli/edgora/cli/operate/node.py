@@ -29,7 +29,7 @@ node_app = typer.Typer(help="Run, back up and restore one edge server.", no_args
 
 
 @node_app.command("run")
-@cli_command(needs_extra="node", starts_servers=True)
+@cli_command(needs_extra="node")
 def node_run(
     index: Annotated[
         int | None,

@@ -359,7 +359,7 @@ async def retry_until_available(request: Callable[[], Coroutine[Any, Any, T]], t
             await asyncio.sleep(1)
 
 
-@cli_command(needs_extra="node,solve", starts_servers=True)
+@cli_command(needs_extra="node,solve")
 def allocators(
     scenario: ScenarioFile = None,
     settings: ScenarioOverrides = None,
@@ -412,7 +412,7 @@ def allocators(
     raise typer.Exit(asyncio.run(run_children(children)))
 
 
-@cli_command(needs_extra="lab", starts_servers=True)
+@cli_command(needs_extra="lab")
 def up(
     folder: RunFolder = Path("run"),
     scenario: ScenarioFile = None,

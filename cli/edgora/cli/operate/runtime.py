@@ -96,7 +96,7 @@ def runtime_install(
 
 
 @runtime_app.command("serve")
-@cli_command(needs_extra="node", starts_servers=True)
+@cli_command(needs_extra="node")
 def runtime_serve(
     name: Annotated[str, typer.Argument(help="An installed environment.")],
     socket: Annotated[Path, typer.Option(help="Where to listen. Nodes name it in their setting `environments`.")],

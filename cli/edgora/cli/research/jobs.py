@@ -242,7 +242,7 @@ def remove(job: JobId, allocator: AllocatorUrl = _LOCAL_ALLOCATOR) -> CommandRes
 
 
 @jobs_app.command()
-@cli_command(needs_extra="node,solve", starts_servers=True)
+@cli_command(needs_extra="node,solve")
 def serve(
     folder: Annotated[Path, typer.Option("--folder", metavar="DIR", help="Folder that stores the jobs.")],
     host: Annotated[str, typer.Option(help="Address to listen on.")] = "127.0.0.1",

@@ -33,7 +33,7 @@ Device = Annotated[
 ]
 
 
-@cli_command(needs_extra="lab")
+@cli_command(needs_extra="lab", on_windows=True)
 def reproduce(
     item: Annotated[
         str, typer.Argument(metavar="ITEM", help=f"PAPER.ITEM, as mta.fig2; PAPER, one of {PAPER_NAMES}; or all.")
