@@ -80,6 +80,27 @@ def test_a_caller_that_hung_up_has_not_fetched_and_neither_has_one_that_left_a_f
             assert kept(http) == left
 
 
+@pytest.mark.slow
+def test_a_download_is_resumed_also_after_a_restart(gateway):
+    body = b"0123456789" * 30_000
+    with gateway() as http:
+        begun, resumed = (ended(http, key, content=body)["result"] for key in ("begun", "resumed"))
+        head = http.head(begun).headers
+        assert (head["content-length"], head["accept-ranges"]) == ("300000", "bytes")
+        assert http.get(begun, headers={"Range": "bytes=3-270000"}).content == body[3:270_001]
+    with gateway() as http:
+        for asked, start in ("7-", 7), ("-3", 299_997), ("299999-400000", 299_999), ("-400000", 0):
+            part = http.get(resumed, headers={"Range": f"bytes={asked}", "If-Range": head["etag"]})
+            assert (part.status_code, part.headers["content-range"]) == (206, f"bytes {start}-299999/300000")
+            assert part.content == body[start:]
+        for headers in {"Range": "bytes=1-2,5-"}, {"Range": "bytes=x"}, {"Range": "bytes=7-", "If-Range": '"other"'}:
+            assert http.get(resumed, headers=headers).content == body
+        beyond = http.get(begun, headers={"Range": "bytes=300000-"})
+        assert (beyond.status_code, beyond.headers["content-range"]) == (416, "bytes */300000")
+    with mock.patch.object(table, "_KEPT_JOBS", 1), gateway() as http:
+        assert kept(http) == {"begun"}
+
+
 def test_a_retry_gets_its_answer_although_unfetched_results_fill_the_table(gateway):
     with mock.patch.object(table, "_KEPT_JOBS", 10):
         with gateway() as http:

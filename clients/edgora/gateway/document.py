@@ -6,7 +6,7 @@ from edgora import kernels
 from edgora.gateway.options import KernelOption, kernel_options
 from edgora.gateway.problems import OPENAI_PATHS
 
-__all__ = ["BINARY", "EVENTS", "RESULT", "completed"]
+__all__ = ["BINARY", "DOWNLOAD", "EVENTS", "RESULT", "completed"]
 
 _FILE = {"schema": {"type": "string", "format": "binary"}}
 BINARY = {"application/octet-stream": _FILE}
@@ -14,6 +14,7 @@ EVENTS: dict[str, Any] = {"text/event-stream": {"schema": {}}}
 RESULT: dict[int | str, dict[str, Any]] = {
     200: {"description": "The file.", "content": {**BINARY, "application/json": {"schema": {}}, "*/*": _FILE}}
 }
+DOWNLOAD = RESULT | {206: RESULT[200] | {"description": "The part of the file that the header `Range` asks for."}}
 _NOT_FOR_KERNELS = ("name", "arg", "env", "output")
 _TEXT = {"type": "string"}
 

@@ -1,6 +1,7 @@
 """Sends a job's files to a caller: only if they are intact, and noting which of them were sent to their end."""
 
 import os
+import re
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import BinaryIO
@@ -10,11 +11,12 @@ from starlette.responses import Response, StreamingResponse
 from starlette.types import Message, Receive, Scope, Send
 
 from edgora.gateway.jobs import GatewayJob, Jobs
-from edgora.gateway.problems import Gone
+from edgora.gateway.problems import BeyondEnd, Gone, problem_of, problem_response
 
 __all__ = ["Download", "file_response", "stream_response"]
 
 _CHUNK_BYTES = 2**18
+_RANGE = re.compile(r"bytes=(?:([0-9]{1,18})-([0-9]{0,18})|-([0-9]{1,18}))", re.IGNORECASE)
 
 
 class Download(Response):
@@ -42,16 +44,48 @@ class Download(Response):
             await self._response(scope, receive, send if self._job.is_fetched(self._path) else send_and_mark)
 
 
-async def file_response(jobs: Jobs, job: GatewayJob, path: Path, media_type: str) -> Response:
-    """Return a response with a file of an ended job. Raises Gone if the file is damaged."""
+async def file_response(
+    jobs: Jobs, job: GatewayJob, path: Path, media_type: str, request: Request | None = None
+) -> Response:
+    """Return a response with a file of an ended job, or with what a GET or HEAD `request` asks of it.
+
+    Raises Gone if the file is damaged. Starlette's `FileResponse` would open it too late: see `_open`.
+    """
     file = await _open_intact(job, path)
+    size = os.fstat(file.fileno()).st_size
+    headers, asked = {"Content-Length": str(size)}, None
+    if request is not None:
+        digest = job.output.folder.digests.get(path.name)
+        headers |= {"Accept-Ranges": "bytes"} | ({"ETag": f'"{digest}"'} if digest else {})
+        if request.method == "HEAD":
+            file.close()
+            return Response(headers=headers, media_type=media_type)
+        asked = _asked_range(request, headers.get("ETag"), size)
+    part, status = (range(size), 200) if asked is None else (asked, 206)
+    if asked:
+        headers |= {"Content-Length": str(len(part)), "Content-Range": f"bytes {part[0]}-{part[-1]}/{size}"}
+    elif asked is not None:
+        file.close()
+        refusal = problem_response(problem_of(BeyondEnd(f"the file has {size} bytes", field="Range")), "/v1/jobs")
+        refusal.headers["Content-Range"] = f"bytes */{size}"
+        return refusal
     response: Response
-    if (size := os.fstat(file.fileno()).st_size) > _CHUNK_BYTES:
-        response = StreamingResponse(_chunks(file), headers={"Content-Length": str(size)}, media_type=media_type)
+    if len(part) > _CHUNK_BYTES:
+        response = StreamingResponse(_chunks(file, part), status, headers, media_type)
     else:
-        with file:
-            response = Response(file.read(), media_type=media_type)
-    return Download(response, jobs, job, path)
+        response = Response(b"".join(_chunks(file, part)), status, headers, media_type)
+    return Download(response, jobs, job, path) if part.stop == size else response
+
+
+def _asked_range(request: Request, tag: str | None, size: int) -> range | None:
+    """Return None for the whole file, which is also the answer to several ranges or a malformed one (RFC 9110, 14.2)."""
+    found = _RANGE.fullmatch(request.headers.get("range", ""))
+    if found is None or request.headers.get("if-range", tag) != tag:
+        return None
+    first, last, suffix = found.groups()
+    if suffix:
+        return range(max(0, size - int(suffix)), size)
+    return range(int(first), min(int(last) + 1, size) if last else size)
 
 
 async def stream_response(jobs: Jobs, job: GatewayJob, path: Path) -> Response:
@@ -90,7 +124,8 @@ async def _pieces(job: GatewayJob, file: BinaryIO) -> AsyncIterator[bytes]:
                 await job.changed()
 
 
-def _chunks(file: BinaryIO) -> Iterator[bytes]:
+def _chunks(file: BinaryIO, part: range) -> Iterator[bytes]:
     with file:
-        while chunk := file.read(_CHUNK_BYTES):
-            yield chunk
+        file.seek(part.start)
+        for start in part[::_CHUNK_BYTES]:
+            yield file.read(min(_CHUNK_BYTES, part.stop - start))

@@ -4,13 +4,13 @@ import asyncio
 from pathlib import Path
 from typing import Annotated
 
-from fastapi import APIRouter, Header, Query, Response
+from fastapi import APIRouter, Header, Query, Request, Response
 from fastapi.responses import StreamingResponse
 from pydantic import AfterValidator, BaseModel, Field
 
 from edgora.adapters.net.idempotency_key import unquoted
 from edgora.gateway.answers import JobBody, describe, event_stream, goes_on
-from edgora.gateway.document import EVENTS, RESULT
+from edgora.gateway.document import DOWNLOAD, EVENTS
 from edgora.gateway.downloads import file_response
 from edgora.gateway.jobs import GatewayJob, Jobs, JobState
 from edgora.gateway.options import ListQuery
@@ -83,29 +83,33 @@ def router(jobs: Jobs) -> APIRouter:
         """Server-sent events with `stage` and `sentence`. The last stage is the job's state, and ends the stream."""
         return StreamingResponse(event_stream(jobs.table.get(id), last_event_id), media_type="text/event-stream")
 
-    @routes.get("/jobs/{id}/result", response_class=Response, responses=RESULT)
-    async def get_result(id: str) -> Response:
+    @routes.head("/jobs/{id}/result", include_in_schema=False)
+    @routes.get("/jobs/{id}/result", response_class=Response, responses=DOWNLOAD)
+    async def get_result(id: str, request: Request) -> Response:
         """The result, once the job has ended. For a program that failed, what it has printed."""
         job = await _ended(jobs, id)
-        response = await file_response(jobs, job, _present(job, job.output.content, "result"), job.output.media_type)
+        path = _present(job, job.output.content, "result")
+        response = await file_response(jobs, job, path, job.output.media_type, request)
         response.headers.update(job.output.headers)
         return response
 
-    @routes.get("/jobs/{id}/proof", response_class=Response, responses=RESULT)
-    async def get_proof(id: str) -> Response:
+    @routes.head("/jobs/{id}/proof", include_in_schema=False)
+    @routes.get("/jobs/{id}/proof", response_class=Response, responses=DOWNLOAD)
+    async def get_proof(id: str, request: Request) -> Response:
         """What `edgora verify` checks, once the job has ended."""
         job = await _ended(jobs, id)
         if job.output.proof is None and (near := job.output.in_channel.channel) is not None:
             job.output.proof = await near.proof(job.output.folder.new_path())
             jobs.table.update(jobs.table.get(id))
-        return await file_response(jobs, job, _present(job, job.output.proof, "proof"), "application/json")
+        return await file_response(jobs, job, _present(job, job.output.proof, "proof"), "application/json", request)
 
-    @routes.get("/jobs/{id}/files/{name:path}", response_class=Response, responses=RESULT)
-    async def get_file(id: str, name: str) -> Response:
+    @routes.head("/jobs/{id}/files/{name:path}", include_in_schema=False)
+    @routes.get("/jobs/{id}/files/{name:path}", response_class=Response, responses=DOWNLOAD)
+    async def get_file(id: str, name: str, request: Request) -> Response:
         """A file that the program wrote."""
         job = await _ended(jobs, id)
         path = _present(job, job.output.files.get(name), f"file {name[:80]!r}")
-        return await file_response(jobs, job, path, "application/octet-stream")
+        return await file_response(jobs, job, path, "application/octet-stream", request)
 
     return routes
 

@@ -20,6 +20,7 @@ from edgora.wire.rest import Problem
 __all__ = [
     "KEY_HEADER",
     "OPENAI_PATHS",
+    "BeyondEnd",
     "Gone",
     "KeyReused",
     "OverLimit",
@@ -69,6 +70,12 @@ class RunFailed(Refused):
 
     code = ProgramFailed.code
     status = 422
+
+
+class BeyondEnd(Refused):
+    """A range of bytes that a file does not have."""
+
+    status = 416
 
 
 class _WrongMethod(Refused):

@@ -41,7 +41,7 @@ _LINKS = {
     "v1/jobs": "what it has run",
     "v1/budget": "what it may still spend",
 }
-_METHODS = ("DELETE", "GET", "POST", "PUT")
+_METHODS = ("DELETE", "GET", "HEAD", "POST", "PUT")
 _STOP_S = 10
 """How long a gateway that ends tries to cancel its tasks on the ledger."""
 
@@ -133,6 +133,9 @@ def _build_app(settings: GatewaySettings, jobs: Jobs, catalogue: Catalogue) -> F
                 IGNORED_HEADER,
                 TRUNCATED_HEADER,
                 inference.JSON_LENGTH,
+                "Accept-Ranges",
+                "Content-Range",
+                "ETag",
                 "Location",
                 "Retry-After",
                 "X-Should-Retry",
