@@ -30,6 +30,8 @@ HALF_OF_TESTS = $(addprefix tests/unit/,allocator client market ledger)
 # These only compute, and nothing in them is timed. So they can do with what other tests leave of the processors.
 COMPUTING = tests/sim tests/released $(addprefix tests/unit/,ledger market lab/policy_sim compute/test_portable.py client/models/test_exports.py) \
 	$(addprefix tests/unit/allocator/,baas dpe learn privacy tcr)
+# Only Linux runs the tests under Wine.
+WINDOWS = $(if $(wildcard /proc/self),run/windows/ready)
 HARDHAT = run/hardhat/node_modules/hardhat/dist/src/cli.js
 BROWSER_PACKAGES ?= chromium-headless-shell fonts-liberation
 PACKAGES = $(BROWSER_PACKAGES) redis-server curl iproute2 python3-venv nginx-light caddy qemu-user
@@ -222,7 +224,7 @@ test-browser: $(VENV)/.references node_modules/.ready ## of those, only the boar
 	  || { echo "chromium is not installed: the board cannot be tested" >&2; exit 1; }
 	$(PYTEST) -m 'browser $(IN_CI)' --timeout 900 tests/browser
 
-test-full: $(VENV)/.tools run/kubernetes/bin/kube-apiserver ## all tiers with what CI leaves out, all seeds, and new examples: hours
+test-full: $(VENV)/.tools $(WINDOWS) run/kubernetes/bin/kube-apiserver ## all tiers with what CI leaves out, all seeds, and new examples: hours
 	TEST_SIZE=full PYTEST_ADDOPTS=--hypothesis-profile=random $(MAKE) -j1 -k $(TIERS) IN_CI=
 
 test-kubernetes: $(VENV)/.dev ## docs/clusters.md in new namespaces of kubectl's context CONTEXT; a file in VALUES may name the images
@@ -264,6 +266,13 @@ run/kubernetes/bin/kube-apiserver:
 	@command -v micromamba >/dev/null || { echo "micromamba is not installed: see https://mamba.readthedocs.io" >&2; exit 1; }
 	micromamba create --yes --quiet --prefix $(CURDIR)/run/kubernetes --override-channels --channel conda-forge \
 	  kubernetes-server=1.34 kubernetes-helm=4 etcd
+
+run/windows/ready: tests/windows/wine.py $(VENV)/.dev
+	@command -v wine >/dev/null || { [ "$$(id -u)" = 0 ] && apt-get update -qq \
+	  && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends wine wine64 binutils >/dev/null; } \
+	  || { echo "Wine is not installed: apt install wine wine64 binutils" >&2; exit 1; }
+	$(BIN)/python tests/windows/wine.py
+	@touch $@
 
 $(VENV)/.ray: $(VENV)/.dev
 	@# Edgora itself stays as it is: other tests may use it meanwhile.

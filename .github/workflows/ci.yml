@@ -1,4 +1,4 @@
-# The stages of .ci/run, spread over several machines, and a newcomer's commands on Linux and macOS.
+# The stages of .ci/run, spread over several machines; a newcomer's commands on Linux and macOS; and the client on Windows.
 name: CI
 
 on:
@@ -54,6 +54,25 @@ jobs:
         with:
           name: ${{ matrix.stages }}
           path: run/ci
+
+  windows:
+    name: the client (Python ${{ matrix.python }}, Windows)
+    runs-on: windows-2025
+    timeout-minutes: 20
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.13"]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: ${{ matrix.python }}
+      - run: python -m pip install --constraint constraints.txt ".[gateway,chain,solve]" pytest
+      # This runner has no Linux containers, and so no servers. `make test-full` runs the rest under Wine.
+      - run: python -m pytest tests/windows/check_alone.py
 
   newcomer:
     name: make ${{ matrix.targets }} (Python ${{ matrix.python }}, ${{ matrix.system }})

@@ -34,5 +34,5 @@ jobs:
           node-version: 22
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet # the images and models need their disk space
-      - run: sudo apt-get update -qq && sudo apt-get install -y -qq --no-install-recommends redis-server nginx-light caddy
+      - run: sudo apt-get update -qq && sudo apt-get install -y -qq --no-install-recommends redis-server nginx-light caddy wine wine64
       - run: make ${{ matrix.targets }}

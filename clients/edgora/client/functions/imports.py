@@ -251,7 +251,7 @@ def _note_call(call: ast.Call, mentions: Mentions) -> None:
 
 
 def _text_defaults(call: ast.Call) -> set[str]:
-    word, keywords = _last_word(call.func), {each.arg: each.value for each in call.keywords}
+    word, keywords = _last_word(call.func), {each.arg: each.value for each in call.keywords if each.arg}
     if word == "savetxt" or (word == "to_csv" and "lineterminator" not in keywords):
         return {"newline"}
     if word not in _OPENS_TEXT:
