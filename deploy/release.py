@@ -2,7 +2,7 @@
 
 The build is reproducible: it uses only the last commit, that commit's timestamp, and the tool versions pinned in
 constraints.txt. Images are the exception, because the container engine puts the build time into every layer. images.txt
-lists their digests.
+lists their names, each with the id that this engine gives it. Another engine may give another.
 """
 
 import argparse
@@ -88,7 +88,7 @@ def pack(folder: Path, root_name: str, archive: Path, timestamp: int) -> None:
 
 
 def save_images(source: Path, out: Path, version: str) -> None:
-    """Build the images, save them in one archive for `docker load`, and write their digests to images.txt."""
+    """Build the images, save them in one archive for `docker load`, and list them in images.txt."""
     names = [f"{image}:{version}" for image in IMAGES.values()]
     for service, image in IMAGES.items():  # one after the other, as in `make images`
         run("docker", "compose", "build", "--quiet", service, cwd=source)

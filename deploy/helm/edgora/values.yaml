@@ -86,11 +86,13 @@ podAnnotations: {} # of every node; a change restarts them one at a time
 rollout:
   patienceSeconds: 600 # how long an upgrade waits for one node, as long as the startup probe does
 
+# Traefik (className: traefik) limits no bodies and buffers nothing, so it needs no annotations. For slow uploads, start it
+# with --entryPoints.websecure.transport.respondingTimeouts.readTimeout=300s.
 ingress:
   host: "" # such as node{i}.example.org, as in --public-url; default: no Ingress
   className: ""
   tlsSecret: "" # with a certificate for all these hosts
-  annotations: # these are for ingress-nginx; another controller needs the same in its own words
+  annotations: # for clusters that still have ingress-nginx, which is archived
     nginx.ingress.kubernetes.io/proxy-body-size: 64m # the largest module
     nginx.ingress.kubernetes.io/proxy-request-buffering: "off" # nodes have their own limits for uploads
     nginx.ingress.kubernetes.io/proxy-buffering: "off" # event streams
