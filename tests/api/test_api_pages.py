@@ -114,7 +114,7 @@ async def test_what_papers_did_is_kept_by_paper_the_newest_word(node: httpx2.Asy
 
 async def test_the_devices_of_a_fleet_that_has_ended_are_named(node):
     await node.put("/v1/dev/positions", json={"items": [place(7), place(8)]})
-    for _ in range(3):
+    for _ in range(4):
         await asyncio.sleep(20)
         silent = (await node.get("/v1/positions")).json()["silent"]
         await node.put("/v1/dev/positions", json={"items": [place(8)]})

@@ -33,14 +33,14 @@ def test_a_card_sums_a_papers_decisions_and_its_page_draws_the_training(platform
         "time_ms": 5,
         "measure": "reward",
     }
-    values = [(-1, -4), (-2, -2), (-3, -2)]
+    values = [(-1, -4), (2, 2), (-3, -2)]
     slots = [slot | {"number": n, "value": own, "baseline_value": theirs} for n, (own, theirs) in enumerate(values)]
     for url in platform.urls:
         web.post(f"{url}/v1/dev/decisions", json={"decisions": slots}).raise_for_status()
     page.goto(f"{platform.url}/#/papers")
     card = page.locator('[data-paper="privacy"]')
     expect(card).to_contain_text("Deep Q-network gains 25 % over Q-learning: 1 decision better, 1 equal, 1 worse.")
-    expect(card.get_by_role("slider")).to_have_attribute("aria-valuetext", re.compile(r"3: algorithm -6, baseline -8"))
+    expect(card.get_by_role("slider")).to_have_attribute("aria-valuetext", re.compile(r"3: algorithm -2, baseline -4"))
     expect(page.locator('[data-paper="baas"] h2')).to_be_in_viewport(ratio=1)
     assert findings(page) == []
     card.get_by_role("link").first.click()
@@ -52,6 +52,7 @@ def test_a_tie_and_a_loss_are_called_so_and_have_a_reason(platform, page):
     def words(own, theirs, **more):
         tally = {"algorithm": "qlearning", "baseline": "greedy", "kind": "round", "better": 1, "equal": 17, "worse": 2}
         sums = [{"decisions": 20, "value": own, "baseline_value": theirs}]
+        tally["baseline_size"] = theirs
         told = call(page, "papers/gains", "describeGain", "mta", tally | {"uncontested": 0, "sums": sums} | more)
         return told["verdict"], bool(told["reason"])
 

@@ -125,8 +125,9 @@ class Positions:
         return self.list()
 
     def list(self) -> rest.PositionList:
+        newest_ms = max((told_ms for _, told_ms in self._positions.values()), default=0)
         return rest.PositionList(
             items=[position for position, _ in self._positions.values()],
             parts=[part for _, part in sorted(self._parts.items())],
-            silent=[ue for ue, (_, told_ms) in self._positions.items() if self._now_ms() - told_ms > _SILENT_MS],
+            silent=[ue for ue, (_, told_ms) in self._positions.items() if newest_ms - told_ms > _SILENT_MS],
         )

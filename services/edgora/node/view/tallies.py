@@ -20,6 +20,7 @@ class RunningTally:
         self._sums = rest.TallyPoint(decisions=0, value=0.0, baseline_value=0.0)
         self._points, self._stride = [self._sums], 1
         self._counts = Counter[str]()
+        self._baseline_size = 0.0
 
     def add(self, decision: rest.Decision) -> None:
         """Count a decision, unless it lacks one of the two values."""
@@ -27,6 +28,7 @@ class RunningTally:
         if own is None or theirs is None:
             return
         self.newest = decision
+        self._baseline_size += abs(theirs)
         if math.isclose(own, theirs, rel_tol=_EQUAL_WITHIN):
             self._counts["equal"] += 1
         else:
@@ -54,5 +56,6 @@ class RunningTally:
             equal=self._counts["equal"],
             worse=self._counts["worse"],
             uncontested=self._counts["uncontested"],
+            baseline_size=self._baseline_size,
             sums=[*(point for point in self._points if point is not self._sums), self._sums],
         )

@@ -72,7 +72,7 @@ class PositionList:
     """Sorted by the paper's name."""
     cursor: str | None = None
     silent: list[str] = field(default_factory=list)
-    """The devices among all that have not been reported for 45 s, as when their fleet has ended."""
+    """The devices among all that were last reported over 45 s before the newest report, as by an earlier fleet."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -137,6 +137,8 @@ class Tally:
     worse: int
     uncontested: int
     """How many were rounds in which no tasks competed for a server."""
+    baseline_size: float
+    """The sum of the baseline's values without their signs. A percentage of their plain sum explodes where that nears 0."""
     sums: list[TallyPoint]
     """At most 65 points at equal distances. The last one covers all decisions."""
 

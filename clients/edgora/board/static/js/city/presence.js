@@ -6,7 +6,7 @@ const ROOMY = 12; // so many names can be read on a small screen
 const RECENT_MS = 30_000;
 
 // Return a map from each device that is drawn at time `t` to its server. `positions` is a rest.PositionList.
-// While there is room, that is all of them. Otherwise it is those that a fleet still reports, or that were busy lately.
+// While there is room, that is all of them. Otherwise it is those of the newest fleets, and those that were busy lately.
 export function presentDevices(tracks, { items, silent = [] }, t) {
   const served = items.filter(({ server }) => Number.isInteger(server)).map(({ ue, server }) => [ue, server]);
   const all = new Map([...tracks.map(({ ue, source }) => [ue, source]), ...served]);

@@ -13,12 +13,13 @@ const rounded = (number) => formatNumber(Number(number.toPrecision(number < 1 ? 
 export function describeGain(paper, tally) {
   const { decisions, value, baseline_value: theirs } = tally.sums.at(-1);
   const lead = tally.is_lower_better ? theirs - value : value - theirs;
-  const percent = lead && (100 * lead) / Math.abs(theirs);
+  const percent = lead && (100 * lead) / tally.baseline_size;
   const outcome = Math.abs(percent) < TIE_PERCENT ? "tie" : lead > 0 ? "gain" : "loss";
-  const size = theirs || !lead ? `${rounded(Math.abs(Number(percent.toFixed(2))))} %` : rounded(Math.abs(lead));
+  const size = tally.baseline_size || !lead ? `${rounded(Math.abs(Number(percent.toFixed(2))))} %` : rounded(Math.abs(lead));
   const verdict = { tie: `ties (${size === "0 %" ? "" : lead > 0 ? "+" : "\u2212"}${size}) with`, gain: `gains ${size} over`, loss: `loses ${size} to` }[outcome];
   const [better, equal, worse] = [tally.better, tally.equal, tally.worse].map(formatInteger);
-  return { outcome, verdict, counts: `${better}\u00a0${tally.better === 1 ? "decision" : "decisions"} better, ${equal}\u00a0equal, ${worse}\u00a0worse`, reason: reasonOf(paper, tally, decisions, outcome) };
+  const basis = tally.baseline_size > 1.01 * Math.abs(theirs) ? " The percentage is of the baseline's values without their signs." : "";
+  return { outcome, verdict, counts: `${better}\u00a0${tally.better === 1 ? "decision" : "decisions"} better, ${equal}\u00a0equal, ${worse}\u00a0worse`, reason: reasonOf(paper, tally, decisions, outcome) + basis };
 }
 
 function reasonOf(paper, { algorithm, baseline, kind, uncontested, equal }, decisions, outcome) {

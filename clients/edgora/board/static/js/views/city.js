@@ -58,7 +58,7 @@ class CityView {
     this.layout = new Layout();
     this.filters = new Filters(params, kernelName, () => this.#onChange());
     this.timeline = new Timeline(platform, {
-      nearestChange: (t, direction) => this.model.nearestChange(t, direction, this.filters.matches), onMove: () => this.#onChange(),
+      nearestChange: (t, direction) => this.model.nearestChange(t, direction, this.filters.matches), onMove: () => { this.#updateMap(); this.#onChange(); },
     });
     this.list = new TaskList(kernelName);
     this.scene = new Scene(this.layout, { prefersReducedMotion: () => this.reducedMotion.matches, onPick: (kind, id) => this.#onPick(kind, id) });
