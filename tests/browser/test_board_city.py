@@ -202,7 +202,7 @@ def test_a_new_task_is_followed_to_its_payment(
     # Two UEs at one place: each can be seen and picked.
     seen = {task["offer"]["ue"] for task in tasks}
     one, other = [at for at in own_platform.json("/v1/positions")["items"] if at["ue"] in seen][:2]
-    moved = {"items": [{**other, "x_m": one["x_m"], "y_m": one["y_m"]}]}
+    moved = {"items": [one, {**other, "x_m": one["x_m"], "y_m": one["y_m"]}]}
     for url in own_platform.urls:
         web.put(f"{url}/v1/dev/positions", json=moved).raise_for_status()
     page.reload()
