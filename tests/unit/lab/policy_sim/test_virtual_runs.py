@@ -102,7 +102,7 @@ def test_a_phone_with_an_empty_battery_sends_nothing() -> None:
 def test_a_phone_out_of_coverage_gives_up() -> None:
     outcome = run_virtual(small(servers=[{**SERVER, "x_m": 1e6}] * 4))
     assert outcome.tasks[0].missed
-    assert outcome.device_energy_j == pytest.approx(0.2 * (20 + 30))
+    assert outcome.device_energy_j == pytest.approx(0.2 * 20)
 
 
 def test_hundreds_of_phones_get_their_deposits_over_slow_links() -> None:

@@ -308,7 +308,7 @@ class Exact(SolverOptions, frozen=True):
             anytime.budget = Budget(search, None)
             anytime.improve(1.0)
             return anytime.found()
-        if anytime.proven or search.should_stop():
+        if anytime.status() != "done":  # proven, stopped or out of time
             return anytime.found()
         run = _HighsRun(anytime, search)
         run.run()
