@@ -62,8 +62,9 @@ def test_each_way_to_call():
         assert list(edge.map(square, range(3), proof="proof")) == [0, 1, 4]
         with edge.channel(square) as near:
             assert near(3) == 9
-        with edge.offload(square) as anywhere:
-            assert anywhere(4) == 16
+        with edge.offload(square, policy="edge") as anywhere:
+            while not anywhere.decisions or anywhere.decisions[-1].place != "edge":  # at home until a server agrees
+                assert anywhere(4) == 16
     edgora("verify proof")
 
 
