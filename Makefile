@@ -224,8 +224,8 @@ test-browser: $(VENV)/.references node_modules/.ready ## of those, only the boar
 	  || { echo "chromium is not installed: the board cannot be tested" >&2; exit 1; }
 	$(PYTEST) -m 'browser $(IN_CI)' --timeout 900 tests/browser
 
-test-full: $(VENV)/.tools $(WINDOWS) run/kubernetes/bin/kube-apiserver ## all tiers with what CI leaves out, all seeds, and new examples: hours
-	TEST_SIZE=full PYTEST_ADDOPTS=--hypothesis-profile=random $(MAKE) -j1 -k $(TIERS) IN_CI=
+test-full: $(VENV)/.tools run/kubernetes/bin/kube-apiserver ## all tiers with what CI leaves out, all seeds, and new examples: hours
+	TEST_SIZE=full PYTEST_ADDOPTS=--hypothesis-profile=random $(MAKE) -j1 -k $(WINDOWS) $(TIERS) IN_CI=
 
 test-kubernetes: $(VENV)/.dev ## docs/clusters.md in new namespaces of kubectl's context CONTEXT; a file in VALUES may name the images
 	@[ -n '$(CONTEXT)' ] || { echo 'name a cluster of `kubectl config get-contexts`: make test-kubernetes CONTEXT=NAME' >&2; exit 1; }

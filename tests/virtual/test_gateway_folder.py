@@ -95,6 +95,7 @@ def test_a_download_is_resumed_also_after_a_restart(gateway):
             assert part.content == body[start:]
         for headers in {"Range": "bytes=1-2,5-"}, {"Range": "bytes=x"}, {"Range": "bytes=7-", "If-Range": '"other"'}:
             assert http.get(resumed, headers=headers).content == body
+        assert http.get(begun, headers={"Range": "bytes=-8"}).content == body[-8:]
         beyond = http.get(begun, headers={"Range": "bytes=300000-"})
         assert (beyond.status_code, beyond.headers["content-range"]) == (416, "bytes */300000")
     with mock.patch.object(table, "_KEPT_JOBS", 1), gateway() as http:

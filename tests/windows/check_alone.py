@@ -104,6 +104,8 @@ def read(name):
         (os.linesep.join, ["a", "b"], None),
         (lambda text: text + os.linesep, "a", "line ends"),
         (lambda name: os.path.basename(name)[:-4], r"data\a.txt", "a drive or a backslash"),
+        (lambda name: os.path.basename(name)[:-4], r"./year=2024\a.txt", "a drive or a backslash"),
+        (lambda name: os.path.basename(name)[:-4], r"\data\a.txt", "a drive or a backslash"),
         (lambda job: Path(job["in"][0]).name, {"in": ["C:/data/a.txt"]}, "a drive or a backslash"),
         (lambda _: Path(r"data\a.txt").read_bytes(), 0, "a drive or a backslash"),
         (lambda name: os.path.join("data", name), "a.txt", "how paths are spelt"),

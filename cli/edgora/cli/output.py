@@ -37,6 +37,7 @@ from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
 
 __all__ = [
     "COLUMNS",
+    "NOT_ON_WINDOWS",
     "CommandResult",
     "announce_server",
     "build_table",
@@ -58,7 +59,7 @@ P = ParamSpec("P")
 _NEVER_STREAMS = ("out_dir", "keep", "folder", "home", "homes", "key", "trace")
 """Options of any command that name a folder, or a file that is opened again."""
 _SERVERS_EXTRAS = frozenset(("node", "lab", "dev"))
-_NOT_ON_WINDOWS = "servers do not run on Windows: use WSL 2, or `docker compose up`"
+NOT_ON_WINDOWS = "servers do not run on Windows: use WSL 2, or `docker compose up`"
 _EXACT_JSON = "EDGORA_EXACT_JSON"
 _UNSAFE_IN_JSON = re.compile("[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 """Characters that JSON does not escape but terminals interpret: DEL, C1 controls, line separators and bidi marks."""
@@ -196,7 +197,7 @@ def cli_command(
             if not has_json_option:
                 kwargs.pop("as_json", None)
             if IS_WINDOWS and not on_windows and _SERVERS_EXTRAS.intersection(needs_extra.split(",")):
-                fail(Refused(_NOT_ON_WINDOWS), as_json=as_json)
+                fail(Refused(NOT_ON_WINDOWS), as_json=as_json)
             if needs_extra:  # only such commands run servers in this process
                 from edgora.telemetry.logs import explain_warnings
 
@@ -211,7 +212,7 @@ def cli_command(
                 fail(TooLarge("this takes more memory than there is", fix="give it a smaller input"), as_json=as_json)
             except ModuleNotFoundError as error:
                 if IS_WINDOWS and error.name in sys.stdlib_module_names:  # it has come upon a server's code
-                    fail(Refused(_NOT_ON_WINDOWS), as_json=as_json)
+                    fail(Refused(NOT_ON_WINDOWS), as_json=as_json)
                 is_dependency = error.name and not error.name.startswith("edgora")
                 if not (needs_extra and is_dependency):  # a bug: no extra would install the module
                     raise

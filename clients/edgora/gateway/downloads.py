@@ -74,7 +74,9 @@ async def file_response(
         response = StreamingResponse(_chunks(file, part), status, headers, media_type)
     else:
         response = Response(b"".join(_chunks(file, part)), status, headers, media_type)
-    return Download(response, jobs, job, path) if part.stop == size else response
+    # A resumed download asks for "N-". Who reads a footer, or pieces side by side, names an end and may lack the rest.
+    is_rest = len(part) == size or (request is not None and request.headers["range"].endswith("-"))
+    return Download(response, jobs, job, path) if is_rest else response
 
 
 def _asked_range(request: Request, tag: str | None, size: int) -> range | None:

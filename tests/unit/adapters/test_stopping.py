@@ -50,6 +50,8 @@ def test_a_duty_whose_clean_up_fails_is_still_stopped():
 
 
 async def test_shielded_work_outlives_its_waiter_and_its_error_is_not_logged(caplog) -> None:
+    gc.collect()  # what earlier tests have left
+    caplog.clear()
     work = asyncio.get_running_loop().create_future()
     waiter = asyncio.create_task(shielded(work))
     asyncio.get_running_loop().call_soon(waiter.cancel)

@@ -9,8 +9,9 @@ import typer
 from rich.table import Table
 
 from edgora.cli.options import Workers
-from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.cli.output import NOT_ON_WINDOWS, CommandResult, build_table, cli_command, progress
 from edgora.cli.research.allocate import PAPER_NAMES
+from edgora.systems import IS_WINDOWS
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -70,6 +71,8 @@ def reproduce(
 
     names = items(item)
     if live:
+        if IS_WINDOWS:
+            raise Refused(NOT_ON_WINDOWS, field="live")
         if on != "here":
             raise Refused(f"--on is {on}, and --live runs on this machine", field="on", fix="leave out --on or --live")
         if length is not None:

@@ -3,9 +3,11 @@
 import os
 import secrets
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from functools import partial
 from pathlib import Path, PureWindowsPath
 
+from edgora.systems import when_not_in_use
 from edgora.wire.errors import Refused
 
 __all__ = ["checked_path", "has_content", "is_start_of", "is_unsafe", "replace_file", "save_files", "update_file"]
@@ -68,7 +70,7 @@ def replace_file(target: Path, content: bytes) -> None:
     """Put a new file in the place of an old one. It is never half written, and a hard link keeps the old content."""
     draft = _draft(target, content)
     try:
-        draft.replace(target)
+        when_not_in_use(lambda: draft.replace(target))
     finally:
         draft.unlink(missing_ok=True)
 
@@ -85,6 +87,8 @@ def update_file(target: Path, content: bytes) -> None:
             file.write(content)
             file.truncate()
         except BaseException:
+            with suppress(OSError):
+                file.close()  # Windows replaces no open file
             draft.replace(target)
             raise
     draft.unlink()

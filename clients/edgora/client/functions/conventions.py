@@ -17,10 +17,10 @@ from edgora.systems import IS_WINDOWS
 
 __all__ = ["check_conventions", "check_spelling", "is_windows_path", "reduce_windows_function"]
 
-_WINDOWS_PATH = re.compile(r'(?:[A-Za-z]:[\\/]|(?:\\\\)?[\w.~][\w.~ ()&,+-]{0,255}\\)[^\n"<>|]{0,1024}')
+_WINDOWS_PATH = re.compile(r'(?:[A-Za-z]:[\\/]|\\{0,2}[\w.~/][^\\\n"<>|:*?]{0,255}\\)[^\n"<>|]{0,1024}')
 _SPELLING = ("sep", "pathsep", "abspath", "realpath", "relpath", "normpath", "normcase", "getcwd", "__file__")
 _SEARCHES = ("glob", "iglob", "rglob", "walk", "scandir", "fnmatch")
-_ON_PATHS = ("str", "repr", "format", "fspath", "sorted", "sort", "match", "resolve", "absolute")
+_ON_PATHS = ("str", "repr", "print", "format", "fspath", "sorted", "sort", "match", "resolve", "absolute")
 """With a `Path`, these show its separators or its drive, or ignore its case."""
 
 

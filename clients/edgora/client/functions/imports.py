@@ -258,7 +258,7 @@ def _text_defaults(call: ast.Call) -> set[str]:
         return set()
     mode, parameters = _OPENS_TEXT[word]
     if word == "open" and isinstance(call.func, ast.Attribute) and _last_word(call.func.value) != "io":
-        if not call.args or re.fullmatch("'[rwaxbt+]+'", ast.unparse(call.args[0])):  # of a Path
+        if not call.args or re.fullmatch("'[rwaxbt+]+'|.*mode", ast.unparse(call.args[0])):  # of a Path
             parameters = parameters.removeprefix("file ")
         elif not any(re.fullmatch("[rwax]t", text) for text in _texts_in(call)):  # of gzip, say, or Pillow
             return set()

@@ -11,7 +11,16 @@ from typing import Any
 
 from edgora.client.files import LocalFile
 from edgora.client.functions.conventions import check_conventions, check_spelling
-from edgora.client.functions.imports import Import, NeedsNative, Uses, check_import, not_installed, origin_of, uses_of
+from edgora.client.functions.imports import (
+    Import,
+    Mentions,
+    NeedsNative,
+    Uses,
+    check_import,
+    not_installed,
+    origin_of,
+    uses_of,
+)
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.programs.environments import NATIVE
 from edgora.client.programs.program import Program, read_file
@@ -36,6 +45,8 @@ def script_program(
     if sent.modules:
         env = {**env, "PYTHONPATH": ":".join(filter(None, (env.get("PYTHONPATH"), f"/{FOLDER}")))}
     program = Program(script, stdin, env=env, runtime=PYTHON, **options)
+    given = *program.args, *(variable.partition("=")[2] for variable in program.env)
+    check_spelling(Mentions(), (), given, program.name, has_files=True)
     given = ProgramInput.unpack(program.plaintext())
     folder, taken = posixpath.dirname(given.argv[1]), {file.path for file in given.files}
     beside = {posixpath.normpath(posixpath.join(folder, name)): path for name, path in modules.items()}

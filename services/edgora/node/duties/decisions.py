@@ -121,7 +121,7 @@ class DecisionLog:
         archive, author = self._member.follower.archive, (decision.algorithm, decision.proposer)
         if decision.kind == "round":
             record = archive.rounds.get(decision.number)
-            closed = record and record.closed
+            closed = None if record is None else record.closed
             return None if closed is None else (closed.policy, closed.winner) == author
         if decision.kind == "grants":
             race = archive.work_rounds.get(decision.number)
