@@ -108,13 +108,13 @@ class _Sweep:
         return exceeds(self.values("ddqn", column, last), self.values("ddqn", column, first))
 
     def beats(self, rivals: Iterable[str], column: str = "utility", *points: float) -> Finding:
-        """Whether double DQN is better than each rival. If not after a short training, a full one decides."""
+        """Whether double DQN is better than each rival. Against the paper's schemes, a full training settles a doubt."""
         own, findings = self.values("ddqn", column, *points), list[Finding]()
         # One failure decides, so a rival that needs no training comes first.
         for rival in sorted(rivals, key=_LEARNERS.__contains__):
             found = _is_better(column, own, self.values(rival, column, *points))
             found = unless_short(found, self.protocol.steps, PAPER_STEPS)
-            if found is None and self.full and False not in findings:
+            if found is None and self.full and rival in _RIVALS and False not in findings:
                 found = self._retry(self.full, rival, column)
             findings.append(found)
         return all_of(findings)
@@ -122,7 +122,7 @@ class _Sweep:
     def _retry(self, full: Protocol, rival: str, column: str) -> Finding:
         own, other = ([getattr(each, column) for each in full.outcomes(name, self.last)] for name in ("ddqn", rival))
         what = "latency" if column == "ecl" else f"utility if {_PAYERS[column]}"
-        self.retrials[f"{what}: double DQN minus {_RIVALS.get(rival, f'`{rival}`')}"] = difference(own, other)
+        self.retrials[f"{what}: double DQN minus {_RIVALS[rival]}"] = difference(own, other)
         return _is_better(column, own, other)
 
     def retrial_rows(self, paper: str = "above 0") -> list[Comparison]:
@@ -461,7 +461,6 @@ def fig7(setting: Setting, note: Note) -> Reproduction:
             Comparison("change of utility from 1 to 10 KB with fees, token", "above 0", with_fees.text),
             Comparison("the same without fees", "above 0", without.text),
             *_lead_rows(leads, "mean utility"),
-            *sweep.retrial_rows(),
         ],
     )
 
