@@ -45,8 +45,8 @@ def script_program(
     if sent.modules:
         env = {**env, "PYTHONPATH": ":".join(filter(None, (env.get("PYTHONPATH"), f"/{FOLDER}")))}
     program = Program(script, stdin, env=env, runtime=PYTHON, **options)
-    given = *program.args, *(variable.partition("=")[2] for variable in program.env)
-    check_spelling(Mentions(), (), given, program.name, has_files=True)
+    words = *program.args, *(variable.partition("=")[2] for variable in program.env)
+    check_spelling(Mentions(), (), words, program.name, has_files=True)
     given = ProgramInput.unpack(program.plaintext())
     folder, taken = posixpath.dirname(given.argv[1]), {file.path for file in given.files}
     beside = {posixpath.normpath(posixpath.join(folder, name)): path for name, path in modules.items()}
