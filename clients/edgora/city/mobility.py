@@ -169,7 +169,12 @@ class Follow(StrictStruct, frozen=True, dict=True):
         ]
         length_s = max(float(track[-1, 0]) for track in read.tracks)
         span_s = (read.zero_s, read.zero_s + length_s) if read.zero_s is not None and length_s else None
-        return Recording(self.file, phones, people, span_s, self.from_s)
+        own_spans_s = [
+            (ue, (zero_s, zero_s + float(track[-1, 0])))
+            for (_, ue), zero_s, track in zip(people, read.own_zeros_s, read.tracks, strict=False)
+            if ue is not None and not math.isnan(zero_s)
+        ]
+        return Recording(self.file, phones, people, span_s, self.from_s, own_spans_s)
 
     @property
     def is_centred(self) -> bool:

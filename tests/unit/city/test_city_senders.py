@@ -90,3 +90,13 @@ def test_a_folders_tracks_have_the_names_of_their_files():
 def test_an_unknown_sender_is_refused(tasks, said):
     with pytest.raises(Refused, match=said):
         study(tasks, "12")
+
+
+def test_a_task_counts_from_the_start_of_its_senders_own_gpx_track():
+    def track(name, hour, east):
+        points = (f'<trkpt lat="1" lon="{east}"><time>2024-05-17T{hour}:0{n}:00Z</time></trkpt>' for n in (0, 1))
+        return f"<trk><name>{name}</name><trkseg>{''.join(points)}</trkseg></trk>"
+
+    Path("walks.gpx").write_text(f"<gpx>{track(1, 10, 1.0)}{track(0, 15, 1.001)}</gpx>")
+    (first_s, west_m), (second_s, east_m) = study(f"{DAY}10:00:20,1\n{DAY}15:00:30,0", file="walks.gpx")[0]
+    assert (first_s, second_s, east_m - west_m) == (20, 30, pytest.approx(111, abs=1))

@@ -23,6 +23,7 @@ class _Gpx:
     def __init__(self) -> None:
         self._ways: Rows = {}
         self._places: Rows = {}
+        self._names: dict[str, str] = {}
         self._point, self._way_count = [math.nan] * 3, 0
 
     def begin(self, tag: str, attributes: dict[str, str], where: str) -> None:
@@ -34,12 +35,15 @@ class _Gpx:
     def end(self, tags: list[str], text: str, where: str) -> None:
         if tags[-2:] in (["trkpt", "time"], ["rtept", "time"]):
             self._point[0] = seconds(text.strip(), where)
+        elif tags[-2:] in (["trk", "name"], ["rte", "name"]):
+            self._names[str(self._way_count)] = text.strip()
         elif tags[-1] in _POINTS:
             rows, name = (self._places, len(self._places)) if tags[-1] == "wpt" else (self._ways, self._way_count)
             rows.setdefault(str(name), array("d")).extend(self._point)
 
     def found(self, _text: str) -> Found:
-        return Found(self._ways or self._places, self.name, DEGREES, shares_clock=False)
+        ways = {f"{way} {self._names.get(way, '')}": rows for way, rows in self._ways.items()}
+        return Found(ways or self._places, self.name, DEGREES, shares_clock=False)
 
 
 class _Sumo:

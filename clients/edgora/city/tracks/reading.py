@@ -53,6 +53,8 @@ class Tracks(NamedTuple):
     """That of each track; empty where the file gives none."""
     zero_s: float | None = None
     """The file's own time at second 0 of the tracks. None if they share no clock."""
+    own_zeros_s: Sequence[float] = ()
+    """Then that of each track, or NaN if it has no times."""
 
 
 class PlaceTable(NamedTuple):
@@ -100,6 +102,7 @@ def read_tracks(
         tracks = [track * (1, METRES[unit], METRES[unit]) for track in tracks]
     starts = [np.nanmin(track[:, 0]) for track in tracks if not np.isnan(track[:, 0]).all()]
     zero_s = min(starts, default=0.0) if found.shares_clock else None
+    own_zeros_s = [] if found.shares_clock or not starts else [float(np.fmin.reduce(each[:, 0])) for each in tracks]
     tracks = [_with_times(track, zero_s, speed_m_s) for track in tracks]
     took_s, metres = _steps(tracks)
     if (
@@ -130,6 +133,7 @@ def read_tracks(
         period_s,
         names,
         zero_s if starts else None,
+        own_zeros_s,
     )
 
 

@@ -29,13 +29,19 @@ class Recording(NamedTuple):
     span_s: tuple[float, float] | None
     """Its first and last time, as it writes them. None if it has no clock."""
     from_s: float
+    own_spans_s: Sequence[tuple[int, tuple[float, float]]] = ()
+    """If all tracks set out at once whatever their dates, as in GPX: each phone with the span of its own track."""
 
 
 def recordings_of(phones: range, recordings: Sequence[Recording]) -> list[Recording]:
     """Return the files that a workload's phones follow, with those phones counted from 0."""
     own: dict[int | None, int] = {ue: member for member, ue in enumerate(phones)}
     return [
-        recording._replace(phones=members, people=[(name, own.get(ue)) for name, ue in recording.people])
+        recording._replace(
+            phones=members,
+            people=[(name, own.get(ue)) for name, ue in recording.people],
+            own_spans_s=[(own[ue], span_s) for ue, span_s in recording.own_spans_s if ue in own],
+        )
         for recording in recordings
         if (members := [own[ue] for ue in recording.phones if ue in own])
     ]
@@ -84,6 +90,9 @@ def on_tracks_clock(
     """
     first_s, last_s = float(times.min()), float(times.max())
     has_dates = first_s >= LEAST_UNIX_S
+    if senders is not None:
+        alone = (each._replace(phones=[ue], span_s=span_s) for each in recordings for ue, span_s in each.own_spans_s)
+        recordings = [*recordings, *alone]
     timed = [(each, *each.span_s) for each in recordings if each.span_s and (has_dates or senders is not None)]
     shared = [
         (each, begin_s + each.from_s)
@@ -93,9 +102,14 @@ def on_tracks_clock(
     if shared:
         starts = np.full(len(times), shared[0][1])
         if senders is not None:
-            for recording, start_s in shared[1:]:
-                starts[np.isin(senders, recording.phones)] = start_s
-        return (times - starts).round(6), f"It has the clock of {' and '.join(each.file for each, _ in shared)}"
+            # Beside dated tasks, a dated track keeps its clock even if none of them falls within it.
+            dated = [
+                (each, begin_s + each.from_s) for each, begin_s, _ in timed if has_dates and begin_s >= LEAST_UNIX_S
+            ]
+            by_phone = {ue: start_s for each, start_s in (*dated, *shared) for ue in each.phones}
+            starts = np.array([by_phone.get(ue, shared[0][1]) for ue in senders.tolist()])
+        files = dict.fromkeys(each.file for each, _ in shared)
+        return (times - starts).round(6), f"It has the clock of {' and '.join(files)}"
     if not timed or senders is None:
         return None, ""
     recording, begin_s, _ = timed[0]
