@@ -108,14 +108,12 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
     program, table = (_CHECKED, "authors' program"), (_CHECKED, "Table I")
     explorer = (_CHECKED, "Algorithm 3")
     if wins[program, "greedy"] is None and not (setting.quick or setting.seed_count or setting.length):
-        rivals, retrials = ("Q-learning, authors' program", "greedy"), []
+        rivals = "Q-learning, authors' program", "greedy"
         for panel, x in sizes:
             if exceeds(*(panel.utilities(_CHECKED, name, x) for name in rivals)) is None:
                 first, second = _retry(rivals, {"n" if panel is a else "m": x}, seeds.stop)
-                retrials.append(exceeds(first, second))
                 what = f"{rivals[0]}, against greedy; {x} {panel.label}, {len(first)} further instances"
                 printed.append(Comparison(what, _BASELINES["greedy"], f"{lead(first, second, '.2f').text} %"))
-        findings[f"authors' program, {_CHECKED}"]["it beats greedy at every size"] = all_of(retrials)
     findings["the best of 500 random plans"] = {"it beats random at every size": wins[program, "random, best of 500"]}
     own = b.utilities(_CHECKED, "Q-learning, authors' program", 50)
     short = -lead(own, b.utilities(_CHECKED, "priced", 50)).mean
@@ -154,7 +152,7 @@ def fig2(setting: Setting, note: Note) -> Reproduction:
 
 
 def _retry(methods: Sequence[str], size: Settings, first_seed: int) -> list[list[float]]:
-    """Return each method's utilities on 400 further instances, which alone decide a point that was left open."""
+    """Return each method's utilities on 400 further instances. They were not fixed in advance, so they decide no verdict."""
     instances = [draw(first_seed + k, size) for k in range(400)]
     return [[solution.objective for solution in _solve_all(_METHODS[_CHECKED][name], instances)] for name in methods]
 
