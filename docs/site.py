@@ -37,7 +37,7 @@ def main() -> int:
         (pages / name).write_text(re.sub(r'(\]\(|src=")docs/', r"\1", (ROOT / source).read_text()))
     for page in pages.rglob("*.md"):
         text = page.read_text().replace("](../README.md", "](index.md").replace("../CHANGELOG.md", "CHANGELOG.md")
-        text = text.replace("](../allocator/experiments/results/", "](results/")
+        text = text.replace("../allocator/experiments/results/", "results/")
         page.write_text(CODE_OR_FORMULA.sub(render_formula, text))
     result = subprocess.run([Path(sys.executable).with_name("zensical"), "build", "--strict"], cwd=BUILD, check=False)
     return result.returncode
