@@ -177,7 +177,7 @@ test-python: $(VENV)/.dev ## the tests of what depends on the version of Python:
 	  --ignore tests/unit/client/functions/test_science.py -k 'not estimator and not any_table and not any_array' $(TESTS)
 
 $(VENV)/.generator: $(VENV)/.dev
-	@# Apart, because it needs an older typer and httpx than we use. tests/openapi_checks.py runs it.
+	@# Apart, because it needs an older typer and httpx than we use. tests/support/checks/openapi_checks.py runs it.
 	grep -vE '^(typer|httpx)==' constraints.txt | $(BIN)/uv pip install --quiet --python $(BIN)/python --constraint - \
 	  --target $(VENV)/generator openapi-python-client==0.29.1 ruamel-yaml==0.19.1
 	@touch $@
@@ -233,7 +233,7 @@ test-kubernetes: $(VENV)/.dev ## docs/clusters.md in new namespaces of kubectl's
 
 left-out: $(VENV)/.dev node_modules/.ready ## the tests that CI leaves out, and what each needs
 	@$(COLLECT) -qq -m needs $$(grep -rl --include='test_*.py' mark.needs tests) | grep ' needs '
-	@echo 'These try fewer seeds or cases than `make test-full` does:' $$(grep -rl --include='test_*.py' '^from sizes import' tests)
+	@echo 'These try fewer seeds or cases than `make test-full` does:' $$(grep -rl --include='test_*.py' '^from support.plugins.sizes import' tests)
 
 $(VENV)/.vision: $(VENV)/.lab
 	if [ $$(uname) = Linux ]; then native=,native; fi; $(INSTALL) -e ".[models$$native]"
@@ -305,7 +305,7 @@ layers: $(VENV)/.dev
 
 editors: $(VENV)/.dev
 	$(INSTALL) jedi==0.20.2
-	$(BIN)/python tests/editors.py
+	$(BIN)/python tests/support/checks/editors.py
 
 house: package-graph
 

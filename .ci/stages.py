@@ -2,7 +2,7 @@
 
 A row is `STAGE [vital] [nice] [shown] [after STAGE...]`. Nothing runs after a `vital` stage that has failed, a `nice`
 one leaves the processors to others, and the log of a `shown` one is printed even if it passes.
-tests/events.py writes the events of tests that are read here.
+tests/support/plugins/events.py writes the events of tests that are read here.
 This runs before anything is installed, so it uses only the standard library.
 """
 

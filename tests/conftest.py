@@ -26,9 +26,9 @@ from edgora.compute.sandbox import Sandbox
 from edgora.crypto.keys import SealingKey
 from edgora.gc_at_start import collect_seldom
 from edgora.node.duties.audit_chain import AuditChains
-from route_fields import share_route_fields
+from support.plugins.route_fields import share_route_fields
 
-KEYS = Path(__file__).with_name("sealing_keys.pem")
+KEYS = Path(__file__).parent / "data" / "sealing_keys.pem"
 
 settings.register_profile("random", deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)
 settings.register_profile("same", settings.get_profile("random"), derandomize=True, max_examples=30)

@@ -98,12 +98,14 @@ def gwei(text: str) -> int:
 
 
 async def test_a_better_proposal_beats_greedy_and_says_by_how_much(platform: Platform) -> None:
-    async with allocators(platform, {0: "exact", 1: "greedy-global", 2: "random", 3: "live_policies:Best"}):
+    async with allocators(
+        platform, {0: "exact", 1: "greedy-global", 2: "random", 3: "support.samples.live_policies:Best"}
+    ):
         found = await contest(platform)
     told = found.round
     assert told["tasks"] == 3
     # Equal values: the first that was ordered. `random` finds this optimum now and then, and may come first.
-    assert told["winner"] in {"exact", "live_policies:Best", "random"}
+    assert told["winner"] in {"exact", "support.samples.live_policies:Best", "random"}
     assert (gwei(told["value"]), gwei(told["greedy_value"])) == (OPTIMUM_GWEI, GREEDY_GWEI)
     bound = gwei(told["bound"])
     if told["winner"] == "exact":
@@ -114,7 +116,7 @@ async def test_a_better_proposal_beats_greedy_and_says_by_how_much(platform: Pla
     assert told["verdict"]["sentence"] == "worth 900 gwei, the built-in greedy 600"
     assert found.served == set(found.tasks[1:])
     by_policy = {p["policy"]: p for p in told["proposals"]}
-    assert {"exact", "live_policies:Best"} <= set(by_policy)
+    assert {"exact", "support.samples.live_policies:Best"} <= set(by_policy)
     assert all(gwei(p["value"]) <= OPTIMUM_GWEI for p in told["proposals"] if p["accepted"])
     assert all(p["reason"]["sentence"] for p in told["proposals"] if not p["accepted"])
     [left_out] = [choice for choice in told["choices"] if choice["server"] is None]
@@ -132,7 +134,7 @@ async def test_a_better_proposal_beats_greedy_and_says_by_how_much(platform: Pla
 
 
 async def test_a_round_with_one_obvious_plan_is_greedys_and_says_so(platform: Platform) -> None:
-    async with allocators(platform, {0: "exact", 3: "live_policies:Best"}):
+    async with allocators(platform, {0: "exact", 3: "support.samples.live_policies:Best"}):
         task = await (await platform.funded_ue()).submit(price=ASK + 5)
         await platform.until(lambda: platform.state(task) == "SETTLED")
     told = await get(platform, f"/v1/allocations/{(await get(platform, f'/v1/tasks/{task}'))['round']}")
@@ -142,9 +144,9 @@ async def test_a_round_with_one_obvious_plan_is_greedys_and_says_so(platform: Pl
 
 
 async def test_a_users_own_policy_wins_alone(platform: Platform) -> None:
-    async with allocators(platform, {1: "greedy-global", 3: "live_policies:Best"}):
+    async with allocators(platform, {1: "greedy-global", 3: "support.samples.live_policies:Best"}):
         found = await contest(platform)
-    assert (found.round["winner"], found.round["winner_validator"]) == ("live_policies:Best", 3)
+    assert (found.round["winner"], found.round["winner_validator"]) == ("support.samples.live_policies:Best", 3)
     assert gwei(found.round["value"]) == OPTIMUM_GWEI
     assert found.served == set(found.tasks[1:])
 

@@ -11,7 +11,7 @@ from api.world import Platform
 from edgora import kernels
 from edgora.lab.platform_sim.idle_time import IdleTimeLoop
 from edgora.wire.encoding.hashing import keccak
-from openapi_checks import Service, fuzz, generated_client
+from support.checks.openapi_checks import Service, fuzz, generated_client
 
 STREAMS = "/v1/events"
 """Never ends by itself; tests/api/test_api_stream.py has it."""

@@ -19,8 +19,8 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput
 from edgora.wire.tasks.packs import PackedRun, PackInput, PackOutput, is_pack
-from embedded import wallet
-from sizes import covering, sampled, sized
+from support.platforms.embedded import wallet
+from support.plugins.sizes import covering, sampled, sized
 
 pytestmark = pytest.mark.asyncio
 OUTAGES = ("silence", "blackhole", "reset", "login")

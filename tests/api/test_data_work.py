@@ -25,8 +25,8 @@ from edgora.compute.runtimes.environments.lock import read_lock
 from edgora.compute.runtimes.environments.service import Service
 from edgora.wire.market import events
 from edgora.wire.tasks.environments import FUEL_PER_MS
-from python_runtime import FOLDER
-from science import MARKS
+from support.runtimes.python_runtime import FOLDER
+from support.runtimes.science import MARKS
 from virtual import Virtual
 
 # ruff: noqa: F811 - the fixtures

@@ -18,7 +18,7 @@ from edgora.node.host.supply import Supply
 from edgora.node.serving.health import Health
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MarketParams
-from embedded import spin
+from support.platforms.embedded import spin
 from virtual import Virtual
 
 SELLER = 4

@@ -23,8 +23,8 @@ from edgora.wire.errors import NoLiveRuntime
 from edgora.wire.market import events
 from edgora.wire.market.transactions import OfferFlag
 from edgora.wire.tasks.environments import FUEL_PER_MS
-from python_runtime import python_offered
-from science import MARKS, science_served
+from support.runtimes.python_runtime import python_offered
+from support.runtimes.science import MARKS, science_served
 from virtual import Virtual
 
 pytestmark = MARKS

@@ -12,7 +12,7 @@ import pytest_asyncio
 
 from edgora import AsyncClient, Journal, Program, order_for_kernel
 from edgora.lab.platform_sim import SimulatedPlatform, sandbox_runner
-from embedded import binary
+from support.platforms.embedded import binary
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -6,7 +6,7 @@ import pytest
 
 from api.test_environments import edge, platform, science, told  # noqa: F401 - fixtures
 from edgora.wire.market import events
-from science import MARKS
+from support.runtimes.science import MARKS
 
 # ruff: noqa: F811 - the fixtures
 

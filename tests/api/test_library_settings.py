@@ -10,7 +10,7 @@ import sklearn
 
 from api.test_environments import edge, platform, science  # noqa: F401 - fixtures
 from edgora.client.functions.calls import Function
-from science import MARKS
+from support.runtimes.science import MARKS
 from unit.client.functions.native import call
 from unit.client.functions.test_same_results import script  # noqa: F401 - a fixture
 

@@ -10,7 +10,7 @@ from api.test_simulated_platform import ORDER
 from edgora import Program, Refused
 from edgora.client.tools import KernelWork
 from edgora.lab.platform_sim import SimulatedPlatform, sandbox_runner
-from embedded import binary
+from support.platforms.embedded import binary
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

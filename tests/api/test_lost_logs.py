@@ -10,7 +10,7 @@ import pytest
 from api.public_chain import KEPT_STATES, PAYER, PublicPlatform, public_platform
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.node.chain import review
-from embedded import spin
+from support.platforms.embedded import spin
 
 UE, META = b"\x12" * 20, b"\x34" * 32
 

@@ -38,7 +38,7 @@ from edgora.wire.market.events import TaskAssigned, TaskEnded, TaskOpened
 from edgora.wire.problems import problem_from_error
 from edgora.wire.tasks.inputs import ProgramInput, ProgramOutput
 from edgora.wire.units import Fuel
-from sizes import sampled
+from support.plugins.sizes import sampled
 
 pytestmark = pytest.mark.asyncio
 

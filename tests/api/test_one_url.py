@@ -14,7 +14,7 @@ from edgora.cli import app
 from edgora.client import Client
 from edgora.client.tasks.losses import confirm_loss
 from edgora.wire.errors import Refused, Unavailable
-from embedded import spin
+from support.platforms.embedded import spin
 from virtual import Virtual
 
 

@@ -19,8 +19,8 @@ from api.file_uses import NEED_NO_CONTENT, WAYS, insert, perform, rotate
 from api.test_environments import science, start  # noqa: F401 - a fixture
 from edgora import Program, Refused
 from edgora.client.files.places import Places
-from science import MARKS
-from sizes import covering, sized
+from support.plugins.sizes import covering, sized
+from support.runtimes.science import MARKS
 from virtual import Virtual
 
 pytestmark = MARKS

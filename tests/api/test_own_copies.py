@@ -8,8 +8,8 @@ from functools import partial
 import pytest
 
 from edgora.client.functions.calls import Function, single_call
-from python_runtime import INSTALL_S, python_offered
-from sizes import sized
+from support.plugins.sizes import sized
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 from unit.client.functions.native import outcomes, run
 from virtual import Virtual
 

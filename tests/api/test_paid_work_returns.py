@@ -29,8 +29,8 @@ from edgora.client.maps.executor import when_done
 from edgora.crypto.files import SealedBytes
 from edgora.node.data.files import Files
 from edgora.wire.market import events
-from science import MARKS
-from sizes import sized
+from support.plugins.sizes import sized
+from support.runtimes.science import MARKS
 
 # ruff: noqa: F811 - the fixtures
 

@@ -17,7 +17,7 @@ from edgora.wire.chain.payment_proof import PaymentProof
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import TaskState
-from embedded import spin
+from support.platforms.embedded import spin
 from virtual import Virtual
 
 

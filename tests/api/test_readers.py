@@ -25,7 +25,7 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import Admit, OfferFlag, ResultCode
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import ProgramOutput, RunLog
-from embedded import spin
+from support.platforms.embedded import spin
 
 pytestmark = pytest.mark.asyncio
 SELLER, STDERR = 4, b"a warning"

@@ -8,7 +8,7 @@ from api.public_chain import PAYER, public_platform
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.chain_terms import ChainMeasure, fitted_settings
 from edgora.node.chain.facts import IDLE_READ_MS
-from embedded import spin
+from support.platforms.embedded import spin
 
 
 @pytest.mark.slow

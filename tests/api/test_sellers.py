@@ -8,7 +8,7 @@ import pytest
 from edgora.lab.platform_sim.echo_runner import EchoRunner
 from edgora.lab.platform_sim.platform import ADVERT
 from edgora.wire.market.events import TaskAssigned
-from embedded import spin
+from support.platforms.embedded import spin
 from virtual import Virtual
 
 SELLER = 4

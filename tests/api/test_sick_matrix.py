@@ -11,7 +11,7 @@ from api import sickness
 from api.sickness import CHEAPEST, COMPOSE, FIRST, SELLER, Platform
 from edgora.lab.platform_sim import run_in_virtual_time
 from edgora.wire.market.events import TaskOpened
-from sizes import covering
+from support.plugins.sizes import covering
 
 
 class Role(NamedTuple):

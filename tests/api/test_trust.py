@@ -30,7 +30,7 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import Admit, Dispute, ResultCode
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import TaskInput
-from sizes import sized
+from support.plugins.sizes import sized
 
 pytestmark = pytest.mark.asyncio
 ORDER = Order(

@@ -11,7 +11,7 @@ from edgora.lab.platform_sim.platform import ADVERT
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.environments import Environment
 from edgora.wire.tasks.runtimes import MARK_BYTES
-from embedded import binary, spin
+from support.platforms.embedded import binary, spin
 from virtual import Virtual
 
 NOTHING = '(module (memory (export "memory") 1) (func (export "_start")))'

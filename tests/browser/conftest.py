@@ -29,10 +29,10 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
-import small_models
-from board_platform import SHOTS, BoardPlatform, wait_for_classes
 from browser import chromium
-from sizes import sized
+from support.platforms.board_platform import SHOTS, BoardPlatform, wait_for_classes
+from support.plugins.sizes import sized
+from support.samples import small_models
 
 ENDLESS_MS = 120_000
 """Ends a wait that would be endless; nothing is judged by how long it takes."""

@@ -14,8 +14,8 @@ from typing import Any
 
 from playwright.sync_api import Page, expect, sync_playwright
 
-from board_platform import BoardPlatform
 from browser import chromium
+from support.platforms.board_platform import BoardPlatform
 
 SETTINGS = ("name=frames", "fleet.ues=8", "fleet.tasks=60", "fleet.rate_per_s=1", "plan.cancelled=0", "plan.expired=0")
 

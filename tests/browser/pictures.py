@@ -14,10 +14,10 @@ from typing import Any
 from PIL import Image
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
-from board_platform import BoardPlatform, wait_for_classes
 from browser import chromium
 from browser.served import served
-from embedded import spin
+from support.platforms.board_platform import BoardPlatform, wait_for_classes
+from support.platforms.embedded import spin
 
 SETTINGS = (
     "name=city",
@@ -32,7 +32,7 @@ SETTINGS = (
     "market.solve_ms=600",
 )
 """Time for proposals beside a browser that draws."""
-PHOTO = Path(__file__).parents[1] / "photos" / "espresso.jpg"
+PHOTO = Path(__file__).parents[1] / "data/photos/espresso.jpg"
 RUSH_ROUNDS = 14
 
 

@@ -5,8 +5,8 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from first_curl import jpeg
-from gateways import gateway, url_of
+from support.checks.first_curl import jpeg
+from support.platforms.gateways import gateway, url_of
 
 pytestmark = [pytest.mark.browser, pytest.mark.usefixtures("first_visit")]
 

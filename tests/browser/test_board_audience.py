@@ -5,11 +5,11 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-import web
 from browser.audit import findings, overflow
 from edgora.crypto.keys import SealingPublicKey
 from edgora.ue.nicknames import nickname
 from edgora.wire.encoding.hashing import keccak
+from support.platforms import web
 
 pytestmark = pytest.mark.browser
 

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-import web
-from board_platform import BoardPlatform
 from edgora.kernels import load, names
+from support.platforms import web
+from support.platforms.board_platform import BoardPlatform
 
 pytestmark = pytest.mark.browser
 KERNELS = {f"0x{load(name).digest.hex()}": name for name in names()}

@@ -13,8 +13,8 @@ from web3 import Web3
 
 from browser.audit import findings, overflow
 from edgora.allocator.fleet.radio_plan import solve_plan
-from gateways import gateway, url_of
-from sizes import sized
+from support.platforms.gateways import gateway, url_of
+from support.plugins.sizes import sized
 from unit.allocator.plan_world import request
 
 pytestmark = pytest.mark.browser

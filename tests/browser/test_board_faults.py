@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-import web
-from board_platform import BoardPlatform
 from browser.audit import findings
 from edgora.client import Wallet
-from embedded import spin
+from support.platforms import web
+from support.platforms.board_platform import BoardPlatform
+from support.platforms.embedded import spin
 
 pytestmark = pytest.mark.browser
 

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 from playwright.sync_api import Page, expect
 
-from board_platform import BoardPlatform
 from edgora.ports.faults import Act, FaultOrder
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Certificate, Phase, Vote
+from support.platforms.board_platform import BoardPlatform
 
 pytestmark = pytest.mark.browser
 GONE = "status of 50[23]"

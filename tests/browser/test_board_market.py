@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from board_platform import BoardPlatform
 from browser import canvas
 from edgora.client.amounts import format_money
+from support.platforms.board_platform import BoardPlatform
 
 pytestmark = pytest.mark.browser
 PAID = {"FINAL", "CERTIFIED", "SETTLED"}

@@ -8,11 +8,11 @@ import pytest
 from PIL import Image
 from playwright.sync_api import Page, expect
 
-from board_platform import BoardPlatform
 from browser.audit import findings, overflow
 from browser.test_board_tryit import saved, send, task_of
 from edgora.client.proofs import check_document, read_document
 from edgora.wire.market.transactions import OfferFlag
+from support.platforms.board_platform import BoardPlatform
 
 pytestmark = pytest.mark.browser
 

@@ -9,12 +9,12 @@ import msgspec
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-import markup_policies
-from board_platform import BoardPlatform
 from browser.audit import findings, overflow
-from embedded import spin
-from sizes import sized
-from waiting import until
+from support.platforms.board_platform import BoardPlatform
+from support.platforms.embedded import spin
+from support.platforms.waiting import until
+from support.plugins.sizes import sized
+from support.samples import markup_policies
 
 pytestmark = pytest.mark.browser
 

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import Browser, Page, Request, expect
 
-from board_platform import BoardPlatform
+from support.platforms.board_platform import BoardPlatform
 
 pytestmark = pytest.mark.browser
 

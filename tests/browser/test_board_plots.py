@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from board_platform import BoardPlatform
 from browser import canvas
+from support.platforms.board_platform import BoardPlatform
 
 pytestmark = pytest.mark.browser
 NOON_MS = 1_749_981_600_000  # 15 June 2025 in Vienna

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect
 
-from board_platform import BoardPlatform
 from edgora.client.proofs import check_document, read_document
-from embedded import hexed, spin
+from support.platforms.board_platform import BoardPlatform
+from support.platforms.embedded import hexed, spin
 
 pytestmark = pytest.mark.browser
 

@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 from playwright.sync_api import Page, expect
 
-from board_platform import BoardPlatform
 from edgora.client.amounts import format_money
 from edgora.client.proofs import check_document, read_document
 from edgora.wire.encoding.codec import decode
 from edgora.wire.ledger.blocks import TxProof
 from edgora.wire.market.transactions import ResultHash, TaskPayload
-from embedded import hexed, spin
+from support.platforms.board_platform import BoardPlatform
+from support.platforms.embedded import hexed, spin
 
 pytestmark = pytest.mark.browser
 

@@ -10,15 +10,15 @@ import pytest
 from playwright.sync_api import BrowserContext, Locator, Page, Route, expect
 from typer.testing import CliRunner
 
-import web
-from board_platform import BoardPlatform
 from edgora.cli import app
 from edgora.client import Wallet
 from edgora.client.kernels import to_kernel_input
 from edgora.kernels.bundled import verify_output
 from edgora.kernels.images import Raster, photo
-from embedded import ECHO, binary
-from waiting import until
+from support.platforms import web
+from support.platforms.board_platform import BoardPlatform
+from support.platforms.embedded import ECHO, binary
+from support.platforms.waiting import until
 
 pytestmark = pytest.mark.browser
 

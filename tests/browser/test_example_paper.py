@@ -14,12 +14,12 @@ import pytest
 from playwright.sync_api import expect
 from typer.testing import CliRunner
 
-import web
-from board_platform import BoardPlatform
 from edgora.allocator import papers
 from edgora.cli import app
-from embedded import spin
-from live_policies import AWAITED_ROUNDS
+from support.platforms import web
+from support.platforms.board_platform import BoardPlatform
+from support.platforms.embedded import spin
+from support.samples.live_policies import AWAITED_ROUNDS
 
 pytestmark = pytest.mark.browser
 

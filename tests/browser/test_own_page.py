@@ -9,11 +9,11 @@ import pytest
 from PIL import Image
 from playwright.sync_api import Page, expect
 
-from board_platform import BoardPlatform
 from edgora.client.proofs import check_document, read_document
-from embedded import binary
 from integration.test_js_programs import COPY
 from integration.test_manual import blocks
+from support.platforms.board_platform import BoardPlatform
+from support.platforms.embedded import binary
 
 pytestmark = pytest.mark.browser
 

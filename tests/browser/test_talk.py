@@ -16,7 +16,7 @@ from browser import chromium
 from browser.conftest import ENDLESS_MS
 from browser.served import served
 from integration.test_js_tasks import install_package, node
-from spoken import BICYCLE, SENTENCE, SMALL_MODELS, blocks, command, encoded, samples_of
+from support.samples.spoken import BICYCLE, SENTENCE, SMALL_MODELS, blocks, command, encoded, samples_of
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(900)]
 IN_JAVASCRIPT = """

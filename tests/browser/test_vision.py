@@ -9,11 +9,11 @@ import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect
 from tokenizers import Tokenizer
 
-from board_platform import wait_for_classes
 from browser.conftest import ENDLESS_MS
 from browser.served import EDGORA, Served, served
 from browser.test_board_tryit import saved, send
 from edgora.client.models.sources import ready_folder
+from support.platforms.board_platform import wait_for_classes
 from unit.client.test_js_models import check_tokens
 
 pytestmark = [
@@ -22,7 +22,7 @@ pytestmark = [
     pytest.mark.timeout(900),
 ]
 
-PHOTOS = Path(__file__).parents[1] / "photos"
+PHOTOS = Path(__file__).parents[1] / "data/photos"
 
 
 @pytest.fixture(scope="module")

@@ -21,7 +21,7 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 import pytest
 
 from edgora.contracts import build
-from planted import JOBS, Edit, edited, processes, results
+from support.checks.planted import JOBS, Edit, edited, processes, results
 
 HERE = Path(__file__).resolve().parent
 BATTERY = (

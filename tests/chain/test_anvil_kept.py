@@ -14,8 +14,8 @@ from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.net.loopback import free_port
 from edgora.wire.errors import EdgoraError, Unavailable
-from sizes import sized
-from waiting import eventually
+from support.platforms.waiting import eventually
+from support.plugins.sizes import sized
 
 pytestmark = pytest.mark.skipif(find_anvil() is None, reason="no anvil")
 

@@ -18,7 +18,7 @@ from edgora.client.keys.home import Pins
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.chain import deploy, fitted_to_ganache, fund
 from edgora.deploy.setup.run_folder import Endpoint, Setup, generate_setup
-from embedded import wallet
+from support.platforms.embedded import wallet
 
 ETHER = 10**18
 

@@ -37,7 +37,7 @@ from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import Phase, Vote
 from edgora.wire.ledger.members import Handover, Member, members_hash
 from edgora.wire.ledger.pbft import SignedVote
-from sizes import sized
+from support.plugins.sizes import sized
 
 SEED = os.environ.get("EDGORA_TEST_SEED", "0")
 GENESIS = keccak(b"once")

@@ -31,7 +31,7 @@ from edgora.wire.chain.settlement import (
     line_amount,
 )
 from edgora.wire.encoding.hashing import keccak
-from sizes import sized
+from support.plugins.sizes import sized
 
 PLAIN = Path(__file__).parents[2] / "contracts" / "test" / "PlainPayload.sol"
 SERVERS = 4

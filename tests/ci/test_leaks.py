@@ -54,9 +54,9 @@ class TestShared:
 
 def test_what_outlasts_its_test_and_the_fixtures_is_named_once(tmp_path):
     (tmp_path / "test_it.py").write_text(TESTS)
-    (tmp_path / "conftest.py").write_text("import leaks\nleaks.ENDING_S = 0.1\n")
+    (tmp_path / "conftest.py").write_text("from support.plugins import leaks\nleaks.ENDING_S = 0.1\n")
     environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1]), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    command = [sys.executable, "-m", "pytest", "-p", "leaks", "-rN"]
+    command = [sys.executable, "-m", "pytest", "-p", "support.plugins.leaks", "-rN"]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     assert re.findall(r"::(\w+) has left behind the (\w+ \S+)", done.stdout) == [
         ("test_thread", "thread forgotten"),

@@ -24,8 +24,9 @@ def test_starves():
 @pytest.mark.slow
 def test_a_test_that_hangs_fails_and_one_that_waits_for_a_processor_does_not(tmp_path):
     (tmp_path / "test_both.py").write_text(TESTS)
-    (tmp_path / "conftest.py").write_text("import patience\npatience.LOOK_S = 0.2\n")
-    command = [sys.executable, "-m", "pytest", "-p", "pytest_timeout", "-p", "patience", "--timeout=2", "-rA"]
+    (tmp_path / "conftest.py").write_text("from support.plugins import patience\npatience.LOOK_S = 0.2\n")
+    plugins = "-p", "pytest_timeout", "-p", "support.plugins.patience"
+    command = [sys.executable, "-m", "pytest", *plugins, "--timeout=2", "-rA"]
     environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1]), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     said = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False).stdout
     assert "FAILED test_both.py::test_hangs - Failed: Timeout" in said

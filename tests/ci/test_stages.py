@@ -21,7 +21,7 @@ broken:
 endless:
 \tcat never
 tests:
-\t'{sys.executable}' -m pytest -p events -p skips --events=$(TEST_REPORTS).jsonl --junitxml=$(TEST_REPORTS).xml \\
+\t'{sys.executable}' -m pytest -p support.plugins.events -p support.plugins.skips --events=$(TEST_REPORTS).jsonl --junitxml=$(TEST_REPORTS).xml \\
 \t  --strict-skips --may-skip=numba --continue-on-collection-errors
 """
 

@@ -25,7 +25,7 @@ from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import Fleet, Refunds, draw_arrivals, with_duration
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire.market.events import Verdict
-from waiting import until_served
+from support.platforms.waiting import until_served
 
 NODES = range(4)
 

@@ -27,8 +27,8 @@ from edgora.adapters.net.loopback import free_port
 from edgora.client import AsyncClient, Wallet
 from edgora.client.keys.trust import unhex
 from edgora.wire import rest
-from first_curl import OWN_PAGE
-from waiting import eventually
+from support.checks.first_curl import OWN_PAGE
+from support.platforms.waiting import eventually
 
 T = TypeVar("T")
 
@@ -41,7 +41,7 @@ VOLUMES = ("genesis", "deployer", "chain", "node0", "node1", "node2", "node3")
 _POLL_ENGINE_S = 2.0
 _ENDLESS_S = 600.0
 CONTAINER_TIMEOUT = pytest.mark.timeout(_ENDLESS_S, func_only=True)
-"""Containers are no children of pytest, so the time that they wait for a processor counts (tests/patience.py).
+"""Containers are no children of pytest, so the time that they wait for a processor counts (`patience.py`).
 
 Fixtures are left out, because the first one builds the images. Each of their commands has a limit of its own.
 """

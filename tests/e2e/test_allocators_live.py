@@ -11,15 +11,15 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-import web
 from e2e.local_platform import EDGORA, platform
 from e2e.test_processes import children
 from edgora import Client
 from edgora.adapters.chain.anvil_chain import start_anvil
 from edgora.cli import app
 from edgora.client import Wallet
-from embedded import spin
-from waiting import catch_up, until
+from support.platforms import web
+from support.platforms.embedded import spin
+from support.platforms.waiting import catch_up, until
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.linux("/proc")]
 

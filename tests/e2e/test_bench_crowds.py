@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from python_runtime import INSTALL_S, python_offered
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 
 
 @pytest.mark.slow

@@ -14,11 +14,11 @@ import pytest_asyncio
 from e2e.test_trust_live import platform, stakes
 from edgora import Client, Refused, Untrusted
 from edgora.deploy.launch.supervise import lie_file
-from embedded import binary
 from integration.test_js_programs import COPY
 from integration.test_js_tasks import ROOT, install_package, node
-from python_runtime import INSTALL_S, python_offered
-from waiting import eventually, until_served
+from support.platforms.embedded import binary
+from support.platforms.waiting import eventually, until_served
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 
 pytestmark = [pytest.mark.timeout(INSTALL_S), pytest.mark.asyncio(loop_scope="module")]
 PUZZLE = "hashpuzzle"

@@ -6,8 +6,8 @@ import pytest
 from openai import APIConnectionError, OpenAI
 
 from e2e.stack import CONTAINER_TIMEOUT, Stack
-from spoken import SENTENCE, SMALL_MODELS
-from waiting import eventually
+from support.platforms.waiting import eventually
+from support.samples.spoken import SENTENCE, SMALL_MODELS
 
 pytestmark = [pytest.mark.docker, pytest.mark.asyncio, CONTAINER_TIMEOUT]
 

@@ -16,7 +16,6 @@ import numpy as np
 import pytest
 import wasmtime
 
-import web
 from e2e.stack import (
     CONTAINER_TIMEOUT,
     NODES,
@@ -40,8 +39,9 @@ from edgora.compute.runtimes.environments.guest.confinement import lack
 from edgora.kernels.bundled import verify_output
 from edgora.kernels.images import photo
 from edgora.wire import rest
-from first_curl import assert_allocator_solves, assert_curl_returns_edges, assert_own_page_is_admitted
-from waiting import eventually
+from support.checks.first_curl import assert_allocator_solves, assert_curl_returns_edges, assert_own_page_is_admitted
+from support.platforms import web
+from support.platforms.waiting import eventually
 
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 

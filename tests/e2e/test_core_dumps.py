@@ -31,7 +31,7 @@ sys.stdin.read()
 
 
 def test_the_embedded_platform():
-    from embedded import Embedded
+    from support.platforms.embedded import Embedded
 
     assert may_dump(psutil.Process().pid)
     with Embedded():

@@ -14,8 +14,8 @@ from e2e.stack import run
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.client import AsyncClient, Program
 from edgora.compute.runtimes.registry import engine_ids
-from embedded import binary, wallet
-from waiting import until_served
+from support.platforms.embedded import binary, wallet
+from support.platforms.waiting import until_served
 
 pytestmark = [
     pytest.mark.needs("minutes for a second installation and four restarts under load"),

@@ -11,8 +11,8 @@ import pytest
 from PIL import Image
 
 from e2e.local_platform import EDGORA
-from python_runtime import FOLDER
-from science import MARKS
+from support.runtimes.python_runtime import FOLDER
+from support.runtimes.science import MARKS
 
 pytestmark = MARKS
 EXAMPLES = Path(__file__).parents[2] / "examples"

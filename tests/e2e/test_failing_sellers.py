@@ -6,14 +6,14 @@ from contextlib import ExitStack
 import psutil
 import pytest
 
-import web
 from e2e.test_sellers import OWNER, Machine
 from edgora import Client, Program
 from edgora.client import Wallet
 from edgora.testing import ProcessPlatform
-from embedded import binary
-from sizes import sized
-from waiting import until
+from support.platforms import web
+from support.platforms.embedded import binary
+from support.platforms.waiting import until
+from support.plugins.sizes import sized
 
 pytestmark = pytest.mark.timeout(600)
 NOTHING = binary('(module (memory (export "memory") 1) (func (export "_start")))')

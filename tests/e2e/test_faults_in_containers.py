@@ -14,7 +14,7 @@ from edgora.client import AsyncClient, Ticket, Wallet
 from edgora.client.kernels import demo_input, order_for_input
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
-from waiting import eventually
+from support.platforms.waiting import eventually
 
 pytestmark = [
     pytest.mark.needs("minutes for containers that are killed and come back"),

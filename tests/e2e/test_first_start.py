@@ -5,7 +5,6 @@ from contextlib import ExitStack
 
 import numpy as np
 
-import web
 from e2e.local_platform import platform
 from edgora import Client
 from edgora.client import Wallet
@@ -14,10 +13,11 @@ from edgora.compute.runtimes.environments.lock import read_lock
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.runtimes.installed.installer import install
 from edgora.compute.stop import Stop
-from first_curl import printed_urls
-from python_runtime import FOLDER
-from science import MARKS
-from waiting import until
+from support.checks.first_curl import printed_urls
+from support.platforms import web
+from support.platforms.waiting import until
+from support.runtimes.python_runtime import FOLDER
+from support.runtimes.science import MARKS
 
 pytestmark = MARKS
 

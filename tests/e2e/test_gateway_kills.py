@@ -9,12 +9,12 @@ from functools import partial
 
 import pytest
 
-import web
 from e2e.local_platform import EDGORA
 from edgora.client import Program
 from edgora.wire.tasks.shares import SHARE_FUEL
 from edgora.wire.units import ceil_div
-from embedded import Embedded
+from support.platforms import web
+from support.platforms.embedded import Embedded
 from virtual.test_gateway import SHOUT, wait_until_ordered
 
 WORDS = [first + second for first in "abcde" for second in "fghij"] * 2

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from e2e.stack import CONTAINER_TIMEOUT, Stack
-from waiting import eventually
+from support.platforms.waiting import eventually
 
 pytestmark = [
     pytest.mark.needs("minutes for containers that are killed and come back"),

@@ -13,16 +13,16 @@ import pytest
 import redis
 from web3 import Web3
 
-import web
 from e2e.local_platform import EDGORA, platform
 from edgora import Client
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.client import MemoryJournal, Wallet
 from edgora.deploy.launch.processes import find_redis
-from embedded import ECHO, own_module
-from first_curl import printed_urls
-from python_runtime import INSTALL_S, python_offered
-from waiting import catch_up, until, until_healthy
+from support.checks.first_curl import printed_urls
+from support.platforms import web
+from support.platforms.embedded import ECHO, own_module
+from support.platforms.waiting import catch_up, until, until_healthy
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 
 pytestmark = [
     pytest.mark.timeout(INSTALL_S),

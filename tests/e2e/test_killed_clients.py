@@ -13,14 +13,14 @@ import pytest
 import pytest_asyncio
 from rich.console import Console
 
-import web
 from edgora import AsyncClient, Journal
 from edgora.deploy.scenario import load
 from edgora.lab.benchmarks.nodes import node_processes
-from embedded import wallet
-from python_runtime import INSTALL_S, python_offered
-from sizes import sized
-from waiting import catch_up
+from support.platforms import web
+from support.platforms.embedded import wallet
+from support.platforms.waiting import catch_up
+from support.plugins.sizes import sized
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 
 pytestmark = [pytest.mark.timeout(INSTALL_S), pytest.mark.asyncio(loop_scope="module")]
 

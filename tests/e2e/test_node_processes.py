@@ -17,7 +17,6 @@ import pytest_asyncio
 from rich.console import Console
 from typer.testing import CliRunner
 
-import web
 from e2e.local_platform import EDGORA
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.adapters.net.loopback import free_port
@@ -28,7 +27,8 @@ from edgora.deploy.scenario import load
 from edgora.deploy.setup.founding import read_member
 from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.lab.benchmarks.transactions import NO_RATE_LIMITS
-from waiting import until_served
+from support.platforms import web
+from support.platforms.waiting import until_served
 
 pytestmark = [
     pytest.mark.timeout(300),

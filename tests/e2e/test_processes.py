@@ -15,7 +15,7 @@ import pytest
 from e2e.core_dumps import may_dump
 from e2e.local_platform import EDGORA, platform, submit
 from edgora.adapters.chain.anvil_chain import find_anvil
-from first_curl import OWN_PAGE, assert_curl_returns_edges, assert_own_page_is_admitted, printed_urls
+from support.checks.first_curl import OWN_PAGE, assert_curl_returns_edges, assert_own_page_is_admitted, printed_urls
 
 pytestmark = [
     pytest.mark.linux("/proc and 127.0.0.2"),

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-import web
 from e2e.stack import CONTAINER_TIMEOUT, ROOT, Stack, run_container
-from sizes import sized
-from waiting import eventually
+from support.platforms import web
+from support.platforms.waiting import eventually
+from support.plugins.sizes import sized
 
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 

@@ -12,7 +12,7 @@ import pytest
 from e2e.stack import CONTAINER_TIMEOUT, PATIENCE_MS, ROOT, SERVICES, Stack, run
 from edgora.client.kernels import order_for_kernel
 from edgora.wire import rest
-from waiting import eventually
+from support.platforms.waiting import eventually
 
 pytestmark = [
     pytest.mark.needs("minutes for containers that are killed and come back"),

@@ -24,10 +24,10 @@ from edgora.client import Program
 from edgora.deploy.launch.supervise import LaunchConfig
 from edgora.kernels.images import photo
 from edgora.wire.versions import NEWEST_VERSION
-from embedded import Embedded, binary
 from released.consortia import STORED
-from sizes import sized
-from waiting import until_served
+from support.platforms.embedded import Embedded, binary
+from support.platforms.waiting import until_served
+from support.plugins.sizes import sized
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found")]
 

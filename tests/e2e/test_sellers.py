@@ -11,15 +11,15 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-import web
 from e2e.local_platform import EDGORA, platform
 from edgora import Client, Program
 from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
 from edgora.client import Wallet
 from edgora.crypto.sign import SigningKey
-from embedded import binary
-from waiting import until
+from support.platforms import web
+from support.platforms.embedded import binary
+from support.platforms.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 

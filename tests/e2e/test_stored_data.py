@@ -20,8 +20,8 @@ from edgora.client.kernels import order_for_kernel
 from edgora.kernels.images import photo
 from edgora.wire.errors import Refused
 from edgora.wire.versions import NEWEST_VERSION
-from embedded import binary
 from released.consortia import FIFTH, FOURTH, SECOND, SEVENTH, SIXTH, STORED, THIRD, Stored
+from support.platforms.embedded import binary
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found")]
 

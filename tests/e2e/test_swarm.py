@@ -14,7 +14,7 @@ from e2e.local_platform import EDGORA
 from e2e.stack import CONTAINER_TIMEOUT, NODES, ROOT, docker_client, run
 from edgora.adapters.net.loopback import free_port
 from edgora.kernels.images import photo
-from waiting import eventually
+from support.platforms.waiting import eventually
 
 pytestmark = [
     pytest.mark.needs("an engine that may become a swarm, and minutes for a second stack"),

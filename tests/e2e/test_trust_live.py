@@ -22,7 +22,7 @@ from edgora.deploy.scenario import load
 from edgora.lab.benchmarks.nodes import node_processes
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Dispute
-from waiting import until_served
+from support.platforms.waiting import until_served
 
 pytestmark = [
     pytest.mark.timeout(600),

@@ -14,15 +14,15 @@ from unittest import mock
 
 import pytest
 
-import web
 from e2e.local_platform import platform
 from edgora import Journal
 from edgora.kernels.images import photo
 from integration.test_js_tasks import install_package
 from integration.test_manual import PORT, assert_shown, blocks
-from python_runtime import FOLDER
-from science import MARKS
-from waiting import until, until_healthy
+from support.platforms import web
+from support.platforms.waiting import until, until_healthy
+from support.runtimes.python_runtime import FOLDER
+from support.runtimes.science import MARKS
 
 pytestmark = MARKS
 ROOT = Path(__file__).parents[2]

@@ -17,7 +17,7 @@ import pytest
 
 from e2e.bytecode import lend_bytecode
 from edgora.adapters.chain.anvil_chain import find_anvil
-from python_runtime import INSTALL_S
+from support.runtimes.python_runtime import INSTALL_S
 
 pytestmark = pytest.mark.timeout(400 + INSTALL_S)  # it downloads and installs
 

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from edgora.testing import ProcessPlatform
-from python_runtime import INSTALL_S, python_offered
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 from windows import wine
 
 pytestmark = [pytest.mark.linux("these stand-ins for Windows"), pytest.mark.timeout(INSTALL_S)]

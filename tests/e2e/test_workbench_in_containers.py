@@ -11,14 +11,14 @@ from typing import NamedTuple
 import pytest
 import tomlkit
 
-import web
 from e2e.stack import CONTAINER_TIMEOUT, NODES, ONE_SHOTS, PLATFORM, ROOT, Stack, docker_client, run
 from e2e.test_containers import settles
 from edgora import Program
 from edgora.wire import rest
-from embedded import binary
-from sizes import sized
-from waiting import eventually, until_served
+from support.platforms import web
+from support.platforms.embedded import binary
+from support.platforms.waiting import eventually, until_served
+from support.plugins.sizes import sized
 
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 

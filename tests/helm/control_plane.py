@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from edgora.adapters.child_group import default_group
 from edgora.adapters.net.loopback import free_port
-from waiting import until
+from support.platforms.waiting import until
 
 PROGRAMS = Path(__file__).parents[2] / "run/kubernetes/bin"
 HELM = os.environ.get("EDGORA_HELM", str(PROGRAMS / "helm"))

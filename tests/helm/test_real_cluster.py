@@ -16,7 +16,7 @@ from edgora import Client
 from edgora.adapters.net.loopback import free_port
 from edgora.client import Wallet
 from helm.namespace import CONTEXT, ROOT, Namespace, new_namespace
-from waiting import until
+from support.platforms.waiting import until
 
 pytestmark = [
     pytest.mark.needs("a cluster of Kubernetes that has our images"),

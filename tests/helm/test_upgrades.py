@@ -12,7 +12,7 @@ import pytest
 
 from helm.control_plane import HELM, PROGRAMS, ControlPlane, control_plane
 from helm.kubelet import MEMBERS, QUORUM, Kubelet, running_kubelet
-from waiting import until
+from support.platforms.waiting import until
 
 pytestmark = [
     pytest.mark.needs("a control plane of Kubernetes, a download of 700 MB"),

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from cluster import Cluster
 from edgora.client import Wallet
-from embedded import Embedded
-from hosted import Hosted
+from support.platforms.cluster import Cluster
+from support.platforms.embedded import Embedded
+from support.platforms.hosted import Hosted
 
 
 @pytest.fixture(scope="package")

@@ -12,7 +12,7 @@ import pytest
 from chain.hardhat import HARDHAT, hardhat_node
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.wire.market.transactions import OfferFlag
-from embedded import Embedded, spin
+from support.platforms.embedded import Embedded, spin
 
 # `make test-slow` installs Hardhat.
 pytestmark = pytest.mark.skipif(not HARDHAT.exists(), reason="no Hardhat")

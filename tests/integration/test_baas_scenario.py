@@ -7,7 +7,7 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.cli import app
-from sizes import sized
+from support.plugins.sizes import sized
 
 SCENARIO = Path(__file__).parents[2] / "deploy" / "scenarios" / "baas.toml"
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 
 import pytest
 
-import web
-from embedded import Embedded
+from support.platforms import web
+from support.platforms.embedded import Embedded
 from virtual import test_bad_input
 
 nobody_is_alarmed = test_bad_input.nobody_is_alarmed

@@ -17,10 +17,10 @@ from typing import NamedTuple
 
 import pytest
 
-import web
 from edgora.kernels.images import photo
-from first_curl import assert_curl_returns_edges
 from integration.test_manual import PORT, assert_shown
+from support.checks.first_curl import assert_curl_returns_edges
+from support.platforms import web
 
 PAGE = (Path(__file__).parents[2] / "docs" / "board.md").read_text()
 BIN = Path(sys.executable).parent

@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from embedded import Embedded
+from support.platforms.embedded import Embedded
 from virtual import test_cli_tasks
 from virtual.test_cli_tasks import Edgora, document
 

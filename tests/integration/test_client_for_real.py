@@ -8,9 +8,9 @@ from edgora.kernels.images import Raster, photo
 from edgora.wire.chain.settlement import lock_key
 from edgora.wire.errors import Unknown
 from edgora.wire.market.transactions import ResultCode
-from embedded import Embedded, spin, wallet
+from support.platforms.embedded import Embedded, spin, wallet
+from support.platforms.waiting import until
 from virtual.test_client_life import delivered
-from waiting import until
 
 
 def test_a_photo_travels_the_whole_way(platform: Embedded) -> None:

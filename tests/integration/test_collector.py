@@ -23,7 +23,7 @@ from edgora.cli import app
 from edgora.kernels.images import photo
 from edgora.ports.tracing import Stage
 from edgora.telemetry.logs import JsonFormatter
-from embedded import Embedded
+from support.platforms.embedded import Embedded
 
 COLLECTOR = "rotel==0.0.1a15"
 

@@ -4,13 +4,13 @@ import asyncio
 
 import pytest
 
-from cluster import LIMIT_S, Cluster
-from consortium import CLIENT, SMALL_SEGMENTS
 from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.crypto.proof import check_certificate
 from edgora.lab.protocol_sim.workload.counter import CounterAction
 from edgora.node.consensus.assembly import ConsensusNode
 from edgora.wire.errors import Unavailable
+from support.platforms.cluster import LIMIT_S, Cluster
+from support.platforms.consortium import CLIENT, SMALL_SEGMENTS
 
 
 async def test_four_nodes_commit_and_agree(cluster: Cluster) -> None:

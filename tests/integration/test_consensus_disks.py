@@ -8,8 +8,6 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
-from cluster import LIMIT_S, Cluster
-from consortium import CLIENT, SMALL_SEGMENTS
 from edgora.adapters.disk.sqlite_store import SqliteStore
 from edgora.adapters.disk.wal_files import WalFiles
 from edgora.lab.protocol_sim.workload.counter import CounterApp
@@ -21,6 +19,8 @@ from edgora.wire.errors import Broken, Unavailable
 from edgora.wire.ledger.application import Applied
 from edgora.wire.ledger.blocks import BlockContext, Kind, OrderedTx, SignedTx, Tx
 from edgora.wire.ledger.pbft import encode_message
+from support.platforms.cluster import LIMIT_S, Cluster
+from support.platforms.consortium import CLIENT, SMALL_SEGMENTS
 
 
 @pytest.mark.parametrize("torn", [1, 30, 200, 2_000])

@@ -5,8 +5,6 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from cluster import Cluster
-from consortium import SMALL_SEGMENTS
 from edgora.adapters.links.frames import LinkLimits
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
@@ -19,7 +17,9 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, tx_hash
 from edgora.wire.ledger.members import Member, NextMembers
 from edgora.wire.tasks.peer import Documents, GetDocuments
-from waiting import eventually
+from support.platforms.cluster import Cluster
+from support.platforms.consortium import SMALL_SEGMENTS
+from support.platforms.waiting import eventually
 
 MINUTE = 60_000
 

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from cluster import LIMIT_S, Cluster
-from consortium import SMALL_SEGMENTS
 from edgora.adapters.links.transport import Identity
 from edgora.crypto.sign import SigningKey
 from edgora.node.consensus.assembly import ConsensusNode
 from edgora.wire.errors import Conflict, Refused
+from support.platforms.cluster import LIMIT_S, Cluster
+from support.platforms.consortium import SMALL_SEGMENTS
 
 
 async def test_a_data_directory_serves_one_node(embedded: Cluster) -> None:

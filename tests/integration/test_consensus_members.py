@@ -3,7 +3,6 @@
 import asyncio
 from pathlib import Path
 
-from cluster import LIMIT_S, Cluster
 from edgora.client.keys.trust import Trust
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
@@ -11,6 +10,7 @@ from edgora.node.consensus.assembly import ConsensusNode
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, tx_hash
 from edgora.wire.ledger.members import Handover, Member, NextMembers
+from support.platforms.cluster import LIMIT_S, Cluster
 
 NEW = 4
 

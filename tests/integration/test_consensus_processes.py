@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from consortium import Consortium, Wires, write_files
 from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.adapters.net.loopback import free_port
 from edgora.crypto.sign import SigningKey
@@ -21,6 +20,7 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, tx_hash
 from edgora.wire.market.transactions import Cancel
+from support.platforms.consortium import Consortium, Wires, write_files
 
 LIMIT_S = 800
 

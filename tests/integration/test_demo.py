@@ -16,15 +16,15 @@ import pytest
 from pyarrow import parquet
 from typer.testing import CliRunner
 
-import web
 from edgora.cli import app
 from edgora.deploy.reports.money import Money
 from edgora.deploy.reports.rounds import RoundLine
 from edgora.deploy.reports.run import Latency, Report
 from edgora.kernels import names
 from edgora.ue.miner import MinedSlot
-from first_curl import OWN_PAGE, assert_allocator_solves, assert_own_page_is_admitted, printed_urls
-from waiting import until
+from support.checks.first_curl import OWN_PAGE, assert_allocator_solves, assert_own_page_is_admitted, printed_urls
+from support.platforms import web
+from support.platforms.waiting import until
 
 DEMO_KERNELS = {"sobel", "blur", "matmul", "hashpuzzle", "nftcheck"}
 

@@ -20,7 +20,6 @@ import httpx2
 import pytest
 from typer.testing import CliRunner
 
-import web
 from edgora.cli import app
 from edgora.client import AsyncClient, MemoryJournal, Ticket, Wallet
 from edgora.deploy.launch.embedded import Cluster
@@ -33,8 +32,9 @@ from edgora.ue.plan import draw_arrivals
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.market.events import FactApplied
 from edgora.wire.market.transactions import Deposited, ResultCode
-from embedded import ECHO, Embedded, own_module, spin
-from waiting import until
+from support.platforms import web
+from support.platforms.embedded import ECHO, Embedded, own_module, spin
+from support.platforms.waiting import until
 
 PAGE = Path(__file__).parents[2] / "docs" / "board.md"
 TOO_LATE = {"NO_ROUND", "WRONG_ROUND"}

@@ -10,10 +10,10 @@ from starlette.websockets import WebSocketDisconnect
 from websockets.exceptions import InvalidStatus
 from websockets.sync.client import connect
 
-import web
 from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
 from edgora.own_hosts import OwnHosts, OwnHostsMiddleware
-from embedded import Embedded
+from support.platforms import web
+from support.platforms.embedded import Embedded
 
 PAGE = "http://other-site.invalid"
 FOREIGN = [

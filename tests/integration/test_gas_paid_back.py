@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from edgora.adapters.chain.rpc_chain import RpcChain
-from embedded import Embedded, spin
+from support.platforms.embedded import Embedded, spin
 
 JS = Path(__file__).parents[2] / "clients/edgora/js/index.js"
 GAS_WEI = 10**7

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-import small_models
-from board_platform import BoardPlatform
 from edgora.client.models.cards import DEFAULTS, folder_for
 from integration.test_js_tasks import install_package, node
 from integration.test_manual import blocks
-from onnx_runtime import INSTALL_S, onnx_on_request
+from support.platforms.board_platform import BoardPlatform
+from support.runtimes.onnx_runtime import INSTALL_S, onnx_on_request
+from support.samples import small_models
 
 pytestmark = pytest.mark.timeout(INSTALL_S)
 

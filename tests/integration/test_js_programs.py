@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from edgora.client.proofs import check_document, read_document
-from embedded import Embedded, binary
 from integration.test_js_tasks import ROOT, install_package, node
 from integration.test_manual import blocks
+from support.platforms.embedded import Embedded, binary
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -9,8 +9,8 @@ import pytest
 from edgora import __version__
 from edgora.client.proofs import check_document, read_document
 from edgora.kernels.images import Raster
-from embedded import Embedded
 from integration.test_manual import assert_shown, blocks
+from support.platforms.embedded import Embedded
 
 ROOT = Path(__file__).parents[2]
 

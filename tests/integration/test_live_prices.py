@@ -9,7 +9,7 @@ from edgora.allocator.registry import PolicyError
 from edgora.deploy.scenario import parse
 from edgora.lab.demo import run_scenario
 from edgora.lab.policy_sim import run_virtual
-from traders import three_asks
+from support.samples.traders import three_asks
 
 
 def live(tables):
@@ -23,7 +23,7 @@ def test_live_servers_advertise_their_policys_asks_and_are_paid_the_bids():
     tables = three_asks(1)
     tables["city"]["seconds"], work = 1, {"fuel": 2e6, "price": 4, "after": ["to2"]}
     tables["servers"][0]["ask"] = 3
-    tables["servers"][1] |= {"ask": 1, "pricing": {"model": "traders:Steps", "asks": [9]}}
+    tables["servers"][1] |= {"ask": 1, "pricing": {"model": "support.samples.traders:Steps", "asks": [9]}}
     tables["servers"][2]["ask"] = 1
     tables["workloads"][0]["name"] = "to2"
     tables["workloads"] += [work | {"name": "to0"}, work | {"name": "to1"}]

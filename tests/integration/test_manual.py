@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 from edgora.cli import app
 from edgora.client import Client, Journal
 from edgora.kernels.images import photo
-from embedded import Embedded
+from support.platforms.embedded import Embedded
 
 ROOT = Path(__file__).parents[2]
 FIGURE = r"(?<!\w)[-+]?\d[\d,.e+-]*( ± [\d,.e+-]+)?"

@@ -26,7 +26,7 @@ from edgora.deploy.setup.run_folder import NodeKeys, read_node_keys, rotate_seal
 from edgora.wire.chain.settlement import lock_key
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.market.transactions import OfferOpened
-from embedded import Embedded, spin, wallet
+from support.platforms.embedded import Embedded, spin, wallet
 
 ETHER = 10**18
 Money = Callable[..., Any]

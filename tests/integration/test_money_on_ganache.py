@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 from edgora.adapters.chain.ganache_chain import start_ganache
-from embedded import Embedded
 from integration.test_money import *  # noqa: F403 - so that a new test there runs here too
+from support.platforms.embedded import Embedded
 
 
 @pytest.fixture(scope="module")

@@ -16,7 +16,6 @@ from unittest import mock
 
 import pytest
 
-import web
 from chain.hardhat import HARDHAT, hardhat_node
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.client import Wallet
@@ -24,8 +23,9 @@ from edgora.client.keys.keystore import export_wallet
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.setup.run_folder import NodeKeys, write_genesis, write_home
 from edgora.kernels.images import photo
-from embedded import Embedded, sealing_key
 from integration.test_manual import assert_shown
+from support.platforms import web
+from support.platforms.embedded import Embedded, sealing_key
 
 PAGE = Path(__file__).parents[2] / "docs/money.md"
 OWNER = SigningKey.derived("an operator's own wallet")

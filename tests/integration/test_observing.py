@@ -20,7 +20,6 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
-import web
 from edgora.cli import app
 from edgora.client import Wallet
 from edgora.kernels.images import photo
@@ -28,9 +27,10 @@ from edgora.ports.tracing import PARENT, Stage, span_id
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals
 from edgora.wire import rest
-from embedded import Embedded, spin
-from live_policies import AWAITED_ROUNDS
-from waiting import until
+from support.platforms import web
+from support.platforms.embedded import Embedded, spin
+from support.platforms.waiting import until
+from support.samples.live_policies import AWAITED_ROUNDS
 
 T = TypeVar("T")
 PATIENT = ("--timeout", "120")

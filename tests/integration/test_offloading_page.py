@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from sizes import sized
+from support.plugins.sizes import sized
 
 pytestmark = pytest.mark.timeout(400)
 PAGE = (Path(__file__).parents[2] / "docs/city.md").read_text().partition("## The device decides")[2]

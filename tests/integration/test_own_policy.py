@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 
 from edgora.cli import app
 from integration.test_manual import FIGURE, assert_shown
-from live_policies import unhurried
+from support.samples.live_policies import unhurried
 
 PAGE = Path(__file__).parents[2] / "docs" / "policies.md"
 

@@ -14,8 +14,8 @@ from edgora.deploy.scenario import load
 from edgora.lab.demo.one_paper import PaperRun
 from edgora.lab.policy_sim import run_virtual
 from integration.test_manual import FIGURE, assert_shown
-from live_policies import AWAITED_ROUNDS
-from sizes import sized
+from support.plugins.sizes import sized
+from support.samples.live_policies import AWAITED_ROUNDS
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -11,10 +11,10 @@ import httpx2
 import psutil
 import pytest
 
-import web
 from edgora.adapters.net.loopback import free_port
-from embedded import Embedded
-from waiting import until
+from support.platforms import web
+from support.platforms.embedded import Embedded
+from support.platforms.waiting import until
 
 pytestmark = pytest.mark.linux("127.0.0.2")
 

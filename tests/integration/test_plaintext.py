@@ -18,7 +18,7 @@ import pytest
 from edgora.client import Journal, Program
 from edgora.telemetry.logs import JsonFormatter
 from edgora.wire.tasks.inputs import TaskInput
-from embedded import ECHO, Embedded, binary, own_module
+from support.platforms.embedded import ECHO, Embedded, binary, own_module
 
 MARKER = b"EDGORA PLAINTEXT " + os.urandom(24)
 LIBRARIES = ("httpx2", "httpcore2", "asyncio", "urllib3")

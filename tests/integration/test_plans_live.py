@@ -23,11 +23,11 @@ from edgora.ue.plan import Fleet, Planning, Refunds, draw_arrivals
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.ue.workload import draw_task
 from edgora.wire.market.transactions import ResultCode
-from embedded import Embedded, wallet
-from live_policies import AWAITED_ROUNDS
+from support.platforms.embedded import Embedded, wallet
+from support.samples.live_policies import AWAITED_ROUNDS
 
 SPEED = 20_000_000
-POLICIES = ["associated", *(f"live_policies:{name}" for name in ("NEXT", "SECOND", "THIRD"))]
+POLICIES = ["associated", *(f"support.samples.live_policies:{name}" for name in ("NEXT", "SECOND", "THIRD"))]
 SERVERS = [
     {"policy": policy, "speed": SPEED, "slots": 3, "ask": 12 + 4 * i, "x_m": x, "y_m": y}
     for i, (policy, (x, y)) in enumerate(zip(POLICIES, [(100, 100), (300, 100), (100, 300), (300, 300)], strict=True))
@@ -166,7 +166,7 @@ def test_a_plan_is_followed_by_ues_links_servers_and_runners(platform: Embedded,
 
 
 def test_a_policy_that_fails_leaves_the_fleet_a_plan(platform: Embedded) -> None:
-    run = play(platform, "tcr:live_policies:Crashes", 5, ues=3, tasks=3)
+    run = play(platform, "tcr:support.samples.live_policies:Crashes", 5, ues=3, tasks=3)
     assert all("Crashes" in wave.plan.fallback for wave in run.waves)
     for record in run.records:
         assert (record.state, record.verified) == ("SETTLED", True), record.error or record.reason

@@ -16,7 +16,7 @@ from edgora.client.keys.wallet import write_secret_file
 from edgora.deploy.reports.ledger_events import read_events
 from edgora.deploy.reports.money import Money, reconcile_money
 from edgora.wire.errors import Refused
-from embedded import Embedded, spin, wallet
+from support.platforms.embedded import Embedded, spin, wallet
 
 ETHER = 10**18
 JS = Path(__file__).parents[2] / "clients/edgora/js/index.js"

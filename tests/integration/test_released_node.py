@@ -4,7 +4,7 @@ import pytest
 
 from edgora.deploy.launch import embedded
 from edgora.node.app import ApiNode
-from embedded import Embedded, spin
+from support.platforms.embedded import Embedded, spin
 
 
 @pytest.mark.timeout(400)  # the allocator may have to be compiled first

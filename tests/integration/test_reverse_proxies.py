@@ -22,8 +22,8 @@ from edgora.wire.encoding.hashing import keccak_large
 from edgora.wire.errors import TooLarge
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.runtimes import RUNTIMES
-from embedded import Embedded, own_module
-from http_peers import Certificates
+from support.checks.http_peers import Certificates
+from support.platforms.embedded import Embedded, own_module
 
 PAGE = (Path(__file__).parents[2] / "docs" / "clusters.md").read_text()
 LARGEST_UPLOAD = max(limits.module_bytes for limits in RUNTIMES.values())

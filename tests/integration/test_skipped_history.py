@@ -3,13 +3,13 @@
 import msgspec
 import pytest
 
-import web
 from edgora.node.data import peer_answers
 from edgora.ports.store import PastBlock
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Unavailable
-from embedded import Embedded, spin
-from waiting import until
+from support.platforms import web
+from support.platforms.embedded import Embedded, spin
+from support.platforms.waiting import until
 
 AWAY, LIAR, SLOW = 3, 0, 1
 COUNTED = [

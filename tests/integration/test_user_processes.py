@@ -8,8 +8,8 @@ import sys
 import pytest
 
 from edgora import AsyncClient
-from embedded import Embedded
-from python_runtime import INSTALL_S, python_offered
+from support.platforms.embedded import Embedded
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 from virtual.users import at_home
 
 pytestmark = pytest.mark.timeout(INSTALL_S)

@@ -6,8 +6,8 @@ import struct
 from pathlib import Path
 from urllib.parse import urljoin
 
-import web
 from integration.test_manual import blocks
+from support.platforms import web
 
 
 def test_the_walkthrough_gets_a_result_without_the_sdk(platform, tmp_path, monkeypatch, capsys):

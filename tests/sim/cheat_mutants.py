@@ -3,8 +3,8 @@
 from typing import NamedTuple
 
 from edgora.wire.versions import NEWEST_VERSION
-from planted import Edit, plant
-from sizes import sized
+from support.checks.planted import Edit, plant
+from support.plugins.sizes import sized
 
 
 class Mutant(NamedTuple):
@@ -82,7 +82,7 @@ def broken_by(name: str) -> set[str]:
     from edgora.lab.cheats.scenes import SCENES
     from edgora.lab.cheats.search import parse_case, quick_plans, replay
     from edgora.lab.cheats.trial import trials_of
-    from route_fields import share_route_fields
+    from support.plugins.route_fields import share_route_fields
 
     share_route_fields()
     scene, case = parse_case(MUTANTS[name].case)

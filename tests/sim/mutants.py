@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
-from planted import JOBS, hunt_all, plant
 from sim.mutations import MUTANTS, Mutant
+from support.checks.planted import JOBS, hunt_all, plant
 
 if TYPE_CHECKING:
     from edgora.lab.protocol_sim.schedules import Schedule

@@ -7,7 +7,7 @@ seeds those are asked first.
 
 from typing import Literal, NamedTuple
 
-from planted import Edit
+from support.checks.planted import Edit
 
 L = "edgora.ledger."
 

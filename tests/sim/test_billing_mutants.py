@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from planted import Edit
-from python_runtime import INSTALL_S
+from support.checks.planted import Edit
+from support.runtimes.python_runtime import INSTALL_S
 
 pytestmark = pytest.mark.timeout(INSTALL_S)
 SHARING = "test_shared_calls.py", "test_a_shared_call_equals_the_same_call_alone"
@@ -35,6 +35,6 @@ def test_the_mutant_is_killed(name):
     (path,) = tests.rglob(module)
     words = ["-qx", "--tb=line", "-p", "no:cacheprovider", f"{path}::{test}"]
     words += ["-p", "no:edgora"]  # our plug-in's finder would load the module without its bug
-    script = f"import pytest; from planted import Edit, plant; plant([{edit!r}]); pytest.main({words!r})"
+    script = f"import pytest; from support.checks.planted import Edit, plant; plant([{edit!r}]); pytest.main({words!r})"
     ended = subprocess.run([sys.executable, "-c", script], cwd=tests, capture_output=True, text=True, check=False)
     assert "1 failed" in ended.stdout, ended.stdout + ended.stderr

@@ -19,9 +19,9 @@ from edgora.lab.cheats.script import ServedPack
 from edgora.lab.cheats.search import Plan, parse_case, quick_plans, replay, search
 from edgora.lab.cheats.trial import trials_of
 from edgora.wire.versions import NEWEST_VERSION
-from planted import check_places, hunt_all
 from sim.cheat_mutants import MUTANTS, broken_by
-from sizes import sized
+from support.checks.planted import check_places, hunt_all
+from support.plugins.sizes import sized
 
 FORMER_HOLES = "honest/audit:made-up", "validator/run:made-up,audit-input:rubbish-result-key"
 FEW_CASES = *FORMER_HOLES, "honest/audit:copied"

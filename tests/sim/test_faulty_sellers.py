@@ -6,7 +6,7 @@ from edgora.lab.cheats.search import scene_plans
 from edgora.lab.cheats.series import SERIES, SERIES_CASES, SeriesCase, check_series
 from edgora.lab.platform_sim import SimulatedPlatform, run_in_virtual_time
 from edgora.wire.versions import NEWEST_VERSION
-from sizes import sized
+from support.plugins.sizes import sized
 
 HANG = SeriesCase("hang", 2, has_policy=True)
 WAYS = dict.fromkeys(case.way for case in SERIES_CASES)

@@ -6,7 +6,7 @@ To work on the model, use seeds below 100 and 5, 8 or 19 validators, so that it 
 import pytest
 
 from sim.ledger_loads import draw_case, run_core, run_model
-from sizes import sized
+from support.plugins.sizes import sized
 
 CASES = [(validators, load) for validators in (4, 7, 16, 31) for load in ("idle", "busy", "saturated")]
 KNOWN_MISSES = {(7, "busy", 101), (31, "busy", 101)}

@@ -28,7 +28,7 @@ from edgora.wire.ledger.pbft import (
     WalAccepted,
     encode_message,
 )
-from sizes import sampled
+from support.plugins.sizes import sampled
 
 LAST = 64
 SIGNED = (Prepare, Commit, ViewChange, CheckpointVote, PrePrepare, NewView)

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from edgora.lab.protocol_sim.schedules import Fault, Schedule
 from edgora.lab.protocol_sim.world import World
-from sizes import sampled
+from support.plugins.sizes import sampled
 
 
 def schedule(seed: int, n: int, upgrade_ms: int) -> World:

@@ -15,7 +15,7 @@ from edgora.cli import app
 from edgora.lab.protocol_sim.market.strategies import UNSEARCHED, compare_strategies
 from edgora.lab.protocol_sim.market.time_strategies import TIME_STRATEGIES, compare_time_strategies
 from integration.test_manual import assert_shown, blocks
-from sizes import sized
+from support.plugins.sizes import sized
 
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "contributing.md").read_text()

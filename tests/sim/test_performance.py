@@ -7,7 +7,7 @@ from edgora.lab.protocol_sim.performance.processors import CpuCosts
 from edgora.lab.protocol_sim.performance.simulator import Measurement, PerformanceSettings, PerformanceSimulation
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.transactions import MarketParams
-from sizes import sized
+from support.plugins.sizes import sized
 
 PRICES = CpuCosts(
     message=40,

@@ -11,7 +11,7 @@ import typer
 from edgora.lab.protocol_sim import campaign
 from edgora.lab.protocol_sim.schedules import BEHAVIOURS, FAULT_KINDS, NEMESES, Schedule, draw_schedule
 from edgora.lab.protocol_sim.world import World
-from sizes import sampled, sized
+from support.plugins.sizes import sampled, sized
 
 
 def run(generator, numbers, **kind):

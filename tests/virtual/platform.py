@@ -10,7 +10,7 @@ import httpx2
 from edgora.client import Wallet
 from edgora.ports.runner import Runner
 from edgora.testing import VirtualPlatform
-from hosted import Hosted
+from support.platforms.hosted import Hosted
 
 SEED = int(os.environ.get("TEST_SEED", "0"))
 

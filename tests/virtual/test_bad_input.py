@@ -21,7 +21,7 @@ from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused
 from edgora.wire.ledger.blocks import Tx
 from edgora.wire.tasks.inputs import TaskInput
-from embedded import ECHO, own_module, spin, wallet
+from support.platforms.embedded import ECHO, own_module, spin, wallet
 from virtual import Virtual
 
 RUN = """

@@ -4,7 +4,7 @@ import functools
 
 import pytest
 
-from python_runtime import INSTALL_S
+from support.runtimes.python_runtime import INSTALL_S
 from virtual.test_channels import on_platform
 
 pytestmark = pytest.mark.timeout(INSTALL_S)

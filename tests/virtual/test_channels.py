@@ -27,12 +27,12 @@ from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market import events
 from edgora.wire.market.transactions import Refute, ResultCode, TaskState
-from python_runtime import INSTALL_S, python_offered
-from sizes import covering
+from support.plugins.sizes import covering
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 from virtual import Virtual
 
 pytestmark = pytest.mark.timeout(INSTALL_S)
-CAT = Path(__file__).parents[1] / "photos/cat.jpg"
+CAT = Path(__file__).parents[1] / "data/photos/cat.jpg"
 
 
 def on_platform(audit_bps=10_000, fined=(), **how):

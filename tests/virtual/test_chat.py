@@ -18,7 +18,6 @@ from msgspec import structs
 from openai.types import ErrorObject
 from pydantic import BaseModel
 
-from cache_sizes import served_with_cache
 from edgora.client import AsyncClient, Untrusted
 from edgora.compute.limits import Limits, RunResult
 from edgora.compute.resident import Resident
@@ -46,7 +45,8 @@ from edgora.wire.tasks.generation import (
 )
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.module import module_digest
-from spoken import BICYCLE, SENTENCE, SMALL_MODELS, WEATHER, blocks, command, encoded, samples_of
+from support.runtimes.cache_sizes import served_with_cache
+from support.samples.spoken import BICYCLE, SENTENCE, SMALL_MODELS, WEATHER, blocks, command, encoded, samples_of
 from virtual import Virtual
 
 pytestmark = [pytest.mark.tools("torch, to convert models"), pytest.mark.timeout(900)]

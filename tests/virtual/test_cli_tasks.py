@@ -13,7 +13,7 @@ from edgora.cli import app
 from edgora.client import Journal, Wallet, tiles
 from edgora.client.kernels import from_kernel_output
 from edgora.kernels.images import Raster, photo
-from embedded import ECHO
+from support.platforms.embedded import ECHO
 from virtual import Virtual
 
 Edgora = Callable[..., Result]

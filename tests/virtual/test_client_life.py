@@ -22,7 +22,7 @@ from edgora.wire import rest
 from edgora.wire.errors import NotFound, Refused, RuleRefused, Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import TaskInput
-from embedded import ECHO, own_module, spin
+from support.platforms.embedded import ECHO, own_module, spin
 from virtual import Virtual
 
 

@@ -19,7 +19,7 @@ from edgora.client.proofs import (
     read_documents,
 )
 from edgora.wire.errors import EdgoraError, Refused
-from embedded import spin
+from support.platforms.embedded import spin
 from virtual import Virtual
 
 FLIPS = 48

@@ -23,7 +23,7 @@ from edgora.wire import rest
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
-from embedded import sealing_key, spin
+from support.platforms.embedded import sealing_key, spin
 from virtual import Virtual
 
 Change = Callable[[dict[str, Any]], None]

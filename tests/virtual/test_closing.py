@@ -6,7 +6,7 @@ import pytest
 
 from edgora.client.maps.stopping import CLOSE_S
 from edgora.outbound.clients import http_client
-from embedded import spin
+from support.platforms.embedded import spin
 from virtual import Virtual
 
 

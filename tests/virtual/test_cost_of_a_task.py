@@ -21,8 +21,8 @@ from edgora.deploy.scenario import Scenario
 from edgora.lab.platform_sim import network
 from edgora.lab.platform_sim.instant_ledger import FakeConsensus, InstantLedger
 from edgora.wire.ledger.pbft import encode_message
-from embedded import spin
-from python_runtime import INSTALL_S, python_offered
+from support.platforms.embedded import spin
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 from unit.ledger.harness import Cluster
 from unit.ledger.machine import KEYS
 from virtual import Virtual

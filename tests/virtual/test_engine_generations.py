@@ -10,8 +10,8 @@ from edgora.compute.generations import FIRST, NEWEST, PORTABLE, generation_of
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.stop import Stop
 from edgora.wire.market.transactions import ResultCode
-from embedded import binary
-from python_runtime import INSTALL_S, python_offered
+from support.platforms.embedded import binary
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 from virtual import Virtual
 
 GIVES_UP = '(module (memory (export "memory") 1) (func (export "_start") (drop (memory.grow (i32.const 1600)))))'

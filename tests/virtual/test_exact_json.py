@@ -18,7 +18,7 @@ from edgora.client.tasks import offers
 from edgora.kernels.bundled import from_kernel_output, to_kernel_output
 from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import Refused
-from embedded import hexed, spin
+from support.platforms.embedded import hexed, spin
 from virtual import Virtual
 from virtual.test_maps import edgora
 

@@ -22,14 +22,13 @@ import tritonclient.http as triton
 from PIL import Image
 from tritonclient.utils import InferenceServerException, np_to_triton_dtype
 
-import saved_models
-import small_models
 from edgora.client.models.cards import DEFAULTS, folder_for
-from first_curl import URL_IN_THE_MANUAL, assert_edges, jpeg
-from gateways import url_of
 from integration.test_manual import blocks
-from onnx_runtime import onnx_offered
-from python_runtime import INSTALL_S, python_offered
+from support.checks.first_curl import URL_IN_THE_MANUAL, assert_edges, jpeg
+from support.platforms.gateways import url_of
+from support.runtimes.onnx_runtime import onnx_offered
+from support.runtimes.python_runtime import INSTALL_S, python_offered
+from support.samples import saved_models, small_models
 from virtual import Virtual
 from virtual.test_gateway import charged, verify
 from virtual.test_gateway_jobs import address, billed, tasks

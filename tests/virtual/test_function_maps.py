@@ -16,7 +16,7 @@ from typer.testing import CliRunner
 
 from edgora import AsyncClient, Client, ProgramFailed, Refused
 from edgora.cli import app
-from python_runtime import INSTALL_S, python_offered
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 from virtual import Virtual
 from virtual.users import at_home, in_its_loop
 

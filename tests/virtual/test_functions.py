@@ -18,7 +18,7 @@ from edgora.client.functions.calls import Function
 from edgora.client.joblib_backend import Backend
 from edgora.client.keys.home import Pins
 from edgora.client.tasks.ticket import ticket_of
-from python_runtime import INSTALL_S, python_offered
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 from unit.client.functions import specimens
 from unit.client.functions.comparisons import SCRIPTS
 from unit.client.functions.scripts import users_scripts

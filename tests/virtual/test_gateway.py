@@ -11,9 +11,9 @@ from typer.testing import CliRunner
 from edgora.cli import app
 from edgora.client import Program
 from edgora.client.kernels import order_for_kernel
-from first_curl import assert_curl_returns_edges, assert_edges, jpeg
-from gateways import url_of
-from sizes import sized
+from support.checks.first_curl import assert_curl_returns_edges, assert_edges, jpeg
+from support.platforms.gateways import url_of
+from support.plugins.sizes import sized
 from virtual.test_programs import COPY, FOREVER, command
 
 SHOUT = Path(__file__).parents[1] / "unit/compute/programs/shout.c.wasm"

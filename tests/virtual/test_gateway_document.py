@@ -4,7 +4,7 @@ import io
 
 import pytest
 
-from openapi_checks import Service, fuzz, generated_client
+from support.checks.openapi_checks import Service, fuzz, generated_client
 
 
 @pytest.fixture(scope="module")

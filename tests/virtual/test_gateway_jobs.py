@@ -15,7 +15,7 @@ from edgora.client import AsyncChannel, AsyncClient, Program
 from edgora.client.network.steps import Unreachable
 from edgora.gateway.jobs import runner, table
 from edgora.wire.errors import NoAnswer, Refused
-from sizes import sized
+from support.plugins.sizes import sized
 from virtual.test_gateway import SHOUT, charged, events, verify, wait_until_ordered
 from virtual.test_programs import COPY, command
 

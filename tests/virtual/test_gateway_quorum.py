@@ -2,7 +2,7 @@
 
 import pytest
 
-from sizes import sampled
+from support.plugins.sizes import sampled
 from virtual.test_gateway_jobs import MATMUL, product, tasks
 
 

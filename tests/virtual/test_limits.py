@@ -14,7 +14,6 @@ import pytest
 from typer.main import get_group
 from typer.testing import CliRunner
 
-import small_models
 from edgora import Client, EdgoraError, Program, ResultCode
 from edgora.cli import app
 from edgora.client.keys.trust import offer_of
@@ -23,10 +22,11 @@ from edgora.compute.limits import RunResult
 from edgora.wire import rest
 from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.transactions import OfferFlag
-from embedded import spin
-from onnx_runtime import onnx_offered
-from python_runtime import INSTALL_S, python_offered
-from sizes import sized
+from support.platforms.embedded import spin
+from support.plugins.sizes import sized
+from support.runtimes.onnx_runtime import onnx_offered
+from support.runtimes.python_runtime import INSTALL_S, python_offered
+from support.samples import small_models
 from virtual import Virtual
 from virtual.test_programs import command, longer_than_a_first_attempt
 

@@ -5,7 +5,7 @@ import pytest
 
 from edgora.allocator.reproduce.verdict import exceeds
 from edgora.lab.experiments.live_learners import LIVE, compare, mining_reward, race_reputation, round_utility
-from sizes import sized
+from support.plugins.sizes import sized
 
 SEEDS = range(21, 21 + sized(4, 10))
 

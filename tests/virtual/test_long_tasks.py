@@ -9,7 +9,7 @@ import pytest
 from edgora.client import Client
 from edgora.client.programs.program import Program
 from edgora.wire.market.transactions import ResultCode
-from embedded import binary, spin
+from support.platforms.embedded import binary, spin
 from virtual import Virtual
 
 MIB = 2**20

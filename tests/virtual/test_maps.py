@@ -16,7 +16,7 @@ from edgora import Client, Journal, Program, ProgramFailed, Refused, Wallet
 from edgora.cli import app
 from edgora.client.kernels import from_kernel_output, order_for_kernel
 from edgora.kernels.images import photo
-from embedded import binary
+from support.platforms.embedded import binary
 from virtual import Virtual
 from virtual.users import in_its_loop
 

@@ -13,16 +13,15 @@ from PIL import Image
 from rich.console import Console
 from typer.testing import CliRunner
 
-import saved_models
-import small_models
 from edgora import AsyncClient, Client, ProgramFailed, Refused
 from edgora.cli import app
 from edgora.client.models.cards import DEFAULTS, folder_for
 from edgora.compute.runtimes.own_models.folder import ModelFolder
 from edgora.deploy.setup.own_models import install_model
 from integration.test_manual import blocks
-from onnx_runtime import INSTALL_S, onnx_offered
-from small_models import FLOAT, model_of, reference, sample, save
+from support.runtimes.onnx_runtime import INSTALL_S, onnx_offered
+from support.samples import saved_models, small_models
+from support.samples.small_models import FLOAT, model_of, reference, sample, save
 from virtual import Virtual
 from virtual.users import at_home
 

@@ -19,7 +19,7 @@ from edgora.city.choices import Decision
 from edgora.lab.policy_sim.device_env import DeviceAgent, DeviceEnv
 from edgora.node.runs.channels.executor import OpenPack
 from edgora.wire.market.events import ResultFiled, TaskOpened
-from python_runtime import INSTALL_S, python_offered
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 from virtual import Virtual
 from virtual.phones import HOME_S, away, paid_in_vain, phone_on, warnings_in
 

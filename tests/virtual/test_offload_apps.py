@@ -18,9 +18,9 @@ from PIL import Image
 
 from edgora.compute.runtimes.environments.lock import read_lock
 from edgora.compute.runtimes.environments.service import Service
-from python_runtime import python_offered
-from science import MARKS
-from sizes import sized
+from support.plugins.sizes import sized
+from support.runtimes.python_runtime import python_offered
+from support.runtimes.science import MARKS
 from virtual import Virtual
 from virtual.phones import away, paid_in_vain, phone_on, warnings_in
 

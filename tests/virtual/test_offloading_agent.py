@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from integration.test_offloading_page import PAGE, follow
-from sizes import sized
+from support.plugins.sizes import sized
 
 pytestmark = pytest.mark.timeout(400)
 

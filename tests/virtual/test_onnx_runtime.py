@@ -5,9 +5,9 @@ from unittest import mock
 import numpy as np
 import pytest
 
-import small_models
 from edgora.compute.runtimes.wasi.snapshots import Snapshots
-from onnx_runtime import INSTALL_S, onnx_offered
+from support.runtimes.onnx_runtime import INSTALL_S, onnx_offered
+from support.samples import small_models
 from virtual import Virtual
 
 pytestmark = [pytest.mark.tools("the runtime onnx"), pytest.mark.timeout(INSTALL_S)]

@@ -11,7 +11,6 @@ from unittest import mock
 import numpy as np
 import pytest
 
-import small_models
 from edgora.compute.runtimes.own_models.folder import ModelFolder
 from edgora.compute.runtimes.own_models.installer import install
 from edgora.deploy.scenario import load
@@ -23,7 +22,8 @@ from edgora.ports.faults import Lie
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.market.events import AuditFiled, TaskOpened, TermsFiled, Verdict
 from edgora.wire.tasks.classes import is_class
-from onnx_runtime import INSTALL_S, onnx_offered
+from support.runtimes.onnx_runtime import INSTALL_S, onnx_offered
+from support.samples import small_models
 from virtual import Virtual
 
 pytestmark = [pytest.mark.tools("the runtime onnx"), pytest.mark.timeout(INSTALL_S)]

@@ -20,7 +20,7 @@ from edgora.client import Client, Journal, MemoryJournal, Program, ProgramFailed
 from edgora.compute.limits import RunResult
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import RunLog
-from embedded import ECHO, binary
+from support.platforms.embedded import ECHO, binary
 from virtual import Virtual
 from virtual.users import in_its_loop
 

@@ -11,7 +11,7 @@ import pytest
 
 from edgora import Refused
 from edgora.testing import ProcessPlatform, VirtualPlatform
-from embedded import ECHO, own_module
+from support.platforms.embedded import ECHO, own_module
 
 USERS_TESTS = """
 import os, sys, pytest

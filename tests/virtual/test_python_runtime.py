@@ -11,8 +11,8 @@ from edgora.compute.runtimes.classic.engine import assemble
 from edgora.compute.runtimes.installed.installer import install
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import PYTHON
-from python_runtime import INSTALL_S, python_offered
-from varied_functions import SCRIPTS
+from support.runtimes.python_runtime import INSTALL_S, python_offered
+from support.samples.varied_functions import SCRIPTS
 from virtual import Virtual
 
 pytestmark = pytest.mark.timeout(INSTALL_S)

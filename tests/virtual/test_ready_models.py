@@ -10,11 +10,11 @@ import numpy as np
 import pytest
 from typer.testing import CliRunner
 
-import small_models
 from edgora import Client
 from edgora.cli import app
-from embedded import wallet
-from onnx_runtime import INSTALL_S, onnx_offered
+from support.platforms.embedded import wallet
+from support.runtimes.onnx_runtime import INSTALL_S, onnx_offered
+from support.samples import small_models
 from virtual import Virtual
 
 pytestmark = [pytest.mark.tools("the runtime onnx"), pytest.mark.timeout(INSTALL_S)]
@@ -48,7 +48,7 @@ def test_resnet_from_a_file_matches_onnxruntime(servers):
 
 
 def test_the_ready_models_see_an_espresso_and_a_paraphrase(servers, capsys):
-    shutil.copy(Path(small_models.__file__).parent / "photos/espresso.jpg", "photo.jpg")
+    shutil.copy(Path(__file__).parents[1] / "data/photos/espresso.jpg", "photo.jpg")
     run(PROGRAMS[0])
     printed = capsys.readouterr().out
     assert f"```text\n{printed}```" in PAGE

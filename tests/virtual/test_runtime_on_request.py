@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from edgora import Refused
-from onnx_runtime import INSTALL_S, onnx_on_request
-from small_models import dense, reference, sample, save
+from support.runtimes.onnx_runtime import INSTALL_S, onnx_on_request
+from support.samples.small_models import dense, reference, sample, save
 from virtual import Virtual
 
 pytestmark = [pytest.mark.tools("the runtime onnx"), pytest.mark.timeout(INSTALL_S)]

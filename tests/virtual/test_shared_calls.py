@@ -20,9 +20,9 @@ from edgora.wire.errors import Refused
 from edgora.wire.market.events import ResultFiled, TaskOpened
 from edgora.wire.market.transactions import OfferFlag
 from edgora.wire.tasks.shares import index_of, output_of, shares_in
-from embedded import spin
-from python_runtime import INSTALL_S, python_offered
-from sizes import sized
+from support.platforms.embedded import spin
+from support.plugins.sizes import sized
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 from virtual import Virtual
 from virtual.test_channels import on_platform, paid
 

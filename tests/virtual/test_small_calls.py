@@ -9,7 +9,7 @@ import pytest
 from edgora.node.data.snippets import SnippetCache
 from edgora.node.data.uploads import Uploads
 from edgora.node.runs.channels.executor import OpenPack
-from python_runtime import INSTALL_S
+from support.runtimes.python_runtime import INSTALL_S
 from virtual.test_channels import on_platform, square
 
 pytestmark = pytest.mark.timeout(INSTALL_S)

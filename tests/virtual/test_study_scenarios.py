@@ -15,7 +15,7 @@ from scipy import stats
 from edgora.deploy.scenario import load
 from edgora.lab.policy_sim import run_virtual
 from integration.test_manual import assert_shown
-from sizes import sized
+from support.plugins.sizes import sized
 
 DOCS = Path(__file__).parents[2] / "docs"
 

@@ -19,7 +19,7 @@ from edgora.ue.fleet import run_fleet
 from edgora.ue.workload import draw_task
 from edgora.wire.errors import EdgoraError
 from edgora.wire.tasks.inputs import TaskInput
-from embedded import binary
+from support.platforms.embedded import binary
 from virtual import Virtual
 
 ROOT = Path(__file__).parents[2]

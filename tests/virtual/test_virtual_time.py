@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 from edgora import Program, ResultCode
 from edgora.cli import app
 from edgora.kernels.images import photo
-from embedded import binary, spin
+from support.platforms.embedded import binary, spin
 
 ENDLESS = '(module (memory (export "memory") 1) (func (export "_start") (loop $again (br $again))))'
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from hosted import Hosted
+from support.platforms.hosted import Hosted
 
 
 @contextmanager

@@ -10,7 +10,7 @@ from edgora.allocator.mta import draw
 from edgora.allocator.mta.solvers import exact
 from edgora.allocator.solvers import Search
 from edgora.allocator.table import Table
-from sizes import sized
+from support.plugins.sizes import sized
 
 pytestmark = pytest.mark.timeout(sized(100, 3_600))
 

@@ -14,8 +14,8 @@ from typer.testing import CliRunner
 
 from edgora.allocator import registry
 from edgora.cli import app
-from live_policies import unhurried
-from sizes import sized
+from support.plugins.sizes import sized
+from support.samples.live_policies import unhurried
 
 # stable-baselines3 brings torch; `make test-slow` installs both and runs this file.
 pytestmark = [pytest.mark.tools("torch"), pytest.mark.timeout(600)]

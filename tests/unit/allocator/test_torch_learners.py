@@ -15,7 +15,6 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from deep_learners import FORMER_DRLO, IMPLIED, PAPERS, SHORT, assert_same_network, problem_of, released_run, train
 from edgora.allocator import registry
 from edgora.allocator.allocd.jobs.process import validate_request
 from edgora.allocator.allocd.jobs.requests import TrainJob
@@ -27,6 +26,16 @@ from edgora.allocator.privacy.mining import MINERS, PrivacyMiner
 from edgora.allocator.privacy.trained import load
 from edgora.cli import app
 from edgora.wire.errors import Refused
+from support.samples.deep_learners import (
+    FORMER_DRLO,
+    IMPLIED,
+    PAPERS,
+    SHORT,
+    assert_same_network,
+    problem_of,
+    released_run,
+    train,
+)
 
 # `make test-slow` installs torch and runs this file.
 pytestmark = [pytest.mark.tools("torch"), pytest.mark.timeout(600)]

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping, Sequence
 
-from consortium import Consortium
 from edgora.client.keys.trust import hex0x, unhex
 from edgora.crypto.sign import SigningKey
 from edgora.ledger.execution.proofs import prove_value, prove_values
@@ -14,6 +13,7 @@ from edgora.wire.ledger.blocks import Certificate, Header, Phase, Vote
 from edgora.wire.ledger.members import Handover, Member, epoch_hash
 from edgora.wire.market.state_records import account_key, server_key, terms_key
 from edgora.wire.market.transactions import Advert
+from support.platforms.consortium import Consortium
 
 WORLD = Consortium()
 

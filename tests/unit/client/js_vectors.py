@@ -11,7 +11,6 @@ from typing import Any
 import msgspec
 from PIL import Image
 
-from consortium import Consortium
 from edgora.client import Untrusted
 from edgora.client.account.orders import Order
 from edgora.client.kernels import from_kernel_output, order_for_kernel, order_for_module
@@ -33,7 +32,8 @@ from edgora.wire.market.work import WorkParams
 from edgora.wire.tasks.files import CHUNK_BYTES
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.units import Address
-from embedded import ECHO, binary
+from support.platforms.consortium import Consortium
+from support.platforms.embedded import ECHO, binary
 from unit.client.account.test_quote import INFO, WALLET, asked_for, server
 from unit.client.attempt_vectors import ladders, losses, vouchers
 from unit.client.certified import WORLD, certificate, handover, listed

@@ -8,7 +8,7 @@ import pytest
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.client.keys.keystore import export_wallet, import_wallet, load_signing_key
 from edgora.wire.errors import Refused
-from embedded import wallet
+from support.platforms.embedded import wallet
 
 PASSPHRASE = "correct horse"
 

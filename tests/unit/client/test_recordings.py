@@ -8,7 +8,7 @@ import pytest
 
 from edgora.client.generation.recordings import Recording
 from edgora.wire.errors import Refused
-from spoken import RATE, encoded
+from support.samples.spoken import RATE, encoded
 
 
 def tone(seconds):

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-import aarch64
 from edgora.compute.generations import NEWEST, PORTABLE
 from edgora.compute.runtimes.classic.engine import assemble
 from edgora.wire.tasks.inputs import ProgramInput, TaskInput
 from edgora.wire.tasks.runtimes import CLASSIC, PYTHON, WASI
-from python_runtime import python_offered
-from sizes import sized
+from support.plugins.sizes import sized
+from support.runtimes import aarch64
+from support.runtimes.python_runtime import python_offered
 from unit.compute.random_modules import operations, random_module
 from unit.compute.test_classic_record import tasks
 from unit.compute.wasi_runtime.test_agreement import every_float_operation

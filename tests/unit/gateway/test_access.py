@@ -15,7 +15,7 @@ from edgora.gateway import spool
 from edgora.gateway.settings import GatewaySettings
 from edgora.outbound.clients import async_http_client
 from edgora.wire.errors import Refused
-from gateways import gateway
+from support.platforms.gateways import gateway
 
 TOKEN = "a-token-for-this-test"
 BEARER = {"Authorization": f"Bearer {TOKEN}"}

@@ -12,7 +12,7 @@ import pytest
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
-from planted import Edit, hunt_all, plant
+from support.checks.planted import Edit, hunt_all, plant
 
 SEEDS = range(1, 9)
 BLOCKS = 160

@@ -21,7 +21,7 @@ from edgora.wire.ledger.blocks import BlockContext, Kind
 from edgora.wire.market.events import TaskSettled
 from edgora.wire.market.transactions import Cancel, ChainFact, Deposited, Dispute, OfferFlag, ResultCode, TaskState
 from edgora.wire.versions import NEWEST_VERSION
-from sizes import sampled, sized
+from support.plugins.sizes import sampled, sized
 from unit.market.model import Model
 from unit.market.world import TEST_PARAMS, World
 

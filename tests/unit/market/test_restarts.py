@@ -10,7 +10,7 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import TaskAssigned
 from edgora.wire.market.transactions import MarketParams
 from edgora.wire.versions import NEWEST_VERSION, VERSIONS
-from sizes import sized
+from support.plugins.sizes import sized
 from unit.market.world import World
 
 

@@ -1,7 +1,7 @@
 import httpcore2
 import pytest
 
-from http_peers import Certificates, forget_settings
+from support.checks.http_peers import Certificates, forget_settings
 
 
 @pytest.fixture(autouse=True)

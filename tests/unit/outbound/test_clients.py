@@ -16,7 +16,7 @@ import pytest
 from edgora.outbound.clients import ENDLESS, ReplyTooLarge, async_http_client, describe, http_client
 from edgora.outbound.environment import child_environment, proxy_for
 from edgora.outbound.requests_session import requests_session
-from http_peers import FAR, Answer, Certificates, Socks5, closed_port, peer
+from support.checks.http_peers import FAR, Answer, Certificates, Socks5, closed_port, peer
 
 Get = Callable[..., httpx2.Response]
 

@@ -22,7 +22,7 @@ from edgora.telemetry.logs import JsonFormatter
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 from edgora.wire.urls import redact, shown_url
-from http_peers import Answer, closed_port, peer
+from support.checks.http_peers import Answer, closed_port, peer
 from unit.client.account.test_quote import INFO, WALLET
 
 SECRET = "9aa3d95b3bc440fa88ea12eaa4456161"

@@ -20,7 +20,7 @@ from edgora.cli import app
 from edgora.client import AsyncClient, Client
 from edgora.telemetry.tracing import TraceSettings, _processor
 from edgora.wire.errors import EdgoraError
-from http_peers import FAR, Answer, Certificates, closed_port, peer
+from support.checks.http_peers import FAR, Answer, Certificates, closed_port, peer
 from unit.client.account.test_quote import INFO, WALLET
 
 ROOT = Path(__file__).parents[3]

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest
 
-from consortium import Consortium, Wires
 from edgora.adapters.links.delayed import DelayedLinks
 from edgora.adapters.links.frames import HEADER, EgressQueue, Kind, Pacer, frame, parse_header
 from edgora.adapters.links.tls_links import TlsCarrier, tls_links
@@ -18,7 +17,8 @@ from edgora.wire.consortium.genesis import LinkEndpoint
 from edgora.wire.errors import NotFound, Unavailable, WireError
 from edgora.wire.ledger.members import Member
 from edgora.wire.ledger.pbft import MAX_FRAME, TrafficClass
-from waiting import eventually
+from support.platforms.consortium import Consortium, Wires
+from support.platforms.waiting import eventually
 
 MINUTE = 60_000
 

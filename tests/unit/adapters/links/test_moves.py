@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from consortium import Consortium, Wires
 from edgora.adapters.links.address_book import AddressBook
 from edgora.adapters.links.tls_links import tls_links
 from edgora.adapters.links.transport import Links
@@ -13,8 +12,9 @@ from edgora.adapters.net.loopback import free_port
 from edgora.wire.consortium.genesis import LinkEndpoint
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.members import Member
+from support.platforms.consortium import Consortium, Wires
+from support.platforms.waiting import eventually
 from unit.adapters.links.test_links_conformance import Ear
-from waiting import eventually
 
 
 def is_linked(links: Links, peer: int) -> bool:

@@ -19,7 +19,7 @@ import pytest
 from edgora.adapters.workers.selection import open_workers
 from edgora.ports.workers import IN_PROCESS, PieceLost, Workers
 from edgora.wire.errors import Refused
-from worker_tasks import doubled, told
+from support.samples.worker_tasks import doubled, told
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.allocator.baas import reproduction
 from edgora.allocator.baas.reproduction.trial import READINGS, Outcome, Protocol
 from edgora.allocator.reproduce.item import Setting, items, reproduce
-from sizes import sized
+from support.plugins.sizes import sized
 
 ITEMS = [item for item in items("baas") if item != "baas.table3"]
 

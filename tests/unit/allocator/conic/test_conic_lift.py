@@ -6,7 +6,7 @@ import pytest
 
 from edgora.allocator.conic.lift import Lift
 from edgora.allocator.conic.program import ConvexProgram
-from sizes import sized
+from support.plugins.sizes import sized
 
 
 def relaxed(n, m, kind, tight, weight, cost, room, low=0.3, high=0.9):

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from damage import mutations
 from edgora.allocator import registry
 from edgora.wire.errors import Refused
+from support.checks.damage import mutations
 
 CHEAP = {
     "mta": ("greedy", {"n": 3, "m": 5}),

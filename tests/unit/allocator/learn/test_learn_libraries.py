@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from deep_learners import IMPLIED, PAPERS, SHORT, assert_same_network, problem_of, released_run, train
 from edgora.allocator.learn.network import read, write
 from edgora.cli import app
 from edgora.wire.errors import Refused
+from support.samples.deep_learners import IMPLIED, PAPERS, SHORT, assert_same_network, problem_of, released_run, train
 
 
 @pytest.fixture(autouse=True)

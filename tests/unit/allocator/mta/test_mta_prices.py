@@ -14,7 +14,7 @@ from edgora.allocator.mta.prices import compute_prices
 from edgora.allocator.mta.smoothed_dual import dual
 from edgora.allocator.mta.solvers.priced import Priced
 from edgora.allocator.solvers import Search
-from sizes import sampled
+from support.plugins.sizes import sampled
 
 
 def linear_bound(table: Table) -> float:

@@ -14,7 +14,7 @@ from edgora.allocator.mta.instance import dump, load
 from edgora.allocator.mta.solvers import PAPER_SOLVERS, TABLE_SOLVERS
 from edgora.allocator.mta.solvers.exact import Exact
 from edgora.allocator.solvers import Found, Search
-from sizes import sized
+from support.plugins.sizes import sized
 from unit.allocator.mta_tables import optimum
 
 ALLOWED = sorted(TABLE_SOLVERS)

@@ -8,7 +8,7 @@ import pytest
 
 from edgora.allocator.registry import problem, solve
 from edgora.allocator.tcr.instance import draw
-from sizes import sized
+from support.plugins.sizes import sized
 
 TCR = problem("tcr")
 

@@ -13,7 +13,7 @@ from edgora.allocator.tcr.association import Association, Coefficients, PairReso
 from edgora.allocator.tcr.instance import draw, make_instance
 from edgora.allocator.tcr.powers import Powers
 from edgora.wire.errors import Refused
-from sizes import sized
+from support.plugins.sizes import sized
 
 TCR = problem("tcr")
 

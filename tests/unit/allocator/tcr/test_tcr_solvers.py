@@ -22,7 +22,7 @@ from edgora.allocator.tcr.resources import optimise_resources, solve_subproblems
 from edgora.allocator.tcr.solution import decision as of_solution
 from edgora.allocator.tcr.terms import PHI
 from edgora.wire.errors import Refused
-from sizes import sized
+from support.plugins.sizes import sized
 
 TCR = registry.problem("tcr")
 

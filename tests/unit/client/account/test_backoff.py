@@ -7,7 +7,7 @@ import pytest
 from edgora.client.account.session import Session, retry_unavailable
 from edgora.client.network.steps import Pause, TimeOnline
 from edgora.wire.errors import NoQuorum
-from embedded import wallet
+from support.platforms.embedded import wallet
 
 
 def attempts_ms(outage_ms: int, patience_ms: int) -> list[int]:

@@ -12,7 +12,7 @@ from edgora.client.programs.plans import plan
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 from edgora.wire.market.terms import TaskLimits, Terms
-from embedded import binary
+from support.platforms.embedded import binary
 from unit.client.account.test_quote import ORDER, asker, node, quoted, server
 from unit.client.certified import listed
 from unit.client.scripted import play

@@ -4,7 +4,7 @@ import re
 import sys
 from itertools import cycle
 
-from sizes import sized
+from support.plugins.sizes import sized
 
 _SCRIPTS = """
 # decimal rounding

@@ -6,7 +6,7 @@ import random
 import pytest
 
 from edgora.client.functions.values import decode
-from sizes import sized
+from support.plugins.sizes import sized
 from unit.client.functions.forgeries import (
     SENT,
     answer_of,

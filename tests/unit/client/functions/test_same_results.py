@@ -16,7 +16,7 @@ from edgora.compute.sandbox import Sandbox
 from edgora.wire.tasks.inputs import ProgramOutput
 from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.runtimes import PYTHON, PYTHON_PAGES
-from python_runtime import INSTALL_S, python_offered
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 from unit.client.functions.comparisons import REFUSED
 from unit.client.functions.native import Held, content
 from unit.client.functions.scripts import users_scripts

@@ -19,8 +19,8 @@ from edgora.client.functions.calls import Function, single_call
 from edgora.client.functions.guest.science import CLASSES
 from edgora.client.functions.values import Sent, decode
 from edgora.wire.tasks.inputs import ProgramOutput
-from science import MARKS, science_served
-from sizes import sized
+from support.plugins.sizes import sized
+from support.runtimes.science import MARKS, science_served
 
 pytestmark = MARKS
 X, Y = (part[::3] for part in datasets.load_iris(return_X_y=True))

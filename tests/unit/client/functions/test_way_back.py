@@ -24,7 +24,7 @@ from edgora import Opaque
 from edgora.client.functions.calls import Batch
 from edgora.client.functions.guest import calls
 from edgora.client.functions.values import Sent
-from sizes import sized
+from support.plugins.sizes import sized
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 drawn = settings(max_examples=sized(60, 200), deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))

@@ -13,7 +13,7 @@ from edgora.client.maps.sizing import Declared, Measured, Place, Unit
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Needs
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.runtimes import PAGE
-from sizes import sampled, sized
+from support.plugins.sizes import sampled, sized
 
 SECOND = 1000 * FUEL_PER_MS
 LADDER = Ladder(

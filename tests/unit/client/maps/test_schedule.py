@@ -11,7 +11,7 @@ import pytest
 from edgora.client.maps.schedule import Attempt, Ending, Recalled, Schedule, Seen
 from edgora.client.maps.sizing import Measured, Place, Unit
 from edgora.client.programs.ladder import AttemptLimits, Ladder, Needs
-from sizes import sized
+from support.plugins.sizes import sized
 
 SPEED = 10**9
 MS = SPEED // 1000

@@ -13,13 +13,13 @@ import pytest
 from safetensors.numpy import save as as_safetensors
 from typer.testing import CliRunner
 
-import small_models
 from edgora import NotFound, Refused, Unavailable
 from edgora.cli import app
 from edgora.client.models import hub
 from edgora.client.models.cards import read_card
 from edgora.client.models.graphs import ModelFile
 from edgora.client.models.sources import locate, ready_folder
+from support.samples import small_models
 
 COMMIT = "c" * 40
 

@@ -8,12 +8,12 @@ import pytest
 from PIL import Image
 
 from edgora import Refused
-from saved_models import classifier, classify, embed
-from sizes import sized
+from support.plugins.sizes import sized
+from support.samples.saved_models import classifier, classify, embed
 
 pytestmark = [pytest.mark.tools("torch"), pytest.mark.timeout(900), pytest.mark.usefixtures("own_cache")]
 
-ESPRESSO = Path(__file__).parents[3] / "photos/espresso.jpg"
+ESPRESSO = Path(__file__).parents[3] / "data/photos/espresso.jpg"
 TEXTS = ["A man is eating food.", "", "  Überraschung: naïve café, 東京 🚀\n", "The quick brown fox jumps. " * 90]
 
 

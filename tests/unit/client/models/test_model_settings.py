@@ -7,10 +7,10 @@ import onnx
 import pytest
 from PIL import Image
 
-import small_models
 from edgora import Refused
 from edgora.client.models.sources import locate
-from saved_models import classifier, classify, embed, embedder, modules, write
+from support.samples import small_models
+from support.samples.saved_models import classifier, classify, embed, embedder, modules, write
 
 pytestmark = pytest.mark.usefixtures("own_cache")
 

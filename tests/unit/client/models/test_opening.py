@@ -11,12 +11,12 @@ import pytest
 from onnx import TensorProto, helper
 from typer.testing import CliRunner
 
-import small_models
 from edgora import Client, Refused
 from edgora.cli import app
 from edgora.client.models.sources import locate, ready_folder
-from embedded import wallet
-from small_models import FLOAT, model_of, save
+from support.platforms.embedded import wallet
+from support.samples import small_models
+from support.samples.small_models import FLOAT, model_of, save
 
 X = np.zeros((2, 8), np.float32)
 

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
-import small_models
 from edgora.client.models.ready import Ready
+from support.samples import small_models
 
 
 @pytest.fixture(scope="module")

@@ -13,17 +13,17 @@ import numpy as np
 import pytest
 from PIL import Image
 
-import small_models
 from edgora.client.models.cards import DEFAULTS, GRAPH
 from edgora.client.models.hub import Repository
 from edgora.client.models.ready import Ready
 from edgora.client.models.results import Outputs
 from edgora.client.models.sources import locate, ready_folder
-from sizes import sized
+from support.plugins.sizes import sized
+from support.samples import small_models
 
 pytestmark = [pytest.mark.tools("torch"), pytest.mark.timeout(600)]
 
-PHOTOS = Path(small_models.__file__).parent / "photos"
+PHOTOS = Path(__file__).parents[3] / "data/photos"
 HOPPER = Path(matplotlib.cbook.get_sample_data("grace_hopper.jpg", asfileobj=False))
 """The US Navy's portrait of Grace Hopper, which is in the public domain."""
 TEXTS = [

@@ -6,7 +6,7 @@ from onnx import helper
 
 from edgora.client.models.graphs import ModelFile
 from edgora.client.models.sources import locate
-from small_models import FLOAT, model_of, reference, save, weights
+from support.samples.small_models import FLOAT, model_of, reference, save, weights
 
 pytestmark = pytest.mark.usefixtures("own_cache")
 node = helper.make_node

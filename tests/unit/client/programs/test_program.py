@@ -9,7 +9,7 @@ from edgora.client import Program
 from edgora.client.amounts import format_bytes, format_money, parse_bytes
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.inputs import ProgramInput
-from embedded import binary
+from support.platforms.embedded import binary
 
 MODULE = binary('(module (memory (export "memory") 20) (func (export "_start")))')
 

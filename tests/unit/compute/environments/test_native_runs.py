@@ -22,7 +22,7 @@ from edgora.compute.runtimes.wasi.snapshots import Snapshot
 from edgora.compute.stop import Stop
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramOutput
-from science import MARKS, science_served
+from support.runtimes.science import MARKS, science_served
 
 pytestmark = MARKS
 

@@ -8,7 +8,7 @@ from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.inputs import ProgramOutput
-from science import MARKS, bytecode_lent, science_served
+from support.runtimes.science import MARKS, bytecode_lent, science_served
 from unit.compute.environments.test_native_runs import printed, script
 
 pytestmark = MARKS

@@ -18,7 +18,7 @@ from edgora.compute.limits import Limits
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramOutput
-from python_runtime import INSTALL_S, python_offered
+from support.runtimes.python_runtime import INSTALL_S, python_offered
 from unit.client.functions.native import Held, content
 
 pytestmark = pytest.mark.timeout(INSTALL_S)

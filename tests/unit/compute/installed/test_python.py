@@ -19,8 +19,8 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput, ProgramOutput
 from edgora.wire.tasks.module import inspect, module_digest
 from edgora.wire.tasks.runtimes import PYTHON, PYTHON_PAGES
-from python_runtime import FOLDER, INSTALL_S, python_offered
-from varied_functions import PORTABLE_SCRIPTS, SCRIPTS
+from support.runtimes.python_runtime import FOLDER, INSTALL_S, python_offered
+from support.samples.varied_functions import PORTABLE_SCRIPTS, SCRIPTS
 
 pytestmark = pytest.mark.timeout(INSTALL_S)
 

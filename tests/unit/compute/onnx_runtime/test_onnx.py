@@ -10,7 +10,6 @@ import onnx
 import pytest
 from onnx import TensorProto, helper, numpy_helper
 
-import small_models
 from edgora.compute.limits import Limits
 from edgora.compute.local_model import run_model
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
@@ -24,8 +23,9 @@ from edgora.wire.tasks.models import ELEMENT_TYPES, STRING, ModelCall, Tensor, p
 from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.operators import EXPANDED, IR_VERSION, LACKED_TYPES, LAST_OPSET, OPERATORS, OPSETS
 from edgora.wire.tasks.runtimes import ONNX
-from onnx_runtime import INSTALL_S, onnx_offered
-from small_models import FLOAT, INT64, model_of, weights
+from support.runtimes.onnx_runtime import INSTALL_S, onnx_offered
+from support.samples import small_models
+from support.samples.small_models import FLOAT, INT64, model_of, weights
 
 pytestmark = [pytest.mark.tools("the runtime onnx"), pytest.mark.timeout(INSTALL_S)]
 

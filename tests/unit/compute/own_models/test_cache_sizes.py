@@ -3,8 +3,6 @@
 import pytest
 from onnx import helper
 
-import small_models
-from cache_sizes import served_with_cache
 from edgora.client.models.arrays import pack
 from edgora.compute.limits import Limits
 from edgora.compute.runtimes.own_models.folder import ModelFolder
@@ -12,7 +10,9 @@ from edgora.compute.runtimes.own_models.installer import install
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramInput
 from edgora.wire.tasks.module import module_digest
-from small_models import FLOAT, weights
+from support.runtimes.cache_sizes import served_with_cache
+from support.samples import small_models
+from support.samples.small_models import FLOAT, weights
 
 
 def attention():

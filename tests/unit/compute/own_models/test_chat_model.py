@@ -39,8 +39,8 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.generation import BEGIN_FUEL, FunctionCall, LongChatCall, LongMessage
 from edgora.wire.tasks.module import module_digest
-from sizes import sized
-from spoken import SMALL_MODELS, WEATHER
+from support.plugins.sizes import sized
+from support.samples.spoken import SMALL_MODELS, WEATHER
 
 pytestmark = [pytest.mark.tools("torch, to convert models"), pytest.mark.linux("seccomp"), pytest.mark.timeout(900)]
 ROOMY = Limits(10**13, 2**13, 2**16, 600_000)

@@ -9,7 +9,6 @@ from onnx import helper, numpy_helper
 from rich.console import Console
 from typer.testing import CliRunner
 
-import small_models
 from edgora.cli import app
 from edgora.compute.runtimes.own_models.folder import ModelFolder
 from edgora.compute.runtimes.own_models.graph import Graph
@@ -18,7 +17,8 @@ from edgora.deploy.scenario import load
 from edgora.deploy.setup.own_models import install_for_scenario
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.classes import ModelClass, Tariff
-from small_models import FLOAT, model_of, weights
+from support.samples import small_models
+from support.samples.small_models import FLOAT, model_of, weights
 
 
 def attention(names=("batch", "batch")):

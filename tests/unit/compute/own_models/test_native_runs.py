@@ -15,7 +15,6 @@ import psutil
 import pytest
 from onnx import helper, numpy_helper
 
-import small_models
 from edgora.client.models.arrays import pack, unpack
 from edgora.compute.limits import Limits, Progress
 from edgora.compute.runtimes.own_models.folder import GRAPH_FILE, ModelFolder
@@ -33,7 +32,8 @@ from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput, ProgramOut
 from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.packs import PackInput
 from edgora.wire.tasks.runtimes import kind_of
-from small_models import FLOAT, INT64, weights
+from support.samples import small_models
+from support.samples.small_models import FLOAT, INT64, weights
 
 ROOMY = Limits(fuel=10**12, memory_pages=2_048, output_octets=2**20, wall_ms=600_000)
 

@@ -6,7 +6,6 @@ import socket
 import pytest
 from msgspec.structs import replace
 
-from consortium import Consortium
 from edgora.adapters.net.loopback import free_port
 from edgora.crypto.links import LinkKey
 from edgora.deploy.launch.supervise import LaunchConfig, node_children
@@ -16,6 +15,7 @@ from edgora.node.consensus_app import read_config
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, Unavailable
+from support.platforms.consortium import Consortium
 
 GENESIS = Consortium().genesis
 MEMBERS = [

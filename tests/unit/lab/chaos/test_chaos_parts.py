@@ -20,7 +20,7 @@ from edgora.wire.encoding.hashing import EMPTY_ROOT
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import Block, Header
 from edgora.wire.market.events import TaskOpened, TaskRefunded, TaskSettled
-from sizes import sampled
+from support.plugins.sizes import sampled
 
 GENESIS = bytes(32)
 

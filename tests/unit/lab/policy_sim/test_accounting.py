@@ -13,7 +13,7 @@ from edgora.deploy.scenario import parse
 from edgora.lab.policy_sim import VirtualRun, run_virtual
 from edgora.lab.policy_sim.device_env import DeviceEnv
 from edgora.wire.errors import Refused
-from traders import Steps
+from support.samples.traders import Steps
 
 both = pytest.mark.parametrize("platform", ["ideal", "market"])
 FILE = {"file": "tasks.csv", "column": "time"}
@@ -138,7 +138,7 @@ def test_a_miss_beside_idle_servers_has_its_cause(platform, tables, reason):
 
 @both
 def test_a_long_task_loads_its_server_all_the_while_and_a_raised_ask_is_the_cause_of_a_miss(platform):
-    server = EDGE | {"pricing": {"model": "traders:Steps", "asks": [2, 2, 9, 9, 9, 9, 2]}}
+    server = EDGE | {"pricing": {"model": "support.samples.traders:Steps", "asks": [2, 2, 9, 9, 9, 9, 2]}}
     work = {"fuel": 3e9, "price": 3, "deadline_ms": 8_000}
     assert sorted(reasons(study(work, 2, platform=platform, servers=[server], city={"seconds": 7}))) == [
         "IN_TIME",

@@ -21,7 +21,7 @@ from edgora.wire.consortium.genesis import ConsensusParams
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.gas import PricedParams
 from edgora.wire.market.work import WorkParams
-from sizes import sized
+from support.plugins.sizes import sized
 
 # Values so far from the usual ones that a limit is reached.
 OTHER: dict[str, dict[str, Any]] = {

@@ -20,7 +20,7 @@ from edgora.lab.policy_sim import VirtualRun, run_virtual
 from edgora.lab.policy_sim.device_env import DeviceAgent
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import TaskState
-from sizes import sized
+from support.plugins.sizes import sized
 
 EDGE = {"speed": "5 GHz", "slots": 1, "uplink": "80 Mbit/s"}
 CLOUD = {**EDGE, "speed": "20 GHz", "radio": False, "delay_ms": "50 ms", "ask": 30}

@@ -10,8 +10,8 @@ from edgora.allocator.registry import PolicyError
 from edgora.deploy.scenario import load, parse
 from edgora.lab.policy_sim import run_virtual
 from edgora.wire.errors import Refused
-from sizes import sized
-from traders import Steps, three_asks
+from support.plugins.sizes import sized
+from support.samples.traders import Steps, three_asks
 
 EXAMPLE = Path(__file__).parents[4] / "examples/pricing"
 on_both_platforms = pytest.mark.parametrize("platform", ["ideal", "market"])

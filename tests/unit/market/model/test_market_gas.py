@@ -16,7 +16,7 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import BatchFrozen, SettlerPaid, TaskSettled
 from edgora.wire.market.gas import PricedParams, max_settlement_fee, min_task_pay, task_gas
 from edgora.wire.market.transactions import Code, ResultCode, TaskState
-from sizes import sized
+from support.plugins.sizes import sized
 from unit.market.cores import Cores
 from unit.market.test_market_machine import step
 from unit.market.world import TEST_PARAMS, World

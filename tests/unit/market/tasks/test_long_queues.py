@@ -10,7 +10,7 @@ from edgora.lab.benchmarks.waiting_tasks import BusyMarket
 from edgora.market.tasks import sweeps
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Cancel, OfferFlag, TaskState
-from sizes import sampled, sized
+from support.plugins.sizes import sampled, sized
 from unit.market.cores import M
 from unit.market.tasks.test_packs_in_turns import QUARTER, Crowded, beside_a_restarted_replica
 

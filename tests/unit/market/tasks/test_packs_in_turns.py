@@ -7,7 +7,7 @@ import pytest
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Cancel, OfferFlag, ResultCode, ResultHash, TaskState, code_name
 from edgora.wire.tasks.runtimes import PAGE
-from sizes import sampled
+from support.plugins.sizes import sampled
 from unit.market.cores import Cores, M
 
 PACK = OfferFlag.AUDITABLE | OfferFlag.CHANNEL

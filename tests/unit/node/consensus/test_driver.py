@@ -10,8 +10,8 @@ from edgora.ledger.effects import ALL, Answer, Boot, ClientTx, Effects, Send, Se
 from edgora.node.consensus.driver import Driver
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.pbft import GetBody, TrafficClass, TxGossip, encode_message
+from support.platforms.waiting import eventually
 from unit.node.bench import STATE, TX, Bench, executed, image, numbered, record, vote
-from waiting import eventually
 
 
 async def test_boot_comes_first_and_the_links_after_it(bench: Bench) -> None:

@@ -7,8 +7,8 @@ import pytest
 from edgora.ledger.effects import Effects, Fault, Input, Send
 from edgora.wire.errors import Broken, Unavailable
 from edgora.wire.ledger.pbft import TrafficClass
+from support.platforms.waiting import eventually
 from unit.node.bench import STATE, TX, Bench, executed, numbered, record, vote
-from waiting import eventually
 
 
 async def test_after_a_failed_sync_nothing_leaves_any_more(bench: Bench) -> None:

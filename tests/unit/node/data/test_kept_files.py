@@ -30,7 +30,7 @@ from edgora.ports.faults import Lie
 from edgora.wire.errors import Conflict, NoSpace, Refused, Unavailable
 from edgora.wire.tasks.files import CHUNK_BYTES as MIB
 from edgora.wire.tasks.files import Manifest
-from sizes import sized
+from support.plugins.sizes import sized
 
 KEY, ALICE, BOB, TASK = b"k" * 32, b"a" * 20, b"b" * 20, b"t" * 32
 MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000

@@ -15,7 +15,7 @@ from edgora.node.host.supply import Supply
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.terms import memory_mib
 from edgora.wire.market.transactions import OfferFlag, TaskState
-from sizes import sized
+from support.plugins.sizes import sized
 from unit.market.world import World
 
 GIB = 2**30

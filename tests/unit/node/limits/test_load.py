@@ -12,7 +12,7 @@ from edgora.node.limits import load_shedding
 from edgora.node.limits.load_shedding import LoadShedder
 from edgora.wire.errors import TooMany
 from edgora.wire.market.events import TaskAssigned, TaskOpened
-from sizes import sampled
+from support.plugins.sizes import sampled
 
 
 class Clock:

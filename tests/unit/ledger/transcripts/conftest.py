@@ -1,4 +1,4 @@
-"""`pytest tests/transcripts --rewrite` writes what the core does now into the scripts; review the diff."""
+"""`pytest tests/unit/ledger/transcripts --rewrite` writes what the core does now into the scripts; review the diff."""
 
 
 def pytest_addoption(parser):

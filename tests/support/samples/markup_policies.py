@@ -3,11 +3,11 @@
 import sys
 from typing import Any
 
-from live_policies import Best
+from support.samples.live_policies import Best
 
 HOSTILE = "<script>ran=1</script>"
 FAILING = "<img src=x onerror=ran=1>"
-NAME, FAILS = f"markup_policies:{HOSTILE}", f"markup_policies:{FAILING}"
+NAME, FAILS = f"support.samples.markup_policies:{HOSTILE}", f"support.samples.markup_policies:{FAILING}"
 
 
 class Fails:

@@ -6,17 +6,17 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import web
 from edgora.adapters.net.loopback import free_port
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals
 from edgora.ue.records import FleetRun
 from edgora.wire.tasks.classes import is_class
-from embedded import Embedded
-from sizes import sized
-from waiting import until
+from support.platforms import web
+from support.platforms.embedded import Embedded
+from support.platforms.waiting import until
+from support.plugins.sizes import sized
 
-SHOTS = Path(__file__).parents[1] / "run" / "browser"
+SHOTS = Path(__file__).parents[3] / "run" / "browser"
 """Where pictures are kept; not under version control."""
 LATELY_S = 120
 """The page shows the last five minutes; so old a fleet leaves a slow machine time to look at it."""

@@ -4,7 +4,7 @@ from http import HTTPStatus
 
 import pytest
 
-from sizes import covering, sampled
+from support.plugins.sizes import covering, sampled
 
 
 @pytest.mark.parametrize("kind", ["reset", True, HTTPStatus.OK, (1, 2), print, None], ids=repr)

@@ -1,4 +1,4 @@
-"""Policies as a user would write them; scenarios name them as `live_policies:Best`."""
+"""Policies as a user would write them; scenarios name them as `support.samples.live_policies:Best`."""
 
 from itertools import product
 from typing import Any
@@ -62,7 +62,8 @@ NEXT, SECOND, THIRD = Further(1), Further(2), Further(3)
 def unhurried(policy: str) -> list[str]:
     """Arguments of `edgora demo`: one server has this policy, and a slow machine changes nothing."""
     servers = [
-        {"policy": name} for name in (policy, *(f"live_policies:{name}" for name in ("NEXT", "SECOND", "THIRD")))
+        {"policy": name}
+        for name in (policy, *(f"support.samples.live_policies:{name}" for name in ("NEXT", "SECOND", "THIRD")))
     ]
     settings = (
         "fleet.patience_ms=900000",

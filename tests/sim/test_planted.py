@@ -5,9 +5,9 @@ import pytest
 from chain.mutants import MUTANTS as CONTRACT
 from chain.mutants import mutate
 from edgora.contracts import build
-from planted import Edit, check_places, hunt_all
 from sim.mutants import hunt
 from sim.mutations import MUTANTS as LEDGER
+from support.checks.planted import Edit, check_places, hunt_all
 from unit.market.mutants import MUTANTS as MARKET
 from unit.market.mutants import attack
 

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import httpx2
 
-import web
+from support.platforms import web
 
 T = TypeVar("T")
 

@@ -6,9 +6,9 @@ import numpy as np
 from safetensors.numpy import save_file
 from tokenizers import Tokenizer, models, normalizers, pre_tokenizers, processors
 
-import small_models
 from edgora.client.models.ready import Ready
 from edgora.client.models.results import Outputs
+from support.samples import small_models
 
 WORDS = ["[PAD]", "[UNK]", "[CLS]", "[SEP]", "[MASK]", "query", ":", "red", "apples", "pears"]
 

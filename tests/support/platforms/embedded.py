@@ -20,7 +20,6 @@ from typing import Any, Self
 
 import httpx2
 
-import web
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.client import Order, Ticket, Wallet
 from edgora.client.kernels import order_for_kernel
@@ -35,8 +34,9 @@ from edgora.ports.faults import Act, FaultOrder, State
 from edgora.ports.runner import Runner
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.tasks.inputs import TaskInput
-from hosted import Hosted
-from waiting import until_healthy
+from support.platforms import web
+from support.platforms.hosted import Hosted
+from support.platforms.waiting import until_healthy
 
 QUICK = ("market.batch_ms=300", "fleet.tasks=1", "plan.cancelled=0", "plan.expired=0")
 """Over the demo's settings: in real time, a test cannot wait for the usual batch."""

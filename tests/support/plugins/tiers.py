@@ -13,7 +13,7 @@ _OF_FOLDER = {
     "virtual": "virtual",
     **dict.fromkeys(("integration", "e2e", "browser", "helm"), "realtime"),
 }
-_TESTS = Path(__file__).parent
+_TESTS = Path(__file__).parents[2]
 _NEEDS_TOOLS = re.compile(rb"^pytestmark = (.*\bpytest\.mark\.tools\b|MARKS$)", re.MULTILINE)
 """MARKS are those of science.py."""
 

@@ -29,13 +29,13 @@ class Thrifty:
 def three_asks(period_s):
     """Server 0 asks 2.5, 9 and 0.25. In the middle of each period comes a task of 2 Mfuel, worth 4 for each."""
     server = {"speed": 2e7, "slots": 1, "forward": 0}
-    leader = server | {"ask": 1, "pricing": {"model": "traders:Steps", "asks": [2.5, 9, 0.25]}}
+    leader = server | {"ask": 1, "pricing": {"model": "support.samples.traders:Steps", "asks": [2.5, 9, 0.25]}}
     arrivals = {"model": "bursts", "size": 1, "within_s": 0, "first_s": period_s / 2, "every_s": period_s}
     return {
         "enforce": True,
         "servers": [leader, *(server | {"ask": 50, "radio": False} for _ in range(3))],
         "fleet": {"ues": 1},
-        "device": {"policy": "traders:Thrifty"},
+        "device": {"policy": "support.samples.traders:Thrifty"},
         "city": {"seconds": 3 * period_s, "pricing_ms": 1000 * period_s},
         "workloads": [{"name": "to0", "arrivals": arrivals, "fuel": 2e6, "price": 4, "deadline_ms": 60_000}],
     }

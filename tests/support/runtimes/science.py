@@ -22,7 +22,7 @@ from edgora.compute.runtimes.environments.service import Service
 from edgora.compute.runtimes.own_models.runtime import ClassesInUse
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.tasks.environments import FUEL_PER_MS, SCIENCE
-from python_runtime import FOLDER, INSTALL_S
+from support.runtimes.python_runtime import FOLDER, INSTALL_S
 from unit.client.functions.native import Held, content
 
 MARKS = [

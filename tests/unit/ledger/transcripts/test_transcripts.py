@@ -16,7 +16,7 @@ A script is comments (#), commands (> ...) and, below each command, the effects 
     > restart                        crash, and boot from the disk
     > status
 
-`pytest tests/transcripts --rewrite` rewrites the effects; they are reviewed as diffs.
+`pytest tests/unit/ledger/transcripts --rewrite` rewrites the effects; they are reviewed as diffs.
 """
 
 from pathlib import Path

@@ -3,10 +3,10 @@
 import asyncio
 from pathlib import Path
 
-from consortium import SMALL_SEGMENTS, Consortium, Wires
 from edgora.node.consensus.assembly import ConsensusNode
 from edgora.wire.ledger.blocks import Certificate, SignedTx
-from waiting import eventually
+from support.platforms.consortium import SMALL_SEGMENTS, Consortium, Wires
+from support.platforms.waiting import eventually
 
 LIMIT_S = 800
 

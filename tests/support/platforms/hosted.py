@@ -7,12 +7,12 @@ from functools import partial
 from typing import Any
 from unittest import mock
 
-import waiting
 from edgora.client import Wallet
 from edgora.client.network.steps import OpenLock
 from edgora.compute.limits import RunResult
 from edgora.ports.runner import Job, Runner
 from edgora.testing import hosted
+from support.platforms import waiting
 
 
 class Hosted(hosted.Hosted):

@@ -9,10 +9,10 @@ from typing import Any
 
 import httpx2
 
-import web
 from edgora.client import Wallet
 from edgora.gateway.server import serve
 from edgora.gateway.settings import GatewaySettings
+from support.platforms import web
 
 
 @contextmanager

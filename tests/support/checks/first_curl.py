@@ -8,11 +8,11 @@ from pathlib import Path
 
 from PIL import Image
 
-import web
 from edgora.kernels.bundled import to_kernel_input, to_kernel_output, verify_output
 from edgora.kernels.images import photo
+from support.platforms import web
 
-PAGE = Path(__file__).parents[1] / "docs" / "gateway.md"
+PAGE = Path(__file__).parents[3] / "docs" / "gateway.md"
 URL_IN_THE_MANUAL = "http://127.0.0.1:8070"
 
 

@@ -9,7 +9,7 @@ import zlib
 from importlib.metadata import version
 from pathlib import Path
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[3]
 LIBRARIES = [
     f"{name}=={version(name)}" for name in ("wasmtime", "msgspec", "cryptography", "pycryptodome", "tiny-keccak")
 ]

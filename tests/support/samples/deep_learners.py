@@ -44,7 +44,7 @@ def train(algo: str, out: Path, steps: int | None = None, **settings: object) ->
 def released_run(algo: str, out: Path) -> Path:
     """Fill `out` with what `train(algo, out, steps=15)` left in 600788a8."""
     out.mkdir()
-    shutil.copy(Path(__file__).parent / "released" / f"checkpoint_600788a8_{algo}.npz", out / "checkpoint.npz")
+    shutil.copy(Path(__file__).parents[2] / "released" / f"checkpoint_600788a8_{algo}.npz", out / "checkpoint.npz")
     return out
 
 

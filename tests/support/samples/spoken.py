@@ -17,7 +17,7 @@ SMALL_MODELS = {
     "EDGORA_CHAT_MODEL": "HuggingFaceTB/SmolLM2-135M-Instruct",
     "EDGORA_SPEECH_MODEL": "openai/whisper-tiny",
 }
-BICYCLE = Path(__file__).parent / "recordings" / "bicycle.ogg"
+BICYCLE = Path(__file__).parents[2] / "data" / "recordings" / "bicycle.ogg"
 RATE = 48_000
 WEATHER = {
     "name": "weather",
@@ -27,7 +27,7 @@ WEATHER = {
 
 
 def blocks(kind):
-    page = (Path(__file__).parents[1] / "docs" / "chat.md").read_text()
+    page = (Path(__file__).parents[3] / "docs" / "chat.md").read_text()
     return re.findall(rf"```{kind}\n(.*?)```", page, re.DOTALL)
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import jedi
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[3]
 PYRIGHT = ("npx", "--yes", "pyright@1.1.414")
 
 

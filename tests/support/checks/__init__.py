@@ -1,0 +1,1 @@
+"""Ways to put the product to the test: generated requests, damaged files, other peers and planted bugs."""

@@ -1,0 +1,1 @@
+"""What a user would bring: models, policies, functions and traders."""
