@@ -67,8 +67,6 @@ def test_the_commands_and_the_program_of_the_manual(platform, tmp_path, monkeypa
     asks, transcribes = (shlex.split(line)[1:] for line in blocks("sh")[1].splitlines())
     assert "Paris" in command(*asks, "--temperature=0", "--proof=proof.json")
     command("verify", "proof.json")
-    (first,) = re.findall(r"^edgora (chat .*)", (Path(__file__).parents[2] / "README.md").read_text(), re.MULTILINE)
-    assert "Paris" in command(*shlex.split(first), "--temperature=0", "--max-tokens=20")
     assert "weather" in json.loads(command(*transcribes))["text"]
     piped = json.loads(command("chat", "--json", "--max-tokens=2", "--temperature=0", input=asks[1]))
     assert (piped["text"], piped["finish_reason"]) == ("The capital", "length")

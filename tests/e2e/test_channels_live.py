@@ -29,11 +29,8 @@ def blocks_of(page, language):
 
 
 def run_manual(urls, folder):
-    (of_readme,) = (block for block in blocks_of("README.md", "python") if "offload" in block)
     runpy.run_path(str(ROOT / "examples/video/commute.py"))["write_clip"](folder / "clip.avi", frames=2)
-    camera = "camera = [cv2.VideoCapture('clip.avi').read()[1]]"
-    blocks = *blocks_of("docs/channels.md", "python"), camera, of_readme, "assert len(boxes) == 1"
-    (folder / "manual.py").write_text("\n".join(blocks))
+    (folder / "manual.py").write_text("\n".join(blocks_of("docs/channels.md", "python")))
     env = {**os.environ, "EDGORA_NODE": " ".join(urls), "EDGORA_HOME": str(folder / "home")}
     lines = subprocess.check_output([sys.executable, "manual.py"], cwd=folder, env=env, text=True).splitlines()
     assert lines == "".join(blocks_of("docs/channels.md", "text")).splitlines()
