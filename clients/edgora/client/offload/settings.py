@@ -3,7 +3,6 @@
 import math
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from importlib import import_module
 from importlib.util import find_spec
 from numbers import Real
 from typing import Any, Literal
@@ -49,8 +48,16 @@ class OffloadSettings:
         if self.given_policy is not None:
             if find_spec("numpy") is None:
                 raise Refused("a policy of the city needs numpy", field="policy", fix=install_command("lab"))
-            # By its name, because the client itself works without the city and its libraries.
-            device = import_module("edgora.city.real_device").RealDevice(self)
+            from edgora.client.offload.real_device import RealDevice  # only now: the city needs numpy
+
+            device = RealDevice(
+                self.given_policy,
+                workload=getattr(self.function, "__name__", ""),
+                within=self.within,
+                compute_w=self.compute_w,
+                radio_w=self.radio_w,
+                joule_cost=self.joule_cost,
+            )
             self.policy, self.tries_server = device.decide, device.may_offload
         elif self.joule_cost:
             raise Refused("the default policy weighs only time", field="joule_cost", fix='add policy="greedy"')

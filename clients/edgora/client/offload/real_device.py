@@ -1,4 +1,7 @@
-"""Lets a device policy of the city decide the calls of `Client.offload`, from a real device's measurements."""
+"""Lets a device policy of the city decide the calls of `Client.offload`, from a real device's measurements.
+
+This is the client's only use of the city. It needs numpy, so it is imported only once a policy is given.
+"""
 
 from collections.abc import Mapping
 from itertools import count
@@ -11,7 +14,6 @@ from edgora.city.city import Site
 from edgora.city.models import make_model
 from edgora.city.settings import DeviceSettings
 from edgora.client.offload.estimates import Forecast
-from edgora.client.offload.settings import OffloadSettings
 from edgora.wire.errors import Refused
 
 __all__ = ["RealDevice"]
@@ -23,10 +25,20 @@ _SAMPLE = Forecast(home_s=1, server_s=0.1, input_bytes=1, output_bytes=1, rate=1
 
 
 class RealDevice:
-    """A policy with the view that it gets. Raises Refused."""
+    """A policy with the view that it gets. The arguments are as for `Client.offload`. Raises Refused."""
 
-    def __init__(self, settings: OffloadSettings) -> None:
-        given, self._settings = settings.given_policy, settings
+    def __init__(
+        self,
+        given: object,
+        *,
+        workload: str,
+        within: float | None,
+        compute_w: float | None,
+        radio_w: float | None,
+        joule_cost: float,
+    ) -> None:
+        self._workload, self._within = workload, within
+        self._compute_w, self._radio_w, self._joule_cost = compute_w, radio_w, joule_cost
         is_named = isinstance(given, str | Mapping)
         self._name = repr(given) if is_named else getattr(given, "__name__", type(given).__name__)
         if isinstance(given, str | Mapping):
@@ -46,13 +58,13 @@ class RealDevice:
         return self._place(self._view(forecast, next(self._numbers), 1000 * (now_s - self._began_s)))
 
     def _view(self, forecast: Forecast, number: int, now_ms: float) -> DeviceView:
-        settings, home_s = self._settings, max(forecast.home_s, 1e-6)
+        home_s = max(forecast.home_s, 1e-6)
         fuel = round(max(forecast.server_s, 1e-5) * _SERVER.speed)
-        deadline_ms = 1000 * (settings.within or 2 * home_s)
+        deadline_ms = 1000 * (self._within or 2 * home_s)
         return DeviceView(
             number=number,
             ue=0,
-            workload=getattr(settings.function, "__name__", ""),
+            workload=self._workload,
             now_ms=now_ms,
             fuel=fuel,
             input_bytes=forecast.input_bytes,
@@ -70,11 +82,11 @@ class RealDevice:
             servers=(_SERVER,),
             backlog_ms=(0.0,),
             lag_ms=(1000 * forecast.delay_s,),
-            local_j=(settings.compute_w or 0) * home_s,
-            radio_j=(settings.radio_w or 0) * forecast.transfer_s,
-            settings=DeviceSettings(compute_w=settings.compute_w, joule_cost=settings.joule_cost or 0),
+            local_j=(self._compute_w or 0) * home_s,
+            radio_j=(self._radio_w or 0) * forecast.transfer_s,
+            settings=DeviceSettings(compute_w=self._compute_w, joule_cost=self._joule_cost or 0),
             rng=self._rng,
-            power_w=settings.radio_w or 0,
+            power_w=self._radio_w or 0,
             retuned=lambda *_: self._refuse("tries another clock or power", "a real device can set neither"),
         )
 
