@@ -16,7 +16,7 @@ from typing import Any
 
 import joblib
 
-from edgora.client.functions.calls import Function, fix_shown
+from edgora.client.functions.calls import Function
 from edgora.client.functions.forms import Missing, private
 from edgora.client.functions.guest import science
 from edgora.client.functions.handed import parts_of
@@ -24,7 +24,7 @@ from edgora.client.functions.imports import origin_of
 from edgora.client.functions.opaque import Opaque
 from edgora.client.functions.surroundings import warn
 from edgora.client.maps.executor import Executor, open_clients, when_done
-from edgora.client.raising import contextmanager
+from edgora.client.raising import contextmanager, fix_shown
 from edgora.client.sync import Client
 from edgora.wire.errors import Refused
 

@@ -12,20 +12,21 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, TypeVar, cast
 
-from edgora.client.account import orders
+from edgora.client.account import quoting
 from edgora.client.account.orders import Order, Quote
 from edgora.client.account.session import Session
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
 from edgora.client.deadlines import Deadline
 from edgora.client.files.transfer import in_thread
-from edgora.client.functions.calls import Batch, Outcome, fix_shown, runtime_for, single_call
+from edgora.client.functions.calls import Batch, Outcome, runtime_for, single_call
 from edgora.client.functions.late_imports import note_not_repeated
 from edgora.client.generation.operations import Generation
 from edgora.client.generation.requests import MAX_TOKENS, TEMPERATURE, Messages, chat_request, speech_request
 from edgora.client.generation.results import ChatReply, ChatStream, Segment, Transcription
 from edgora.client.generation.tools import ToolChoice, Tools
 from edgora.client.generation.work import OnCost
+from edgora.client.kinds_of_work import takes
 from edgora.client.limits import CHOICES, LIMITS, Limits
 from edgora.client.maps import kernels
 from edgora.client.maps.arguments import (
@@ -54,6 +55,7 @@ from edgora.client.programs import plans
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result
+from edgora.client.raising import fix_shown
 from edgora.client.sharing.calls import SharedCalls, Sharer
 from edgora.client.tasks import flow
 from edgora.client.tasks.delivery import most_cost
@@ -124,20 +126,24 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
     @abstractmethod
     def new_offloaded(self, settings: OffloadSettings) -> OffloadedT: ...
 
-    @documented_by(orders.quote)
+    @takes(Order)
+    @documented_by(quoting.quote)
     async def quote(self, order: Order, patience_ms: int = 30_000) -> Quote:
-        quote = await self.perform(orders.quote(self.session, self.limits.order(order), patience_ms))
+        quote = await self.perform(quoting.quote(self.session, self.limits.order(order), patience_ms))
         self.limits.require_cost(quote.maximum)
         return quote
 
+    @takes(KernelWork)
     @documented_by(kernels.quote_kernel)
     async def quote_kernel(self, work: KernelWork, given: KernelInput) -> Quote:
         return await self.perform(kernels.quote_kernel(self.session, kernel_within(work, self.limits), given))
 
+    @takes(Program)
     @documented_by(plans.plan)
     async def plan(self, program: Program, patience_ms: int = 30_000) -> Plan:
         return await self.perform(plans.plan(self.session, self.limits.program(program), patience_ms))
 
+    @takes(Order)
     @documented_by(flow.submit)
     async def submit(
         self,
@@ -152,6 +158,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
             agreed = await self.quote(order, patience_ms)
         return await self.perform(flow.submit(self.session, self.limits.order(order), agreed, remark, patience_ms))
 
+    @takes(Order)
     async def compute(self, order: Order, patience_ms: int = 600_000) -> Delivery:
         """Submit an order and return its verified result. This is `submit` followed by `deliver`.
 
@@ -161,6 +168,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         delivery: Delivery = await self.outcome(self.client.deliver(ticket, patience_ms))
         return delivery
 
+    @takes(Program, str, KernelWork)
     async def run(
         self,
         program: Program | str | KernelWork,
@@ -230,6 +238,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         await self.drain(self.new_map(driver, [item]), keep)
         return results[0]
 
+    @takes(Callable)
     async def call(self, function: Callable[..., T], /, *args: Any, **keywords: Any) -> T:
         """Call a Python function on an edge server. Return its value or raise its exception, and print what it printed.
 

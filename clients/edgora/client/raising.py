@@ -10,7 +10,9 @@ from functools import partial, wraps
 from types import TracebackType
 from typing import Generic, ParamSpec, TypeVar, cast
 
-__all__ = ["add_note", "asynccontextmanager", "contextmanager"]
+from edgora.wire.errors import EdgoraError
+
+__all__ = ["add_note", "asynccontextmanager", "contextmanager", "fix_shown"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -95,3 +97,14 @@ def _is_passed_on(error: BaseException, raised: BaseException) -> bool:
     """Python wraps the end of an iteration in a RuntimeError when it leaves a generator."""
     is_wrapped = isinstance(error, StopIteration | StopAsyncIteration) and type(raised) is RuntimeError
     return raised is error or (is_wrapped and raised.__cause__ is error)
+
+
+@contextmanager
+def fix_shown() -> Iterator[None]:
+    """Put an error's fix into its traceback, which is all that a user at a prompt sees."""
+    try:
+        yield
+    except EdgoraError as error:
+        if error.fix and not any(error.fix in text for text in (str(error), *getattr(error, "__notes__", ()))):
+            add_note(error, f"fix: {error.fix}")
+        raise

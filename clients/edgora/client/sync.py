@@ -31,7 +31,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, ov
 import httpx2
 import msgspec
 
-from edgora.client.account import exits, funding, holds, orders, session
+from edgora.client.account import exits, funding, holds, quoting, session
 from edgora.client.account.nearness import survey_if_due
 from edgora.client.account.session import Session
 from edgora.client.channels.blocking import Channel, in_own_thread
@@ -182,7 +182,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
     account = _client_method(session.account)
     update_budget = _client_method(holds.update_budget)
     servers = _client_method(session.servers)
-    most_fuel = _client_method(orders.most_fuel)
+    most_fuel = _client_method(quoting.most_fuel)
     task = _client_method(session.task)
     why = _client_method(session.why)
     get = _client_method(session.get)

@@ -287,7 +287,14 @@ NAMES: dict[str, dict[str, str]] = {
         "build_orders": "edgora.compat.restored.cli_orders:build_orders",
     },
     "edgora.cli.use.pins": {"edgora_home": "edgora.client.keys.home:edgora_home"},
-    "edgora.client.account.orders": {"reach": "server_url"},
+    "edgora.client.account.orders": {
+        "compute_quote": "edgora.client.account.quoting:compute_quote",
+        "most_fuel": "edgora.client.account.quoting:most_fuel",
+        "quote": "edgora.client.account.quoting:quote",
+        "reach": "edgora.client.account.session:server_url",
+        "server_url": "edgora.client.account.session:server_url",
+        "settlement_fee": "edgora.client.account.pricing:settlement_fee",
+    },
     "edgora.client.account.session": {"answers": "edgora.client.network.nodes:is_reachable"},
     "edgora.client.keys.trust": {
         "Trust.receipt": "verify_receipt",

@@ -8,7 +8,7 @@ from typing import Any, cast
 from edgora.allocator.outcomes import TaskOutcome
 from edgora.city.jobs import DecidedTask
 from edgora.client import AsyncClient, Delivery, Order, Ticket
-from edgora.client.account.orders import most_fuel
+from edgora.client.account.quoting import most_fuel
 from edgora.client.account.session import Session
 from edgora.client.channels.sizing import CORE_MS
 from edgora.client.maps.sizing import Declared, Place, Sizer, Unit

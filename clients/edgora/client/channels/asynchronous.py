@@ -10,10 +10,10 @@ from typing import Any, Self
 from edgora.client.channels.differences import Differences
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.deadlines import Deadline, asyncio_bound
-from edgora.client.functions.calls import Outcome, fix_shown
+from edgora.client.functions.calls import Outcome
 from edgora.client.maps.calls import FunctionWork
 from edgora.client.maps.sizing import Unit
-from edgora.client.raising import contextmanager
+from edgora.client.raising import contextmanager, fix_shown
 from edgora.wire.errors import Refused
 from edgora.wire.units import Wei
 

@@ -14,10 +14,11 @@ from typing import Any, Self, TypeVar
 from edgora.client.channels.asynchronous import MAX_UNDER_WAY, ChannelBase
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.deadlines import asyncio_bound, blocking_bound, is_bounded, unbounded, wait_s
-from edgora.client.functions.calls import Outcome, fix_shown
+from edgora.client.functions.calls import Outcome
 from edgora.client.maps.sizing import Unit
 from edgora.client.methods import to_its_end
 from edgora.client.network.steps import Flow
+from edgora.client.raising import fix_shown
 from edgora.systems import IS_WINDOWS
 from edgora.wire.errors import Refused
 

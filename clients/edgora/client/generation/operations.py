@@ -14,7 +14,6 @@ from edgora.client.account.session import Session
 from edgora.client.channels.asynchronous import AsyncChannel
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.files.transfer import in_thread
-from edgora.client.functions.calls import fix_shown
 from edgora.client.generation.requests import ChatRequest
 from edgora.client.generation.results import ChatReply, Phrase, Segment, ToolCall, Transcription
 from edgora.client.generation.speech import transcribe_window
@@ -23,7 +22,7 @@ from edgora.client.limits import Limits, refuse_unknown, require_runtime
 from edgora.client.maps.arguments import budget_of
 from edgora.client.network.steps import Flow
 from edgora.client.programs.environments import NATIVE
-from edgora.client.raising import asynccontextmanager
+from edgora.client.raising import asynccontextmanager, fix_shown
 from edgora.wire.errors import EdgoraError, OverBudget, Refused
 from edgora.wire.extras import install_command
 from edgora.wire.tasks.generation import LongSpeechCall, Skill, SpeechCall

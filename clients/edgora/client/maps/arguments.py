@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, cast
 
 from edgora.client.account.session import Session
-from edgora.client.functions.calls import Function, fix_shown, runtime_for
+from edgora.client.functions.calls import Function, runtime_for
 from edgora.client.limits import CHOICES, Limits, refuse_unknown, require_runtime
 from edgora.client.maps.calls import FunctionWork
 from edgora.client.maps.driver import Driver, Settings
@@ -18,6 +18,7 @@ from edgora.client.maps.progress import MapProgress, has_screen
 from edgora.client.maps.work import Computation, ProgramWork
 from edgora.client.programs.environments import SANDBOX
 from edgora.client.programs.program import Program
+from edgora.client.raising import fix_shown
 from edgora.client.tasks.journal import Journal, MemoryJournal
 from edgora.kernels import names
 from edgora.wire.chain.coins import parse_wei

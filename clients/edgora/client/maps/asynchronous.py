@@ -9,12 +9,12 @@ from typing import Any, Generic, Self, TypeVar
 
 from edgora.client.account.session import Session
 from edgora.client.deadlines import asyncio_bound
-from edgora.client.functions.calls import fix_shown
 from edgora.client.maps.blocking import pull_from
 from edgora.client.maps.driver import SLICE_MS, Driver, Emit, Perform, Pull, Pulled, Spawn, Wait
 from edgora.client.maps.progress import MapProgress
 from edgora.client.maps.stopping import CLOSE_S, warn_of_uncancelled
 from edgora.client.network.steps import Flow
+from edgora.client.raising import fix_shown
 from edgora.client.shell import loop_ms, now_ms
 from edgora.client.tasks.transactions import post_cancel
 from edgora.wire.errors import EdgoraError, RuleRefused

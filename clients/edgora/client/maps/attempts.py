@@ -8,7 +8,8 @@ from typing import Any, NamedTuple
 
 from edgora.client.account.budget import BudgetHeld, BudgetSpent, require_budget
 from edgora.client.account.holds import update_budget
-from edgora.client.account.orders import Order, Quote, compute_quote, draft_offer, exact_price
+from edgora.client.account.orders import Order, Quote, draft_offer, exact_price
+from edgora.client.account.quoting import compute_quote
 from edgora.client.account.readers import is_unnamed_stranger, sources_among
 from edgora.client.account.sellers import advertisers, auditors_among
 from edgora.client.account.session import (

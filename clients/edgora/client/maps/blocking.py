@@ -16,12 +16,12 @@ from weakref import WeakSet
 
 from edgora.client.account.session import Session
 from edgora.client.deadlines import blocking_bound, unbounded, wait_s
-from edgora.client.functions.calls import fix_shown
 from edgora.client.maps.driver import SLICE_MS, Driver, Emit, Perform, Pull, Pulled, Spawn, Wait
 from edgora.client.maps.progress import MapProgress
 from edgora.client.maps.relay import Relay
 from edgora.client.maps.stopping import CLOSE_S, warn_of_uncancelled
 from edgora.client.network.steps import Flow
+from edgora.client.raising import fix_shown
 from edgora.client.shell import now_ms
 from edgora.wire.errors import EdgoraError
 

@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from edgora.client.account.orders import Order, Price, Quote, compute_quote, exact_limit, most_fuel, quote
+from edgora.client.account.orders import Order, Price, Quote, exact_limit
+from edgora.client.account.quoting import compute_quote, most_fuel, quote
 from edgora.client.account.readers import checked_servers, members_or_all
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing

@@ -9,7 +9,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from edgora.client.account.orders import Order, Quote, compute_quote
+from edgora.client.account.orders import Order, Quote
+from edgora.client.account.quoting import compute_quote
 from edgora.client.account.session import CACHE_TTL_MS, Session
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x

@@ -9,7 +9,6 @@ from edgora.client.account.session import Session
 from edgora.client.channels.asynchronous import ChannelBase
 from edgora.client.deadlines import Deadline
 from edgora.client.files.transfer import in_thread
-from edgora.client.functions.calls import fix_shown
 from edgora.client.limits import Limits
 from edgora.client.maps.progress import MapProgress
 from edgora.client.models.calls import Caller
@@ -19,6 +18,7 @@ from edgora.client.models.results import Box, Found, Label, ModelSource, Outputs
 from edgora.client.models.work import Batching, ModelWork
 from edgora.client.network.steps import Flow
 from edgora.client.programs.environments import SANDBOX
+from edgora.client.raising import fix_shown
 from edgora.wire.errors import Refused
 
 __all__ = ["Models"]

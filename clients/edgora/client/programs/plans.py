@@ -5,16 +5,9 @@ from copy import copy
 from dataclasses import dataclass, field, replace
 
 from edgora.client.account.budget import require_budget
-from edgora.client.account.orders import (
-    LEDGER_MS,
-    LOWEST,
-    Order,
-    Quote,
-    compute_quote,
-    draft_offer,
-    exact_price,
-    within_readers,
-)
+from edgora.client.account.members_only import within_readers
+from edgora.client.account.orders import LOWEST, Order, Quote, draft_offer, exact_price
+from edgora.client.account.quoting import LEDGER_MS, compute_quote
 from edgora.client.account.readers import IMPLIED, may_read, sources_among
 from edgora.client.account.sellers import Seller, advertisers, live_sellers, upgrade_needed
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable, source_url

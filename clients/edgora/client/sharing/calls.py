@@ -15,7 +15,8 @@ from itertools import islice
 from statistics import median_low
 from typing import Any
 
-from edgora.client.account.orders import Order, Quote, compute_quote, module_digest
+from edgora.client.account.orders import Order, Quote, module_digest
+from edgora.client.account.quoting import compute_quote
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.keys.trust import hex0x
 from edgora.client.maps.attempts import Attempts

@@ -15,7 +15,8 @@ from typing import Any, NamedTuple
 
 from msgspec import structs
 
-from edgora.client.account.orders import LOWEST, Order, Quote, compute_quote
+from edgora.client.account.orders import LOWEST, Order, Quote
+from edgora.client.account.quoting import compute_quote
 from edgora.client.account.session import CACHE_TTL_MS, Session
 from edgora.client.files import Uploaded
 from edgora.client.maps.attempts import Accepted, Attempts, Ended

@@ -14,19 +14,10 @@ from typing import NamedTuple
 from msgspec import structs
 
 from edgora.client.account.funding import deposit
-from edgora.client.account.orders import (
-    Order,
-    Quote,
-    compute_quote,
-    draft_offer,
-    exact_price,
-    has_members_flag,
-    module_digest,
-    no_member_error,
-    quote,
-    settlement_fee,
-    within_readers,
-)
+from edgora.client.account.members_only import has_members_flag, no_member_error, within_readers
+from edgora.client.account.orders import Order, Quote, draft_offer, exact_price, module_digest
+from edgora.client.account.pricing import settlement_fee
+from edgora.client.account.quoting import compute_quote, quote
 from edgora.client.account.readers import may_read
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import (

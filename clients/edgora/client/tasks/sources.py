@@ -3,7 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from edgora.client.account.orders import Order, Quote, compute_quote
+from edgora.client.account.orders import Order, Quote
+from edgora.client.account.quoting import compute_quote
 from edgora.client.account.readers import sources_among
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import CACHE_TTL_MS, Session, retry_unavailable, source_url

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from edgora.client import Plan, Program
-from edgora.client.account.orders import quote
+from edgora.client.account.quoting import quote
 from edgora.client.programs.plans import plan
 from edgora.wire import rest
 from edgora.wire.errors import Refused

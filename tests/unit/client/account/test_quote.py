@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from edgora.client.account.orders import Order, Quote, most_fuel, quote
+from edgora.client.account.orders import Order, Quote
+from edgora.client.account.quoting import most_fuel, quote
 from edgora.client.account.session import Session
 from edgora.client.keys.trust import Trust, Untrusted, hex0x, unhex
 from edgora.client.keys.wallet import Wallet

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from edgora.client.account.orders import quote
+from edgora.client.account.quoting import quote
 from edgora.client.account.session import Session
 from edgora.client.keys.trust import hex0x, offer_of
 from edgora.client.network.steps import Http

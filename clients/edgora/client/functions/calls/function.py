@@ -1,211 +1,56 @@
-"""A function with its arguments as a `Program`, and that program's result as values and exceptions."""
+"""A function as it was captured, which encodes its calls and makes the `Program` that runs them."""
 
 import functools
 import inspect
-import io
 import pickle
-import random
 import re
 import secrets
 import sys
 import threading
 import time
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
 from hashlib import sha256
 from importlib.util import find_spec
 from pathlib import PurePath
-from typing import Any, Literal, NamedTuple, TextIO
+from typing import Any, Literal, NamedTuple
 
-from edgora.client.account.readers import MEMBERS
 from edgora.client.files import LocalFile
 from edgora.client.files.local import InMemory
-from edgora.client.files.outputs import STAND_IN, Unfinished
+from edgora.client.files.outputs import STAND_IN
 from edgora.client.files.places import OutputPaths, Places
 from edgora.client.files.values import LARGE_BYTES, uploads_of
-from edgora.client.functions.array_uses import array_among, is_writable_map, lacks_numpy
+from edgora.client.functions.array_uses import array_among, is_writable_map
+from edgora.client.functions.calls.items import LargeItem, named_stream, pickled, stages_of
+from edgora.client.functions.calls.outcomes import Batch
+from edgora.client.functions.calls.used_up import refuse_used_up, warn_of_used_up
 from edgora.client.functions.capture import PROTOCOL, Capture, capture
 from edgora.client.functions.conventions import check_conventions, check_spelling, is_windows_path
-from edgora.client.functions.guest.calls import OUT_OF_MEMORY
 from edgora.client.functions.guest_code import boot_script, part
 from edgora.client.functions.imports import NeedsNative
 from edgora.client.functions.late_imports import wanted_after
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.functions.sources import definition_of
 from edgora.client.functions.surroundings import check_paths, looks_for_files, warn
-from edgora.client.functions.values import Sent, decode, malformed
-from edgora.client.limits import CHOICES, LIMITS
-from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted, checked_choice, checked_cores
+from edgora.client.functions.values import Sent
+from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted, checked_cores
 from edgora.client.programs.program import Files, Program, listed_files
-from edgora.client.programs.results import Result
-from edgora.client.raising import add_note, contextmanager
 from edgora.systems import IS_WINDOWS
-from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.market.transactions import MAX_FILES, ResultCode
+from edgora.wire.errors import Refused
+from edgora.wire.market.transactions import MAX_FILES
 from edgora.wire.tasks.imports import IMPORTS
 from edgora.wire.tasks.runtimes import PYTHON
 from edgora.wire.units import ceil_div
 
-__all__ = [
-    "CALL_MARK",
-    "Batch",
-    "Function",
-    "Outcome",
-    "RemoteTraceback",
-    "fix_shown",
-    "runtime_for",
-    "single_call",
-    "size_of",
-    "stages_of",
-]
+__all__ = ["Function", "runtime_for"]
 
 _PARTS = ("errors", "instances", "objects", "pickles", "values")
 _MAX_INLINE_BYTES = 64 * 1024
 """A function that is larger, with its constants, travels as a file: once, and not with each task."""
-_CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
-CALL_MARK = re.compile(rb"\x1d(\d{5})\x1d")
-"""On the standard error of a native pack: the place of a call that begins."""
 _SCALARS = frozenset((int, float, str, bytes, bool, type(None)))
 _FUEL_PER_NS = 4
 """The pace of a task's clock (sandbox.md)."""
-_OPTIONS = ("packages", "files", "seconds", "memory", "max_cost", "verify")
-"""The keywords that `call` takes for itself. One more would no longer reach the functions that get it today."""
-_sent_generators = deque[tuple[int, bytes]](maxlen=256)
-
-
-class RemoteTraceback(Exception):
-    """The `__cause__` of an exception that a function raised on a server. Its text is the traceback there."""
-
-
-class Outcome(NamedTuple):
-    """What one call returned or raised, and what it printed."""
-
-    value: Any
-    error: Exception | None = None
-    stdout: str = ""
-    stderr: str = ""
-
-    save: Callable[[], None] | None = None
-    """Saves the files of its task, unless another call of that task has done so."""
-
-    def show(self) -> None:
-        """Print what the call printed. A terminal gets no control characters."""
-        if self.stdout:
-            _write(sys.stdout, self.stdout)
-        if self.stderr:
-            _write(sys.stderr, self.stderr)
-
-    def unwrap(self) -> Any:
-        """Print what the call printed, save its files, and return its value or raise its exception."""
-        self.show()
-        if self.save is not None:
-            self.save()
-        if self.error is not None:
-            raise self.error
-        return self.value
-
-
-def _write(stream: TextIO | None, text: str) -> None:
-    if stream is not None:
-        encoding = getattr(stream, "encoding", None) or "utf-8"
-        text = text.encode(encoding, "backslashreplace").decode(encoding)
-        stream.write(_CONTROL.sub("\ufffd", text) if stream.isatty() else text)
-
-
-class _WrittenFiles:
-    """The files of one task. They are saved once, and each of its calls learns if that has failed."""
-
-    def __init__(self, places: Places, files: Mapping[str, bytes], function_name: str, *, has_raised: bool) -> None:
-        self._places, self.files, self._name = places, files, function_name
-        self._has_raised, self._is_tried = has_raised, False
-        self._refusal: Refused | None = None
-
-    def save(self, outcome: Outcome) -> None:
-        if not self._is_tried:
-            self._is_tried = True
-            try:
-                self._places.save(self.files, self._name, has_raised=self._has_raised)
-            except Refused as refusal:
-                self._refusal = refusal
-        if isinstance(self._refusal, Unfinished) and outcome.error is not None:
-            vars(outcome.error).setdefault("files", self._places.without_report(self.files))  # it may be frozen
-            add_note(outcome.error, f"{self._refusal.detail}, but they are in `files`")
-        elif self._refusal is not None:
-            error = Refused(self._refusal.detail, field="outputs", fix=self._refusal.fix)
-            vars(error).update(value=outcome.value, files=self._places.without_report(self.files))
-            add_note(error, "nothing is lost: this error has the call's `value` and its `files`")
-            with fix_shown():
-                raise error from outcome.error
-
-
-class Batch(NamedTuple):
-    """Calls of one function that run as one task, in order."""
-
-    program: Program
-    calls: int
-    sent: Sent
-    has_arrays: bool = False
-    places: Places | None = None
-    native_repeat: "Callable[[Outcome], Batch | None] | None" = None
-    """For a single call: returns the task that repeats it natively, if its outcome shows that it needs that."""
-
-    def outcomes(self, result: Result) -> list[Outcome]:
-        """Return an outcome for each call that was made. Raises ProgramFailed if a limit or a crash left no answer."""
-        has_answered = result.code in {ResultCode.MEMORY, ResultCode.TRAP} and result.exit_status in {0, OUT_OF_MEMORY}
-        outcomes = self.read((result if has_answered else result.check()).stdout)
-        if outcomes and result.stderr:  # it has bypassed `sys.stderr`, as by a logging handler that an import has made
-            written = CALL_MARK.sub(b"", result.stderr)
-            lines = (line for line in io.BytesIO(written) if not line.endswith((b"\x1e\n", b"\x1f\n")))
-            outcomes[0] = outcomes[0]._replace(stderr=outcomes[0].stderr + b"".join(lines).decode(errors="replace"))
-        if result.files:
-            has_raised = any(each.error is not None for each in outcomes)
-            files = _WrittenFiles(self.places or Places((), ()), result.files, self.program.name, has_raised=has_raised)
-            outcomes = [each._replace(save=functools.partial(files.save, each)) for each in outcomes]
-        return outcomes
-
-    def read(self, stdout: bytes) -> list[Outcome]:
-        """Return an outcome for each call, from the task's output. Raises Refused if that is not an answer.
-
-        The output is: what bypassed `sys.stdout`, binary data, a JSON document, and the sizes of the last two.
-        """
-        end = len(stdout) - 8
-        middle = end - int.from_bytes(stdout[-4:])
-        start = middle - int.from_bytes(stdout[-8:-4])
-        if start < 0:
-            raise malformed("it ends too early; did the function call os._exit?")
-        match decode(stdout[middle:end], memoryview(stdout)[start:middle], self.sent):
-            case [list(values), list(errors), list(printed), *_] if min(1, self.calls) <= len(values) <= self.calls:
-                outcomes = list(map(Outcome, values))
-            case _:
-                raise malformed("it has too many values, or none")
-        for index in errors:
-            match outcomes[index].value if type(index) is int and 0 <= index < len(outcomes) else None:
-                case list([Exception() as error, str(text)]):
-                    cause = RemoteTraceback("on the server:\n" + _CONTROL.sub("\ufffd", text.rstrip()))
-                    object.__setattr__(error, "__cause__", cause)  # it may be frozen
-                    outcomes[index] = Outcome(None, error)
-                    if self.has_arrays and lacks_numpy(error):
-                        add_note(error, 'fix: with edge.limited(runtime="native"), it has numpy')
-                case _:
-                    raise malformed("a failed call has no exception")
-        for entry in [*printed, [0, stdout[:start].decode(errors="replace"), ""]] if start else printed:
-            match entry:
-                case list([int(index), str(out), str(err)]) if 0 <= index < len(outcomes):
-                    known = outcomes[index]
-                    outcomes[index] = known._replace(stdout=known.stdout + out, stderr=known.stderr + err)
-                case _:
-                    raise malformed("what was printed is not text")
-        return outcomes
-
-
-class _LargeItem(bytes):
-    """An encoded call whose large values travel as files."""
-
-    values: Sequence[InMemory]
-    new_bytes: int
-    """Of those values that the call before it did not have."""
 
 
 class _Stage(NamedTuple):
@@ -245,7 +90,8 @@ class Function:
     ) -> None:
         if not callable(function):
             detail = f"a {type(function).__name__} is not a function"
-            raise Refused(detail, field="function", fix="pass the function itself, and then its arguments")
+            fix = "pass the function itself, and then its arguments; a kernel or a Program goes to `run` or `map`"
+            raise Refused(detail, field="function", fix=fix)
         inner: object = function
         while isinstance(inner, functools.partial):
             inner = inner.func
@@ -293,10 +139,10 @@ class Function:
         self._check_paths(first, ())
         first.keep_objects()
         if self._calls == "many":
-            _refuse_used_up(first)
+            refuse_used_up(first)
             first.streams[0].watch()
         elif self._is_called_once:
-            _warn_of_used_up(first)
+            warn_of_used_up(first)
         self.identities = (*first.identities, *map(id, self._data), self._places and self._places.outputs.identity)
         """With the `fingerprint`, these tell whether another `Function` may stand in for this one."""
         stream = first.take(may_borrow=self._is_called_once)
@@ -443,7 +289,7 @@ class Function:
         if self._calls == "some":
             with self._lock:
                 if self._has_encoded:
-                    _refuse_used_up(self._stages[0].capture)
+                    refuse_used_up(self._stages[0].capture)
                 else:
                     self._stages[0].capture.streams[0].watch()
                 self._has_encoded = True
@@ -468,12 +314,12 @@ class Function:
             self._functions |= item.functions
             self._factories |= item.mentions.factories
             stream = item.take(is_inline=self._is_channel)  # a channel's files are fixed when it opens
-            encoded = bytes((0, item.has_arrays)) + len(self._stages).to_bytes(3) + _pickled(_named(stream))
+            encoded = bytes((0, item.has_arrays)) + len(self._stages).to_bytes(3) + pickled(named_stream(stream))
             values = {each.digest: each for each in stream if isinstance(each, InMemory)}
             earlier, self._latest_values = self._latest_values, set(values)
         if not values:
             return encoded
-        large = _LargeItem(encoded)
+        large = LargeItem(encoded)
         large.values, large.new_bytes = list(values.values()), sum(values[key].size for key in values.keys() - earlier)
         return large
 
@@ -535,7 +381,7 @@ class Function:
         elif calls > 1:
             names += "packs", "states"
         common = [each for stage in stages for each in stage.stream if isinstance(each, InMemory)]
-        own = [item.values for item in items if isinstance(item, _LargeItem)]
+        own = [item.values for item in items if isinstance(item, LargeItem)]
         pieces = (*(each for stage in stages for each in stage.stream if isinstance(each, bytes)), *items)
         if is_resident or common or own or any(b"guest.classes" in each for each in pieces):  # as a pickle names it
             names.append("classes")
@@ -557,7 +403,7 @@ class Function:
         stop_ns = ceil_div(stop_after_fuel or 0, _FUEL_PER_NS)
         given = (
             parts,
-            [_named(stage.stream) for stage in stages],
+            [named_stream(stage.stream) for stage in stages],
             list(map(bytes, items)),
             stop_ns,
             stop_after_bytes or 0,
@@ -567,7 +413,7 @@ class Function:
         packages = stages[-1].capture.packages.modules
         program = Program(
             boot_script(),
-            _pickled(part("calls", is_native=is_native), given),
+            pickled(part("calls", is_native=is_native), given),
             env=self._variables(stages[-1]),
             files=self._places.files if self._places and not has_run else (),
             name=self.name,
@@ -614,67 +460,6 @@ def _has_pyarrow() -> bool:
     return find_spec("pyarrow") is not None
 
 
-def _named(stream: Sequence[bytes | InMemory]) -> list[bytes | str]:
-    """Return a stream for the guest. Unless it has files, it is one piece."""
-    named = [each if isinstance(each, bytes) else each.path for each in stream]
-    return named if str in map(type, named) else [b"".join(each for each in named if isinstance(each, bytes))]
-
-
-def size_of(item: bytes) -> int:
-    """Return the bytes that an item adds to a task which has the item before it."""
-    return len(item) + getattr(item, "new_bytes", 0)
-
-
-def stages_of(item: bytes) -> int:
-    """Return how many stages a guest must have loaded for this item."""
-    return 1 if item[0] else int.from_bytes(item[2:5])
-
-
-def _used_up(function: Capture) -> Iterator[tuple[str, object]]:
-    """Yield the generators and iterators that go with a function. Every call begins with the same copy of them."""
-    for label, value in function.used_up:
-        if not (isinstance(value, random.Random) and function.mentions.has_call("seed", "setstate")):
-            yield label, value
-
-
-def _refuse_used_up(function: Capture) -> None:
-    for label, value in _used_up(function):
-        detail = f"{label} holds a {type(value).__name__}, which would give the same values in each task"
-        raise Refused(detail, field="function", fix="make it inside the function, as by random.Random(item)")
-
-
-def _warn_of_used_up(function: Capture) -> None:
-    """One call gives what it would give at home, so only the second call with the same generator is warned of."""
-    for label, value in _used_up(function):
-        with suppress(pickle.PicklingError, TypeError, AttributeError):
-            state = repr(value).encode() if type(value).__module__ == "itertools" else pickle.dumps(value)
-            if (sent := (id(value), sha256(state).digest())) in _sent_generators:
-                warn(
-                    f"{label} holds a {type(value).__name__} that only advances on the server, so this call gets the "
-                    "same values as an earlier one; pass a seed, and make it inside the function"
-                )
-            _sent_generators.append(sent)
-
-
-def _pickled(*values: object) -> bytes:
-    """Return pickles one after the other."""
-    stream = io.BytesIO()
-    for value in values:
-        pickle.dump(value, stream, PROTOCOL)
-    return stream.getvalue()
-
-
-@contextmanager
-def fix_shown() -> Iterator[None]:
-    """Put an error's fix into its traceback, which is all that a user at a prompt sees."""
-    try:
-        yield
-    except EdgoraError as error:
-        if error.fix and not any(error.fix in text for text in (str(error), *getattr(error, "__notes__", ()))):
-            add_note(error, f"fix: {error.fix}")
-        raise
-
-
 def runtime_for(runtime: str | None, cores: object) -> str | None:
     """Return where a function runs that asks for so many cores. Raises Refused."""
     if cores is None or checked_cores(cores) == 1:
@@ -682,62 +467,3 @@ def runtime_for(runtime: str | None, cores: object) -> str | None:
     if runtime == SANDBOX:
         raise NeedsNative(f"cores is {cores}, and the sandbox has one thread", "cores")
     return runtime or NATIVE
-
-
-def _accepts(function: Callable[..., Any], keyword: str) -> bool:
-    try:
-        inspect.signature(function, follow_wrapped=False).bind_partial(**{keyword: None})
-    except TypeError:
-        return False
-    except (ValueError, NameError):  # it has no signature, as `dict`, which takes any keyword
-        pass
-    return True
-
-
-def single_call(
-    function: Callable[..., Any],
-    args: tuple[Any, ...],
-    keywords: Mapping[str, Any],
-    *,
-    runtime: str | None = SANDBOX,
-    unpickle: bool = False,
-) -> Batch:
-    """Return the task of `Client.call`, whose `keywords` are its own options and the function's arguments together."""
-    options = {name: keywords[name] for name in _OPTIONS if name in keywords}
-    for name in (*LIMITS, *CHOICES, "outputs"):
-        if name in keywords and not _accepts(function, name):
-            options[name] = keywords[name]
-    kwargs = {name: value for name, value in keywords.items() if name not in options}
-    asked = options.pop("runtime", None)
-    runtime = runtime_for(runtime if asked is None else checked_choice(asked), options.get("cores"))
-    if inspect.isfunction(function) or inspect.ismethod(function) or isinstance(function, functools.partial):
-        _check_arguments(function, args, kwargs, options)
-    if isinstance(servers := kwargs.get("servers"), str) and servers == MEMBERS:
-        options["servers"] = servers  # the function gets it too, but it may only take any keyword
-    packages, files, outputs = (options.pop(name, ()) for name in ("packages", "files", "outputs"))
-    captured = Function(function, packages, files, calls="one", runtime=runtime, outputs=outputs, unpickle=unpickle)
-    captured, item = captured.route(args, kwargs)
-    batch = captured.batch([item], **options)
-    batch.program.chosen_runtime = asked
-
-    def native_repeat(outcome: Outcome) -> Batch | None:
-        successor = captured.successor_after(outcome.error)
-        return None if successor is None else successor.batch([item], **options)
-
-    return batch._replace(native_repeat=native_repeat)
-
-
-def _check_arguments(
-    function: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any], options: Iterable[str]
-) -> None:
-    """Raise what Python would for arguments that do not fit, before the call is paid for."""
-    try:
-        signature = inspect.signature(function, follow_wrapped=False, **{"annotation_format": 4} if sys.version_info >= (3, 14) else {})  # type: ignore[arg-type]  # as text  # fmt: skip
-    except ValueError:  # a partial of a built-in
-        return
-    fixed = function.keywords if isinstance(function, functools.partial) else ()
-    for name in set(options).intersection(signature.parameters).difference(fixed):
-        if name not in signature.bind_partial(*args).arguments:
-            detail = f"{name}= is an option of call, and also a parameter of the function"
-            raise Refused(detail, field=name, fix=f"give the function's by position, or by partial(f, {name}=...)")
-    signature.bind(*args, **kwargs)

@@ -1,0 +1,150 @@
+"""Reads a task's result as what each of its calls returned, raised, printed and wrote."""
+
+import functools
+import io
+import re
+import sys
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple, TextIO
+
+from edgora.client.files.outputs import Unfinished
+from edgora.client.files.places import Places
+from edgora.client.functions.array_uses import lacks_numpy
+from edgora.client.functions.guest.calls import OUT_OF_MEMORY
+from edgora.client.functions.values import Sent, decode, malformed
+from edgora.client.programs.program import Program
+from edgora.client.programs.results import Result
+from edgora.client.raising import add_note, fix_shown
+from edgora.wire.errors import Refused
+from edgora.wire.market.transactions import ResultCode
+
+__all__ = ["CALL_MARK", "Batch", "Outcome", "RemoteTraceback"]
+
+_CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
+CALL_MARK = re.compile(rb"\x1d(\d{5})\x1d")
+"""On the standard error of a native pack: the place of a call that begins."""
+
+
+class RemoteTraceback(Exception):
+    """The `__cause__` of an exception that a function raised on a server. Its text is the traceback there."""
+
+
+class Outcome(NamedTuple):
+    """What one call returned or raised, and what it printed."""
+
+    value: Any
+    error: Exception | None = None
+    stdout: str = ""
+    stderr: str = ""
+
+    save: Callable[[], None] | None = None
+    """Saves the files of its task, unless another call of that task has done so."""
+
+    def show(self) -> None:
+        """Print what the call printed. A terminal gets no control characters."""
+        if self.stdout:
+            _write(sys.stdout, self.stdout)
+        if self.stderr:
+            _write(sys.stderr, self.stderr)
+
+    def unwrap(self) -> Any:
+        """Print what the call printed, save its files, and return its value or raise its exception."""
+        self.show()
+        if self.save is not None:
+            self.save()
+        if self.error is not None:
+            raise self.error
+        return self.value
+
+
+def _write(stream: TextIO | None, text: str) -> None:
+    if stream is not None:
+        encoding = getattr(stream, "encoding", None) or "utf-8"
+        text = text.encode(encoding, "backslashreplace").decode(encoding)
+        stream.write(_CONTROL.sub("\ufffd", text) if stream.isatty() else text)
+
+
+class _WrittenFiles:
+    """The files of one task. They are saved once, and each of its calls learns if that has failed."""
+
+    def __init__(self, places: Places, files: Mapping[str, bytes], function_name: str, *, has_raised: bool) -> None:
+        self._places, self.files, self._name = places, files, function_name
+        self._has_raised, self._is_tried = has_raised, False
+        self._refusal: Refused | None = None
+
+    def save(self, outcome: Outcome) -> None:
+        if not self._is_tried:
+            self._is_tried = True
+            try:
+                self._places.save(self.files, self._name, has_raised=self._has_raised)
+            except Refused as refusal:
+                self._refusal = refusal
+        if isinstance(self._refusal, Unfinished) and outcome.error is not None:
+            vars(outcome.error).setdefault("files", self._places.without_report(self.files))  # it may be frozen
+            add_note(outcome.error, f"{self._refusal.detail}, but they are in `files`")
+        elif self._refusal is not None:
+            error = Refused(self._refusal.detail, field="outputs", fix=self._refusal.fix)
+            vars(error).update(value=outcome.value, files=self._places.without_report(self.files))
+            add_note(error, "nothing is lost: this error has the call's `value` and its `files`")
+            with fix_shown():
+                raise error from outcome.error
+
+
+class Batch(NamedTuple):
+    """Calls of one function that run as one task, in order."""
+
+    program: Program
+    calls: int
+    sent: Sent
+    has_arrays: bool = False
+    places: Places | None = None
+    native_repeat: "Callable[[Outcome], Batch | None] | None" = None
+    """For a single call: returns the task that repeats it natively, if its outcome shows that it needs that."""
+
+    def outcomes(self, result: Result) -> list[Outcome]:
+        """Return an outcome for each call that was made. Raises ProgramFailed if a limit or a crash left no answer."""
+        has_answered = result.code in {ResultCode.MEMORY, ResultCode.TRAP} and result.exit_status in {0, OUT_OF_MEMORY}
+        outcomes = self.read((result if has_answered else result.check()).stdout)
+        if outcomes and result.stderr:  # it has bypassed `sys.stderr`, as by a logging handler that an import has made
+            written = CALL_MARK.sub(b"", result.stderr)
+            lines = (line for line in io.BytesIO(written) if not line.endswith((b"\x1e\n", b"\x1f\n")))
+            outcomes[0] = outcomes[0]._replace(stderr=outcomes[0].stderr + b"".join(lines).decode(errors="replace"))
+        if result.files:
+            has_raised = any(each.error is not None for each in outcomes)
+            files = _WrittenFiles(self.places or Places((), ()), result.files, self.program.name, has_raised=has_raised)
+            outcomes = [each._replace(save=functools.partial(files.save, each)) for each in outcomes]
+        return outcomes
+
+    def read(self, stdout: bytes) -> list[Outcome]:
+        """Return an outcome for each call, from the task's output. Raises Refused if that is not an answer.
+
+        The output is: what bypassed `sys.stdout`, binary data, a JSON document, and the sizes of the last two.
+        """
+        end = len(stdout) - 8
+        middle = end - int.from_bytes(stdout[-4:])
+        start = middle - int.from_bytes(stdout[-8:-4])
+        if start < 0:
+            raise malformed("it ends too early; did the function call os._exit?")
+        match decode(stdout[middle:end], memoryview(stdout)[start:middle], self.sent):
+            case [list(values), list(errors), list(printed), *_] if min(1, self.calls) <= len(values) <= self.calls:
+                outcomes = list(map(Outcome, values))
+            case _:
+                raise malformed("it has too many values, or none")
+        for index in errors:
+            match outcomes[index].value if type(index) is int and 0 <= index < len(outcomes) else None:
+                case list([Exception() as error, str(text)]):
+                    cause = RemoteTraceback("on the server:\n" + _CONTROL.sub("\ufffd", text.rstrip()))
+                    object.__setattr__(error, "__cause__", cause)  # it may be frozen
+                    outcomes[index] = Outcome(None, error)
+                    if self.has_arrays and lacks_numpy(error):
+                        add_note(error, 'fix: with edge.limited(runtime="native"), it has numpy')
+                case _:
+                    raise malformed("a failed call has no exception")
+        for entry in [*printed, [0, stdout[:start].decode(errors="replace"), ""]] if start else printed:
+            match entry:
+                case list([int(index), str(out), str(err)]) if 0 <= index < len(outcomes):
+                    known = outcomes[index]
+                    outcomes[index] = known._replace(stdout=known.stdout + out, stderr=known.stderr + err)
+                case _:
+                    raise malformed("what was printed is not text")
+        return outcomes

@@ -1,0 +1,78 @@
+"""The task of `Client.call`: tells its options from the function's keywords, and checks the arguments."""
+
+import functools
+import inspect
+import sys
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from edgora.client.account.readers import MEMBERS
+from edgora.client.functions.calls.function import Function, runtime_for
+from edgora.client.functions.calls.outcomes import Batch, Outcome
+from edgora.client.limits import CHOICES, LIMITS
+from edgora.client.programs.environments import SANDBOX, checked_choice
+from edgora.wire.errors import Refused
+
+__all__ = ["single_call"]
+
+_OPTIONS = ("packages", "files", "seconds", "memory", "max_cost", "verify")
+"""The keywords that `call` takes for itself. One more would no longer reach the functions that get it today."""
+
+
+def single_call(
+    function: Callable[..., Any],
+    args: tuple[Any, ...],
+    keywords: Mapping[str, Any],
+    *,
+    runtime: str | None = SANDBOX,
+    unpickle: bool = False,
+) -> Batch:
+    """Return the task of `Client.call`, whose `keywords` are its own options and the function's arguments together."""
+    options = {name: keywords[name] for name in _OPTIONS if name in keywords}
+    for name in (*LIMITS, *CHOICES, "outputs"):
+        if name in keywords and not _accepts(function, name):
+            options[name] = keywords[name]
+    kwargs = {name: value for name, value in keywords.items() if name not in options}
+    asked = options.pop("runtime", None)
+    runtime = runtime_for(runtime if asked is None else checked_choice(asked), options.get("cores"))
+    if inspect.isfunction(function) or inspect.ismethod(function) or isinstance(function, functools.partial):
+        _check_arguments(function, args, kwargs, options)
+    if isinstance(servers := kwargs.get("servers"), str) and servers == MEMBERS:
+        options["servers"] = servers  # the function gets it too, but it may only take any keyword
+    packages, files, outputs = (options.pop(name, ()) for name in ("packages", "files", "outputs"))
+    captured = Function(function, packages, files, calls="one", runtime=runtime, outputs=outputs, unpickle=unpickle)
+    captured, item = captured.route(args, kwargs)
+    batch = captured.batch([item], **options)
+    batch.program.chosen_runtime = asked
+
+    def native_repeat(outcome: Outcome) -> Batch | None:
+        successor = captured.successor_after(outcome.error)
+        return None if successor is None else successor.batch([item], **options)
+
+    return batch._replace(native_repeat=native_repeat)
+
+
+def _accepts(function: Callable[..., Any], keyword: str) -> bool:
+    try:
+        inspect.signature(function, follow_wrapped=False).bind_partial(**{keyword: None})
+    except TypeError:
+        return False
+    except (ValueError, NameError):  # it has no signature, as `dict`, which takes any keyword
+        pass
+    return True
+
+
+def _check_arguments(
+    function: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any], options: Iterable[str]
+) -> None:
+    """Raise what Python would for arguments that do not fit, before the call is paid for."""
+    try:
+        signature = inspect.signature(function, follow_wrapped=False, **{"annotation_format": 4} if sys.version_info >= (3, 14) else {})  # type: ignore[arg-type]  # as text  # fmt: skip
+    except ValueError:  # a partial of a built-in
+        return
+    fixed = function.keywords if isinstance(function, functools.partial) else ()
+    for name in set(options).intersection(signature.parameters).difference(fixed):
+        if name not in signature.bind_partial(*args).arguments:
+            detail = f"{name}= is an option of call, and also a parameter of the function"
+            raise Refused(detail, field=name, fix=f"give the function's by position, or by partial(f, {name}=...)")
+    signature.bind(*args, **kwargs)
