@@ -92,6 +92,37 @@ def test_submit_writes_result_and_proof_and_verify_checks_them(
     assert edgora("verify", "nowhere.json", node=False).exit_code == 2
 
 
+@pytest.mark.parametrize("work", ["submit in/a.json --out out.json", "map in --out-dir out --max-cost 0.001ether"])
+def test_verify_says_whether_the_consortium_is_pinned(
+    work: str, platform: Virtual, edgora: Edgora, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def verdict(*options: str, code: int = 0) -> tuple[bool | None, str]:
+        told = document(edgora("verify", "proof", *options, "--json", node=False), code)
+        assert told["ok"] == (code == 0)
+        assert told["pin_note"] in edgora("verify", "proof", *options, node=False).stdout
+        return told["pinned"], told["pin_note"]
+
+    Path("in").mkdir()
+    Path("in/a.json").write_text('{"a": [[1]], "b": [[2]]}')
+    document(edgora(*work.split(), "--kernel", "matmul", "--proof", "proof", "--json"))
+    other = "0x" + "ab" * 32
+    assert verdict() == (True, f"Its consortium is the one that you pinned for {platform.urls[0]}.")
+    assert "not pinned" not in edgora("verify", "proof", "--json", node=False).stdout
+    assert verdict("--genesis-id", other, code=1)[0] is False
+
+    pins = Path("elsewhere/consortia.json").absolute()
+    monkeypatch.setenv("EDGORA_HOME", str(pins.parent))
+    assert verdict("--genesis-id", platform.genesis_id)[0] is True
+    is_pinned, note = verdict()
+    assert (is_pinned, "no pins yet" in note, pins.parent.exists()) == (False, True, False)
+
+    pins.parent.mkdir()
+    for stored, expected, words in ((f'{{"{platform.urls[0]}": "{other}"}}', False, "NOT"), ("{", None, str(pins))):
+        pins.write_text(stored)
+        is_pinned, note = verdict()
+        assert (is_pinned, words in note, pins.read_text()) == (expected, True, stored)
+
+
 OOPS = """(module
   (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
   (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))

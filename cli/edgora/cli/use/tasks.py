@@ -19,6 +19,7 @@ from edgora.cli.use.evidence import add_to_proof, describe
 from edgora.cli.use.jobs import OutDir
 from edgora.cli.use.maps import differing_files
 from edgora.cli.use.orders import read_input
+from edgora.cli.use.proof_pins import PinVerdict, compare_with_pins, genesis_of_map
 from edgora.cli.use.submit import (
     Outputs,
     ProofFile,
@@ -267,7 +268,13 @@ def _tile_place(fields: dict[str, Any]) -> TilePosition:
 @cli_command()
 def verify(
     proof: Annotated[Path, typer.Argument(help="Proof file written by `edgora submit --proof`, or for a map.")],
-    genesis_id: GenesisId = None,
+    genesis_id: Annotated[
+        str | None,
+        typer.Option(
+            "--genesis-id",
+            help="Accept only the consortium with this id (0x-hex). Default: accept any, and say whether it is pinned.",
+        ),
+    ] = None,
     output: Annotated[
         Path | None,
         typer.Option("--output", help="Also check that this file is the proven result, or a program's stdout."),
@@ -283,8 +290,11 @@ def verify(
     """Verify the proof of a result, offline.
 
     Checks that a quorum of the consortium certified this result for this task, or every result of a map.
+
+    Anybody can found a consortium, so it also says whether this one is among your pins, or is that of --genesis-id;
+    with --json, as `pinned`. Without --genesis-id, the proof of a stranger's consortium holds too. It pins nothing.
     """
-    pinned = None if genesis_id is None else unhex(genesis_id)
+    given = None if genesis_id is None else unhex(genesis_id)
     if proof.is_file():
         with proof.open("rb") as file:
             if is_map_proof(file.peek()):
@@ -294,8 +304,11 @@ def verify(
                         field="output",
                         fix="use --out-dir; that of a channel or a chat has only digests, and takes neither",
                     )
-                return _verdict(check_map_proof(file, pinned, None if out_dir is None else differing_files(out_dir)))
+                pin = compare_with_pins([genesis_of_map(proof)], given)
+                compare = None if out_dir is None else differing_files(out_dir)
+                return _verdict(check_map_proof(file, pin.expected, compare), pin)
     documents = read_documents(read_input(proof, "proof", _MAX_PROOF_BYTES))
+    pin = compare_with_pins((document.genesis for document in documents), given)
     # A reading is one way to interpret the --output file: an output for each document, or None to compare nothing.
     readings: Sequence[Sequence[bytes | None]] = [[None] * len(documents)]
     if output is not None or out_dir is not None:
@@ -306,17 +319,18 @@ def verify(
             readings = _readings(documents, content)
     # Take the first reading that passes all checks or, if none does, the first reading.
     best_checks = max(
-        (_check_documents(documents, pinned, outputs) for outputs in readings),
+        (_check_documents(documents, pin.expected, outputs) for outputs in readings),
         key=lambda checks: all(c.ok for c in checks),
     )
-    return _verdict(best_checks)
+    return _verdict(best_checks, pin)
 
 
-def _verdict(checks: Sequence[Check]) -> CommandResult:
+def _verdict(checks: Sequence[Check], pin: PinVerdict) -> CommandResult:
     good = all(check.ok for check in checks)
     rows = [(c.name, "yes" if c.ok else "NO", c.sentence) for c in checks]
     table = build_table("proof holds" if good else "proof does NOT hold", "check | holds | what", rows)
-    return CommandResult({"ok": good, "checks": checks}, table, success=good)
+    document = {"ok": good, "checks": checks, "pinned": pin.is_pinned, "pin_note": pin.sentence}
+    return CommandResult(document, table, pin.sentence, success=good)
 
 
 def _program_output(document: ProofDocument, stdout: bytes, folder: Path | None) -> bytes:
