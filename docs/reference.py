@@ -118,7 +118,7 @@ ONLY_PASSED_ON = (edgora.Journal, edgora.Trust)
 OTHER_VARIABLES = {
     "EDGORA_JOBS_DIR": ("run/jobs", "the allocator's jobs, for a scenario that names `job:ID`; platforms set it"),
     "EDGORA_HOME": ("~/.edgora", "where the command line keeps your keys and journal"),
-    "EDGORA_NODE": ("", "URLs of nodes that the command line asks if no `--node` is given, with spaces"),
+    "EDGORA_NODE": ("", "URLs for `--node`, with spaces. A command that uses a default port instead says so"),
     "EDGORA_ONLY_GIVEN_NODES": ("false", "`true`: no other server takes the place of the given nodes when they fail"),
     "ETH_RPC_URL": ("http://127.0.0.1:8545", "JSON-RPC URL of the chain, for `--rpc` of all commands but `doctor`"),
     "EDGORA_PASSWORD_FILE": ("", "file whose first line is the passphrase of your key file"),

@@ -6,7 +6,7 @@ its function.
 
 This is the top layer: it may import every other package, and none imports it. Commands parse options, call those
 packages and print the result. A new command goes into the module of its topic, into that module's `app_commands`, and
-into COMMAND_MODULES below. Its docstring is its --help text, whose first paragraph `summaries.py` repeats.
+into COMMAND_MODULES below. Its docstring is its --help text, which `help_screens.py` lays out.
 """
 
 import importlib
@@ -16,12 +16,12 @@ import re
 import signal
 import sys
 from collections.abc import Iterator, Mapping
-from copy import copy
 from functools import cache
+from itertools import chain
 from typing import Any
 
 import typer
-from typer.core import TyperCommand, TyperGroup
+from typer.core import TyperGroup
 
 from edgora import __version__
 
@@ -80,40 +80,58 @@ COMMAND_MODULES = {
 }
 """Maps each command name to the module that defines it, in the order of `edgora --help` within a group."""
 
-_START = "Start here"
 _GROUP_OF_ROOM = {
-    "use": "For users: have work done",
-    "observe": "For everybody: watch a platform",
-    "operate": "For operators: run servers",
-    "research": "For researchers: allocate, learn, experiment",
-    "measure": "For developers: test and measure",
+    "use": "Have work done",
+    "observe": "Watch a platform",
+    "operate": "Run servers",
+    "research": "Allocate and learn",
+    "measure": "Test and measure",
 }
 """`edgora --help` lists a command under the heading of its module's room."""
 _GROUP_OF_COMMAND = {
-    **dict.fromkeys(("demo", "up", "version"), _START),
     **dict.fromkeys(("reproduce", "fleet"), _GROUP_OF_ROOM["research"]),
     **dict.fromkeys(("break", "faults"), _GROUP_OF_ROOM["measure"]),
-    "doctor": _GROUP_OF_ROOM["operate"],
+    **dict.fromkeys(("doctor", "version"), _GROUP_OF_ROOM["operate"]),
     "model": _GROUP_OF_ROOM["use"],
 }
 """Commands that other people need than those of their room."""
+_FIRST_IN_REFERENCE = ("demo", "up", "version")
 
 
 def _group_of(name: str) -> str:
     return _GROUP_OF_COMMAND.get(name) or _GROUP_OF_ROOM[COMMAND_MODULES[name].partition(".")[0]]
 
 
+def _groups() -> dict[str, list[str]]:
+    return {group: [name for name in COMMAND_MODULES if _group_of(name) == group] for group in _GROUP_OF_ROOM.values()}
+
+
+class _Context(typer.Context):
+    """What all commands below `edgora` share: the layout of their help, and the note on default ports."""
+
+    def get_help(self) -> str:
+        from edgora.cli.help_screens import print_command
+
+        print_command(self)
+        return ""
+
+    def invoke(self, callback: Any, /, *args: Any, **kwargs: Any) -> Any:
+        if not os.environ.get("EDGORA_NODE"):  # saves the imports
+            return super().invoke(callback, *args, **kwargs)
+        from edgora.cli.local_defaults import noting_defaults
+
+        with noting_defaults(self):
+            return super().invoke(callback, *args, **kwargs)
+
+
 class _LazyCommands(Mapping[str, Any]):
     """A lazy mapping from command names to commands: looking up a command imports its module."""
 
     def __getitem__(self, name: str) -> Any:
-        command = _load_commands(COMMAND_MODULES[name])[name]
-        command.rich_help_panel = _group_of(name)
-        return command
+        return _load_commands(COMMAND_MODULES[name])[name]
 
     def __iter__(self) -> Iterator[str]:
-        groups = [_START, *_GROUP_OF_ROOM.values()]
-        return iter(sorted(COMMAND_MODULES, key=lambda name: groups.index(_group_of(name))))
+        return iter(dict.fromkeys(chain(_FIRST_IN_REFERENCE, *_groups().values())))
 
     def __len__(self) -> int:
         return len(COMMAND_MODULES)
@@ -123,21 +141,26 @@ class _LazyCommands(Mapping[str, Any]):
 def _load_commands(module: str) -> Mapping[str, Any]:
     group = typer.Typer()
     importlib.import_module(f"edgora.cli.{module}").app_commands(group)
-    return typer.main.get_group(group).commands
+    return _with_context(typer.main.get_group(group).commands)
+
+
+def _with_context(commands: Mapping[str, Any]) -> Mapping[str, Any]:
+    for command in commands.values():
+        command.context_class = _Context
+        _with_context(getattr(command, "commands", {}))
+    return commands
 
 
 class _LazyGroup(TyperGroup):
     def __init__(self, **settings: Any) -> None:
         super().__init__(**{**settings, "commands": _LazyCommands()})
 
-    def format_help(self, ctx: Any, formatter: Any) -> None:
+    def get_help(self, ctx: Any) -> str:
+        from edgora.cli.help_screens import print_overview
         from edgora.cli.summaries import SUMMARIES
 
-        listing = copy(self)
-        listing.commands = {
-            name: TyperCommand(name, help=SUMMARIES[name], rich_help_panel=_group_of(name)) for name in self.commands
-        }
-        TyperGroup.format_help(listing, ctx, formatter)
+        print_overview(ctx, SUMMARIES, _groups())
+        return ""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         return super().parse_args(ctx, _with_amounts_joined(args))

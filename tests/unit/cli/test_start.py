@@ -2,7 +2,6 @@
 
 import importlib
 import pkgutil
-import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -12,10 +11,8 @@ import pytest
 import typer
 from typer import main
 from typer.core import TyperGroup
-from typer.testing import CliRunner
 
 from edgora import __version__, cli
-from edgora.cli.summaries import SUMMARIES
 
 START = {"edgora", "edgora.cli", "edgora.compat"}
 MESSAGES = START | {"edgora.wire", "edgora.decoding", "edgora.gc_at_start", "edgora.systems"}
@@ -49,6 +46,11 @@ def test_the_version_needs_typer_alone(argument: str) -> None:
     assert others <= {"edgora", "typer", "click", "annotated_doc", "shellingham", "typing_extensions"}
 
 
+def test_the_overview_imports_no_command() -> None:
+    _, modules = imported("--help")
+    assert not modules & {f"edgora.cli.{module}" for module in ("output", *cli.COMMAND_MODULES.values())}
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("verb", "rooms"), [("status", MESSAGES), ("submit", CLIENT), ("tasks", CLIENT)])
 def test_a_clients_verb_imports_no_server(verb: str, rooms: set[str]) -> None:
@@ -65,20 +67,6 @@ def test_every_verb_is_listed_with_its_module() -> None:
             register(room)
             found |= dict.fromkeys(main.get_group(room).commands, module.name.removeprefix("edgora.cli."))
     assert found == cli.COMMAND_MODULES
-
-
-def test_the_list_of_verbs_says_what_their_own_help_begins_with() -> None:
-    commands = main.get_group(cli.app).commands
-    assert {name: " ".join(command.help.split("\n\n")[0].split()) for name, command in commands.items()} == SUMMARIES
-
-
-def test_the_help_groups_verbs_by_who_needs_them() -> None:
-    panels = CliRunner().invoke(cli.app, ["--help"]).stdout.split("╭─ ")[2:]
-    verbs = {re.split(":| ─", panel)[0]: re.findall(r"^│ (\w+)", panel, re.MULTILINE) for panel in panels}
-    assert list(verbs)[:2] == ["Start here", "For users"]
-    assert sorted(verb for group in verbs.values() for verb in group) == sorted(cli.COMMAND_MODULES)
-    for group, verb in (("Start here", "demo"), ("For users", "submit"), ("For operators", "doctor")):
-        assert verb in verbs[group]
 
 
 def leaves(name: str, command: Any) -> Iterator[tuple[str, Any]]:

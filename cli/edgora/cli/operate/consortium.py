@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from edgora.cli.local_defaults import IfNeeded, announced
 from edgora.cli.operate.votes import consortium_prefer, consortium_sellers
 from edgora.cli.options import LOCAL_NODES
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
@@ -36,7 +37,7 @@ def consortium_upgrade(
     from_height: Annotated[int, typer.Option("--from", min=0, help="Block height from which the approval counts.")] = 0,
     node: Annotated[
         str, typer.Option("--node", callback=base_url, help="Without --home: URL of a node to ask.")
-    ] = LOCAL_NODES[0],
+    ] = IfNeeded(LOCAL_NODES[0]),
 ) -> CommandResult:
     """Show or approve an upgrade of the ledger's rules.
 
@@ -45,7 +46,7 @@ def consortium_upgrade(
     """
     from edgora.deploy.operate.upgrade import approve, fetch_rules_status
 
-    status = fetch_rules_status(node) if home is None else approve(home, from_height)
+    status = fetch_rules_status(announced(node)) if home is None else approve(home, from_height)
     lines = [f"version {status.version} of the rules holds"]
     if status.upcoming is not None:
         lines.append(f"version {status.upcoming.version} holds from block {status.upcoming.height:,} on")
@@ -72,7 +73,7 @@ def consortium_raise(
     ] = None,
     node: Annotated[
         str, typer.Option("--node", callback=base_url, help="Without --home: URL of a node to ask.")
-    ] = LOCAL_NODES[0],
+    ] = IfNeeded(LOCAL_NODES[0]),
 ) -> CommandResult:
     """Show or raise the credit of servers, which bounds the largest task.
 
@@ -83,7 +84,7 @@ def consortium_raise(
 
     if home is None and credit is not None:
         raise Refused("--credit is a vote, which a node must sign", field="home", fix="add --home FOLDER")
-    status = fetch_credit(node) if home is None else vote_for_credit(home, credit)
+    status = fetch_credit(announced(node)) if home is None else vote_for_credit(home, credit)
     lines = [f"a server may hold {status.credit:,} fuel at once; at today's asks the stakes cover {status.covered:,}"]
     if status.votes:
         votes = ", ".join(f"server {server} for {vote:,}" for server, vote in status.votes.items())

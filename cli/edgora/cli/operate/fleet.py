@@ -9,6 +9,7 @@ from typing import Annotated
 import msgspec
 import typer
 
+from edgora.cli.local_defaults import IfNeeded, announced
 from edgora.cli.operate.operations import retry_until_available
 from edgora.cli.options import GenesisId, NodeUrls, ScenarioFile, ScenarioOverrides, nodes_or_local
 from edgora.cli.output import CommandResult, cli_command, progress
@@ -33,7 +34,7 @@ def fleet(
     ] = False,
     allocator: Annotated[
         str, typer.Option(help="URL of an allocator, for scenarios with fleet.allocation.")
-    ] = "http://127.0.0.1:8190",
+    ] = IfNeeded("http://127.0.0.1:8190"),
     rate: Annotated[
         float | None,
         typer.Option(
@@ -103,6 +104,8 @@ def fleet(
     own_policies.add_folder_to_path()
     follow_scenario(scenario, own_policies.FOLDER)
     config = load(scenario, settings or [])
+    if config.fleet.allocation:
+        announced(allocator)
     urls = dict(enumerate(nodes_or_local(node)))  # by server number
     own_rate = 60 * config.fleet.rate_per_s if rate is None else rate
     planned = Load(config) if rate is None and minutes is None else Load.lasting(config, own_rate, minutes)

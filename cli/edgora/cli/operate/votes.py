@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from edgora.cli.local_defaults import IfNeeded, announced
 from edgora.cli.options import LOCAL_NODES
 from edgora.cli.output import CommandResult, build_table, cli_command
 from edgora.wire.errors import Refused
@@ -30,7 +31,7 @@ def consortium_sellers(
         typer.Option(metavar="WHO", help="Vote to remove a seller, or to end the approval of a wallet or `anybody`."),
     ] = None,
     home: _Home = None,
-    node: _Node = LOCAL_NODES[0],
+    node: _Node = IfNeeded(LOCAL_NODES[0]),
 ) -> CommandResult:
     """Show who may sell, or vote on it.
 
@@ -68,7 +69,7 @@ def consortium_prefer(
         str | None, typer.Option(metavar="POLICY", help='Vote for this policy in work rounds; "" for none.')
     ] = None,
     home: _Home = None,
-    node: _Node = LOCAL_NODES[0],
+    node: _Node = IfNeeded(LOCAL_NODES[0]),
 ) -> CommandResult:
     """Show the preferred policies, or vote for others.
 
@@ -96,7 +97,7 @@ def _fetch(home: Path | None, node: str) -> "rest.Consortium":
     from edgora.deploy.operate.votes import fetch_decisions
     from edgora.deploy.setup.run_folder import read_endpoint
 
-    return fetch_decisions(node if home is None else read_endpoint(home).network_url)
+    return fetch_decisions(announced(node) if home is None else read_endpoint(home).network_url)
 
 
 def _row(who: str, permit: "rest.Permit", remark: str = "", wallet: str = "-") -> tuple[str, ...]:

@@ -14,6 +14,7 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
+from edgora.cli.local_defaults import IfNeeded, announced
 from edgora.cli.options import LOCAL_RPC_URL, GenesisId, Json, KeyFile, NodeUrls, RpcUrl, Verbose, parse_pairs
 from edgora.cli.output import (
     COLUMNS,
@@ -292,7 +293,7 @@ def submit(
             "refunded automatically.",
         ),
     ] = "voucher",
-    rpc: RpcUrl = LOCAL_RPC_URL,
+    rpc: RpcUrl = IfNeeded(LOCAL_RPC_URL),
     wait_settled: Annotated[bool, typer.Option("--settled", help="Also wait until the servers are paid.")] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before signing. --json implies this.")] = False,
     timeout: WaitTimeout = None,
@@ -340,7 +341,7 @@ def submit(
         if must_confirm and not typer.confirm("sign and submit?", err=True):
             raise typer.Exit(1)
 
-    with open_client(node, key, genesis_id, lock_rpc=rpc, verbose=verbose) as client:
+    with open_client(node, key, genesis_id, lock_rpc=announced(rpc) if lock else rpc, verbose=verbose) as client:
         if isinstance(work, Program):
             document, tasks = _run_program(client, work, outputs, confirm, waits)
         else:
