@@ -52,8 +52,8 @@ need = $(if $(shell command -v $(1);),,$(error `make $(MAKECMDGOALS)` needs $(1)
 ifneq ($(call goal,test test-% setup tools check left-out pictures artifacts quick bench benchmarks mutants mutants-contracts invariants slither gas),)
   ifneq ($(MAKECMDGOALS),test-python)
     $(foreach tool,node npm,$(call need,$(tool),apt install npm; brew install node; or see https://nodejs.org))
-    $(if $(filter v10.% v12.% v14.% v16.% $(if $(call goal,test test-%),v18.%),$(shell node --version;)),\
-      $(error `make $(MAKECMDGOALS)` needs Node 20 or later; apt may have only an older one: see https://nodejs.org))
+    $(if $(filter v10.% v12.% v14.% v16.%,$(shell node --version;)),\
+      $(error `make $(MAKECMDGOALS)` needs Node 18 or later; apt may have only an older one: see https://nodejs.org))
   endif
 endif
 ifneq ($(call goal,up),)

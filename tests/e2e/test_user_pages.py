@@ -5,6 +5,7 @@ A block that needs more has a comment before it, which names the file that runs 
 
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -21,6 +22,7 @@ from integration.test_js_tasks import install_package
 from integration.test_manual import PORT, assert_shown, blocks
 from support.platforms import web
 from support.platforms.waiting import until, until_healthy
+from support.runtimes.node import client_node
 from support.runtimes.python_runtime import FOLDER
 from support.runtimes.science import MARKS
 
@@ -36,7 +38,7 @@ PAGES = [*PARTS["Start"], *PARTS["Use"], *PARTS["Understand"]]
 RUNNERS = {
     "sh": ("block.sh", "bash -eo pipefail"),
     "python": ("block.py", "python"),
-    "js": ("block.mjs", "node --experimental-websocket"),
+    "js": ("block.mjs", f"{shlex.quote(client_node())} --experimental-websocket"),
     "c": ("shout.c", None),  # the next block compiles it
 }
 PRINTED = {
@@ -128,7 +130,7 @@ def test_every_block_runs(addresses, tmp_path, page):
             install_package(tmp_path)
         if command:
             done = subprocess.run(
-                [*command.split(), name], cwd=tmp_path, env=env, capture_output=True, text=True, check=False
+                [*shlex.split(command), name], cwd=tmp_path, env=env, capture_output=True, text=True, check=False
             )
             assert done.returncode == 0, text + done.stdout + done.stderr
             printed, answer = printed + done.stdout, done.stdout

@@ -9,6 +9,7 @@ import pytest
 
 from edgora.adapters.chain.rpc_chain import RpcChain
 from support.platforms.embedded import Embedded, spin
+from support.runtimes.node import client_node
 
 JS = Path(__file__).parents[2] / "clients/edgora/js/index.js"
 GAS_WEI = 10**7
@@ -68,7 +69,7 @@ def test_the_page_pays_for_gas_too(platform: Embedded) -> None:
         process.exit();
     """
     ran = subprocess.run(
-        ["node", "--input-type=module", "--eval", program], capture_output=True, text=True, check=False
+        [client_node(), "--input-type=module", "--eval", program], capture_output=True, text=True, check=False
     )
     assert ran.returncode == 0, ran.stderr
     assert int(ran.stdout.strip("n\n")) == 103_924 * PAID * 1000

@@ -15,19 +15,18 @@ from edgora.crypto.results import result_secret
 from edgora.crypto.seal import Context, Envelope, open_sealed
 from edgora.crypto.sign import recover
 from edgora.wire import rest
+from support.runtimes.node import client_node
 from unit.client.js_vectors import WALLET, vectors
 
 HERE = Path(__file__).parent
 
 
-@pytest.fixture(scope="module")
-def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
+def run_own_tests(node: str, folder: Path) -> dict[str, Any]:
     """What JavaScript made, once its own tests have passed on what Python made."""
-    folder = tmp_path_factory.mktemp("js")
     WALLET.save(folder / "ue.key")
     (folder / "vectors.json").write_bytes(vectors((folder / "ue.key").read_text()))
     ran = subprocess.run(
-        ["node", "--test", "--test-reporter=spec", *map(str, sorted((HERE / "js").glob("*.test.mjs")))],
+        [node, "--test", "--test-reporter=spec", *map(str, sorted((HERE / "js").glob("*.test.mjs")))],
         env={**os.environ, "VECTORS": str(folder / "vectors.json"), "MADE": str(folder / "made.json")},
         capture_output=True,
         text=True,
@@ -35,6 +34,19 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
     )
     assert ran.returncode == 0, ran.stdout + ran.stderr
     return {"folder": folder, **json.loads((folder / "made.json").read_text())}
+
+
+@pytest.fixture(scope="module")
+def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
+    return run_own_tests(client_node(), tmp_path_factory.mktemp("js"))
+
+
+@pytest.mark.slow
+def test_its_own_tests_pass_on_a_machine_whose_node_is_debian_12s(tmp_path: Path, monkeypatch) -> None:
+    (tmp_path / "node").write_text('#!/bin/sh\n[ "$1" = --version ] && echo v18.20.4\n')
+    (tmp_path / "node").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    assert run_own_tests(client_node.__wrapped__(), tmp_path)["address"]
 
 
 def test_python_reads_the_keys_and_signatures_that_javascript_makes(made: dict[str, Any]) -> None:

@@ -81,6 +81,16 @@ def test_what_is_lacking_is_said_in_one_line(machine: Machine) -> None:
     assert "needs npm" in machine.refusal("up")
 
 
+@pytest.mark.parametrize("goal", ["test", "test-integration", "gas"])
+def test_the_node_of_debian_12_will_do_and_an_older_one_is_refused(machine: Machine, goal: str) -> None:
+    machine.python("python3", 11)
+    machine.program("npm", "")
+    machine.program("node", "echo v16.20.2")
+    assert "needs Node 18 or later" in machine.refusal(goal)
+    machine.program("node", "echo v18.20.4")
+    assert "Node" not in machine.make("-n", goal).stderr
+
+
 @pytest.mark.parametrize(
     ("index", "is_reached", "asked"),
     [
