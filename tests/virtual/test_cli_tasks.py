@@ -106,9 +106,13 @@ def test_verify_says_whether_the_consortium_is_pinned(
     Path("in/a.json").write_text('{"a": [[1]], "b": [[2]]}')
     document(edgora(*work.split(), "--kernel", "matmul", "--proof", "proof", "--json"))
     other = "0x" + "ab" * 32
-    assert verdict() == (True, f"Its consortium is the one that you pinned for {platform.urls[0]}.")
+    assert verdict() == (True, f"Its consortium is the one that is pinned for {platform.urls[0]}.")
     assert "not pinned" not in edgora("verify", "proof", "--json", node=False).stdout
     assert verdict("--genesis-id", other, code=1)[0] is False
+    Path("out.json").write_text("forged")
+    Path("empty").mkdir()
+    wrong_result = ("--output", "out.json") if "submit" in work else ("--out-dir", "empty")
+    assert verdict(*wrong_result, code=1) == (False, "It names a pinned consortium, but does NOT hold.")
 
     pins = Path("elsewhere/consortia.json").absolute()
     monkeypatch.setenv("EDGORA_HOME", str(pins.parent))

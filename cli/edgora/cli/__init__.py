@@ -115,6 +115,11 @@ class _Context(typer.Context):
         print_command(self)
         return ""
 
+    def get_usage(self) -> str:
+        from edgora.cli.help_screens import usage
+
+        return usage(self)
+
     def invoke(self, callback: Any, /, *args: Any, **kwargs: Any) -> Any:
         if not os.environ.get("EDGORA_NODE"):  # saves the imports
             return super().invoke(callback, *args, **kwargs)

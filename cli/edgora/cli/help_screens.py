@@ -17,7 +17,7 @@ from rich.panel import Panel
 from rich.table import Table
 from rich.text import Text
 
-__all__ = ["print_command", "print_overview"]
+__all__ = ["print_command", "print_overview", "usage"]
 
 _Rows = Iterable[tuple[str, str]]
 
@@ -52,13 +52,17 @@ def print_command(context: typer.Context) -> None:
     _print_head(context).print(*(_panel(title, rows) for title, rows in panels.items() if rows))
 
 
+def usage(context: typer.Context) -> str:
+    """Return the line with which a command's help and its usage errors begin."""
+    arguments = [_argument_name(one) for one in context.command.params if one.param_type_name == "argument"]
+    rest = ["COMMAND [ARGS]..."] if hasattr(context.command, "commands") else arguments
+    return " ".join(["Usage:", context.command_path, "[OPTIONS]", *rest])
+
+
 def _print_head(context: typer.Context) -> Console:
-    command = context.command
-    arguments = [_argument_name(one) for one in command.params if one.param_type_name == "argument"]
-    rest = ["COMMAND [ARGS]..."] if hasattr(command, "commands") else arguments
     console = Console()
-    console.print(Padding(Text(" ".join(["Usage:", context.command_path, "[OPTIONS]", *rest]), "bold"), (0, 1, 1, 1)))
-    console.print(Padding(Text(_flowed(command.help)), (0, 1, 1, 1)))
+    console.print(Padding(Text(usage(context), "bold"), (0, 1, 1, 1)))
+    console.print(Padding(Text(_flowed(context.command.help)), (0, 1, 1, 1)))
     return console
 
 

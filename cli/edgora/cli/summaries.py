@@ -11,7 +11,7 @@ SUMMARIES = {
     "compose": "Write the compose file for a scenario with any number of validators.",
     "submit": "Run a bundled kernel or your own program on the edge servers.",
     "gateway": "Serve plain REST for curl and other clients, until Ctrl-C.",
-    "gas": "Measure the gas cost of each contract function on a temporary chain.",
+    "gas": "Measure the contract's gas on a temporary chain.",
     "fleet": "Send tasks from simulated devices to a running platform.",
     "solve": "Solve an instance. Ctrl-C writes the best solution so far.",
     "reproduce": "Reproduce a table or figure of a paper.",

@@ -26,8 +26,8 @@ class _Advice(NamedTuple):
 def takes(*kinds: Any) -> Callable[[Operation], Operation]:
     """Make an operation raise Refused if its first argument is none of `kinds`, but work that another method takes.
 
-    It looks before Python binds the arguments, because those that were meant for a function would not fit. Whatever no
-    method takes is left to the operation.
+    It looks before Python binds the arguments, because those that were meant for a function would not fit. Plain data,
+    as in `submit(f(x))`, is refused too. Any other object is left to the operation.
     """
 
     def decorate(operation: Operation) -> Operation:
@@ -36,7 +36,13 @@ def takes(*kinds: Any) -> Callable[[Operation], Operation]:
         @wraps(operation)
         def checked(self: Any, /, *args: Any, **keywords: Any) -> Any:
             work = args[0] if args else keywords.get(field)
-            if not isinstance(work, kinds) and (advice := _advice(work, is_async=hasattr(self.client, "aclose"))):
+            if isinstance(work, kinds):
+                return operation(self, *args, **keywords)
+            advice = _advice(work, is_async=hasattr(self.client, "aclose"))
+            if advice is None and args and Callable not in kinds and not hasattr(work, "__dict__"):
+                fix = "to have f(x) computed, give f and x apart, as in call(f, x)"
+                advice = _Advice(f"a plain {type(work).__name__}", fix)
+            if advice:
                 with fix_shown():
                     detail = f"`{operation.__name__}` does not take {advice.kind}: {advice.fix}"
                     raise Refused(detail, field=field, fix=advice.fix)

@@ -67,6 +67,21 @@ def test_a_flag_shows_no_value_and_an_option_a_word_or_its_choices() -> None:
     assert "--memory-pages N" not in names
 
 
+def test_a_usage_error_begins_as_the_help_does() -> None:
+    assert (
+        CliRunner()
+        .invoke(app, ["verify"], prog_name="edgora")
+        .stderr.startswith("Usage: edgora verify [OPTIONS] PROOF\n")
+    )
+
+
+def test_every_argument_and_option_is_described() -> None:
+    commands = tree(get_command(app))
+    assert [
+        (path, one.name) for path, command in commands for one in command.params if not (one.help or one.hidden)
+    ] == []
+
+
 def test_examples_and_lists_keep_their_lines(monkeypatch: pytest.MonkeyPatch) -> None:
     kept = ["- one", "- two", "1. first", "edgora up", "edgora demo", "    indented"]
     monkeypatch.setattr(dict(tree(get_command(app)))["up",], "help", "\n".join(["Some\nprose:", *kept]))

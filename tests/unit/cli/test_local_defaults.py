@@ -53,6 +53,10 @@ SOMETIMES = [
     ("consortium prefer --home node", "deploy.setup.run_folder.read_endpoint", None),
     ("submit --kernel spin --arg rounds=1 --pay lock", "cli.use.submit.open_client", CHAIN),
     ("submit --kernel spin --arg rounds=1", "cli.use.submit.open_client", None),
+    ("wallet exit", "cli.use.wallet._open_contract_for_exit", CHAIN),
+    ("wallet exit --by-node", "cli.use.wallet.open_client", None),
+    ("wallet withdraw", "cli.use.wallet._open_contract_for_exit", CHAIN),
+    ("wallet withdraw --by-node", "cli.use.wallet.open_client", None),
     ("fleet --scenario tcr", "deploy.load.Load", ALLOCATOR),
     ("fleet --set fleet.allocation=", "deploy.load.Load", None),
 ]

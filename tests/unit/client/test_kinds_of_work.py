@@ -95,6 +95,13 @@ async def test_a_result_in_place_of_its_function_is_not_taken_for_a_kernel(edge)
         await ask(edge.call, double("text" * 10_000))
 
 
+@pytest.mark.parametrize("method", NO_FUNCTIONS)
+async def test_a_function_that_was_called_too_early_is_sent_on_too(edge, method):
+    for value in double(21), double([1]), double(b"x"), None:
+        with pytest.raises(Refused, match=rf"`{method}` does not take a plain {type(value).__name__}.*call\(f, x\)"):
+            await ask(getattr(edge, method), value)
+
+
 async def test_an_order_that_can_be_called_is_still_an_order(edge):
     class CallableOrder(Order):
         __call__ = double

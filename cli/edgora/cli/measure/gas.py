@@ -48,7 +48,7 @@ def gas(
     ] = None,
     as_json: Json = False,
 ) -> CommandResult:
-    """Measure the gas cost of each contract function on a temporary chain.
+    """Measure the contract's gas on a temporary chain.
 
     In a checkout, this first compiles the Solidity that has changed, and shows each figure before and after.
     Functions that no row measures are named below the table.

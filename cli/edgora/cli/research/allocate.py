@@ -50,8 +50,8 @@ Settings = Annotated[
         help="Change a setting; may be repeated. VALUE is parsed as JSON if possible, otherwise as text.",
     ),
 ]
-Seed = Annotated[int, typer.Option("--seed", min=0, metavar="N")]
-InstanceFile = Annotated[Path, typer.Option("--instance", metavar="FILE")]
+Seed = Annotated[int, typer.Option("--seed", min=0, metavar="N", help="Seed of all that is random.")]
+InstanceFile = Annotated[Path, typer.Option("--instance", metavar="FILE", help="Instance, as `edgora draw` writes it.")]
 TraceFiles = Annotated[
     list[Path] | None,
     typer.Option(
@@ -61,7 +61,7 @@ TraceFiles = Annotated[
         "be repeated.",
     ),
 ]
-OutFile = Annotated[Path, typer.Option("--out", metavar="FILE")]
+OutFile = Annotated[Path, typer.Option("--out", metavar="FILE", help="File to write.")]
 
 
 def app_commands(app: typer.Typer) -> None:
@@ -167,7 +167,9 @@ def solve(
 def score(
     problem: ProblemName,
     instance: InstanceFile,
-    solution: Annotated[Path, typer.Option("--solution", metavar="FILE")],
+    solution: Annotated[
+        Path, typer.Option("--solution", metavar="FILE", help="Solution, as `edgora solve` writes it.")
+    ],
     settings: Settings = None,
 ) -> CommandResult:
     """Check a solution against its instance.

@@ -53,7 +53,7 @@ AllocatorUrl = Annotated[
         "--allocator", metavar="URL", envvar="EDGORA_ALLOCATOR", help="URL of the allocator that runs the jobs."
     ),
 ]
-JobId = Annotated[str, typer.Argument(metavar="ID")]
+JobId = Annotated[str, typer.Argument(metavar="ID", help="The job, as `edgora jobs list` names it.")]
 WatchFlag = Annotated[bool, typer.Option("--watch", help="Show progress until the job ends.")]
 _LOCAL_ALLOCATOR = "http://127.0.0.1:8190"
 
@@ -126,7 +126,9 @@ def solve(
         typer.Option("--draw", metavar="KEY=VALUE", help="Setting of the random instance; may be repeated."),
     ] = None,
     seed: Seed = 0,
-    time_limit: Annotated[float | None, typer.Option("--time-limit", metavar="S")] = None,
+    time_limit: Annotated[
+        float | None, typer.Option("--time-limit", metavar="S", help="Time limit in wall-clock seconds.")
+    ] = None,
     settings: Settings = None,
     trace: Annotated[
         bool, typer.Option("--trace", help="Also write trace.npz, if the problem has time slots.")

@@ -108,7 +108,9 @@ def detect(
 @takes_limits
 def embed(
     limits: LimitOptions,
-    texts: Annotated[list[str] | None, typer.Argument(metavar="[TEXT]...", show_default=False)] = None,
+    texts: Annotated[
+        list[str] | None, typer.Argument(metavar="[TEXT]...", show_default=False, help="Texts to turn into vectors.")
+    ] = None,
     file: Annotated[Path | None, typer.Option("--file", help="Take a text from each line; - is stdin.")] = None,
     out: Annotated[
         Path | None, typer.Option("--out", help="A .npy, .csv or .json file. Default: a line of JSON for each text.")

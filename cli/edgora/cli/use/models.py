@@ -187,7 +187,9 @@ def _compare(file: "ModelFile", arrays: "Arrays", ours: "Arrays", rows: list[tup
 
 @model_app.command("save")
 @cli_command(needs_extra="models")
-def model_save(source: Source, out: Annotated[Path, typer.Argument(metavar="FILE.onnx")]) -> CommandResult:
+def model_save(
+    source: Source, out: Annotated[Path, typer.Argument(metavar="FILE.onnx", help="File to write.")]
+) -> CommandResult:
     """Save a model as an ONNX file. If its makers publish none, it is converted, or exported by torch.
 
     edgora model save microsoft/resnet-50 resnet50.onnx

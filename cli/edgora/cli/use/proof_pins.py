@@ -30,6 +30,10 @@ class PinVerdict:
     expected: bytes | None = None
     """The genesis id to check the proof against. A stored pin is one only if it matches, so it fails no proof."""
 
+    def if_proof_fails(self) -> "PinVerdict":
+        """A genesis document is public, so a forgery can carry a pinned one."""
+        return PinVerdict(False, "It names a pinned consortium, but does NOT hold.") if self.is_pinned else self
+
 
 def genesis_of_map(proof: Path) -> str:
     """Return the genesis document in the header of a map's proof; "" if that is damaged, which the checks report."""
@@ -62,6 +66,6 @@ def _compare_with_stored(found: bytes) -> PinVerdict:
     except Refused as error:
         return PinVerdict(None, f"Your pins cannot be read ({error.detail}), so its consortium is unknown. {_CAUTION}")
     if nodes := [node for node, pin in pins.items() if pin.lower() == hex0x(found)]:
-        return PinVerdict(True, f"Its consortium is the one that you pinned for {', '.join(nodes)}.", found)
+        return PinVerdict(True, f"Its consortium is the one that is pinned for {', '.join(nodes)}.", found)
     known = "`edgora pins list` shows only others" if pins else "you have no pins yet"
     return PinVerdict(False, f"Its consortium is NOT pinned: {known}. {_CAUTION}")

@@ -327,6 +327,7 @@ def verify(
 
 def _verdict(checks: Sequence[Check], pin: PinVerdict) -> CommandResult:
     good = all(check.ok for check in checks)
+    pin = pin if good else pin.if_proof_fails()
     rows = [(c.name, "yes" if c.ok else "NO", c.sentence) for c in checks]
     table = build_table("proof holds" if good else "proof does NOT hold", "check | holds | what", rows)
     document = {"ok": good, "checks": checks, "pinned": pin.is_pinned, "pin_note": pin.sentence}

@@ -11,6 +11,7 @@ from typing import Annotated
 
 import typer
 
+from edgora.cli.local_defaults import IfNeeded, announced
 from edgora.cli.observe.top_model import format_duration
 from edgora.cli.options import LOCAL_RPC_URL, GenesisId, KeyFile, NodeUrls, RpcUrl, nodes_or_local
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
@@ -163,7 +164,7 @@ def wallet_balance(
 @wallet_app.command("exit")
 @cli_command(needs_extra="chain")
 def wallet_exit(
-    rpc: RpcUrl = LOCAL_RPC_URL,
+    rpc: RpcUrl = IfNeeded(LOCAL_RPC_URL),
     node: NodeUrls = None,
     key: KeyFile = None,
     genesis_id: GenesisId = None,
@@ -187,7 +188,7 @@ def wallet_exit(
         with open_client(node, key, genesis_id) as client:
             reply = client.leave(region=region)
             return CommandResult(reply, f"run `edgora wallet withdraw` from {format_time(reply.exit_at_s or 0)} on")
-    with _open_contract_for_exit(node, key, genesis_id, rpc) as (address, genesis, contract):
+    with _open_contract_for_exit(node, key, genesis_id, announced(rpc)) as (address, genesis, contract):
         call = ("requestExit",) if region is None else ("requestMove", other_region_address(genesis, region))
         account = contract.run(contract.chain.account(address))
         if not account.balance and not account.exit_at_s:
@@ -211,7 +212,7 @@ def wallet_exit(
 @wallet_app.command("withdraw")
 @cli_command(needs_extra="chain")
 def wallet_withdraw(
-    rpc: RpcUrl = LOCAL_RPC_URL,
+    rpc: RpcUrl = IfNeeded(LOCAL_RPC_URL),
     node: NodeUrls = None,
     key: KeyFile = None,
     genesis_id: GenesisId = None,
@@ -226,7 +227,7 @@ def wallet_withdraw(
         with open_client(node, key, genesis_id) as client:
             reply = client.withdraw()
             return CommandResult(reply, f"the deposit of {reply.address} was paid out")
-    with _open_contract_for_exit(node, key, genesis_id, rpc) as (address, _, contract):
+    with _open_contract_for_exit(node, key, genesis_id, announced(rpc)) as (address, _, contract):
         account = contract.run(contract.chain.account(address))
         try:
             payment = contract.transact(f"withdraw {format_ether(account.balance)}", "finishExit", address, yes=yes)
