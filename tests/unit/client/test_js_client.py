@@ -41,14 +41,6 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
     return run_own_tests(client_node(), tmp_path_factory.mktemp("js"))
 
 
-@pytest.mark.slow
-def test_its_own_tests_pass_on_a_machine_whose_node_is_debian_12s(tmp_path: Path, monkeypatch) -> None:
-    (tmp_path / "node").write_text('#!/bin/sh\n[ "$1" = --version ] && echo v18.20.4\n')
-    (tmp_path / "node").chmod(0o755)
-    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
-    assert run_own_tests(client_node.__wrapped__(), tmp_path)["address"]
-
-
 def test_python_reads_the_keys_and_signatures_that_javascript_makes(made: dict[str, Any]) -> None:
     path = made["folder"] / "fresh.key"
     path.touch(0o600)

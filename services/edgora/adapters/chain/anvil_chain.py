@@ -1,6 +1,7 @@
 """Finds and starts anvil, a development chain."""
 
 import os
+import platform
 import shutil
 import sys
 from collections.abc import Callable, Sequence
@@ -13,7 +14,9 @@ from edgora.wire.errors import Unavailable
 __all__ = ["ANVIL_INSTALL_COMMAND", "Anvil", "find_anvil", "install_anvil", "start_anvil"]
 
 
-_PACKAGE = "@foundry-rs/anvil@1.7.1"
+_ARCHITECTURE = "arm64" if platform.machine().lower() in {"aarch64", "arm64"} else "amd64"
+_PACKAGE = f"@foundry-rs/anvil-{sys.platform}-{_ARCHITECTURE}@1.7.1"
+"""The binary's own package. As an optional part of `@foundry-rs/anvil`, npm would leave it out under Node 18."""
 ANVIL_INSTALL_COMMAND = f"npm install --no-save {_PACKAGE}"
 """The command that installs anvil where `find_anvil` looks. Run it in the folder in which Edgora is used."""
 

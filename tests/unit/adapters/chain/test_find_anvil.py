@@ -13,7 +13,7 @@ from edgora.wire.errors import Unavailable
 
 def test_the_command_names_the_version_that_a_checkout_has(request: pytest.FixtureRequest) -> None:
     tools = json.loads((request.config.rootpath / "package.json").read_text())["devDependencies"]
-    assert ANVIL_INSTALL_COMMAND.endswith(f"@foundry-rs/anvil@{tools['@foundry-rs/anvil']}")
+    assert ANVIL_INSTALL_COMMAND.endswith(f"@{tools['@foundry-rs/anvil']}")
 
 
 def test_the_binary_behind_npms_launcher_is_taken(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,56 @@
+"""What the README's apt line installs on Debian 12 will do: Node 18, here conda-forge's, and its npm."""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from edgora.adapters.chain import local_chain
+from edgora.adapters.chain.anvil_chain import find_anvil, install_anvil
+from support.runtimes.node import client_node
+from unit.client.test_js_client import run_own_tests
+
+ROOT = Path(__file__).parents[3]
+pytestmark = [
+    pytest.mark.tools("micromamba"),
+    pytest.mark.skipif(shutil.which("micromamba") is None, reason="no micromamba"),
+    pytest.mark.timeout(600),  # downloads
+]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _node_18(tmp_path_factory):
+    prefix = tmp_path_factory.mktemp("node") / "18"
+    channel = "--override-channels", "--channel", "conda-forge"
+    subprocess.run(["micromamba", "create", "--yes", "--quiet", "--prefix", prefix, *channel, "nodejs=18"], check=True)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", str(prefix / "bin"), prepend=os.pathsep)
+        assert subprocess.check_output(["node", "--version"]).startswith(b"v18.")
+        yield
+
+
+def test_make_installs_foundrys_programs_and_leaves_the_lock_alone(tmp_path):
+    (tmp_path / "deploy").mkdir()
+    for name in ("Makefile", "package.json", "package-lock.json", "deploy/find_python.sh"):
+        shutil.copy(ROOT / name, tmp_path / name)
+    subprocess.run(["make", "node_modules/.ready"], cwd=tmp_path, check=True)
+    for name in ("anvil", "cast", "forge"):
+        (program,) = tmp_path.glob(f"node_modules/@foundry-rs/{name}-*/bin/{name}")
+        subprocess.run([program, "--version"], check=True)
+    assert (tmp_path / "package-lock.json").read_bytes() == (ROOT / "package-lock.json").read_bytes()
+
+
+def test_a_platform_fetches_its_chain(tmp_path, monkeypatch):
+    monkeypatch.delenv("EDGORA_ANVIL", raising=False)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setattr(
+        "edgora.adapters.chain.anvil_chain.package_roots", lambda name: local_chain.package_roots(name)[-1:]
+    )
+    install_anvil(print)
+    subprocess.run([find_anvil(), "--version"], check=True)
+
+
+def test_the_javascript_clients_own_tests_pass(tmp_path):
+    assert run_own_tests(client_node.__wrapped__(), tmp_path)["address"]
