@@ -38,9 +38,10 @@ PACKAGES = $(BROWSER_PACKAGES) redis-server curl iproute2 python3-venv nginx-lig
 # numba does not notice a change in another file than a function's own, so this covers the folders that use it.
 SOLVERS = solvers-$$(git ls-files -z constraints.txt $(addprefix allocator/edgora/allocator/,compiled.py mta dpe) | xargs -0 cat | cksum | cut -d' ' -f1)
 
-# The locked packages that are for this machine, and not installed.
+# The locked packages that are for this machine, and not installed with the lock's hash.
 MISSING_PROGRAMS = Object.entries(require("./package-lock.json").packages) \
-	.filter(([place, { os, cpu }]) => os?.includes(process.platform) && cpu?.includes(process.arch) && !fs.existsSync(place)) \
+	.filter(([, { os, cpu }]) => os?.includes(process.platform) && cpu?.includes(process.arch)) \
+	.filter(([place, { integrity }]) => !fs.existsSync(place) || require("./node_modules/.package-lock.json").packages[place]?.integrity !== integrity) \
 	.map(([place, { version }]) => place.replace("node_modules/", "") + "@" + version).join(" ")
 
 # The linters see all folders of the package as one.
@@ -124,6 +125,7 @@ node_modules/.ready: package.json package-lock.json
 	npm ci --silent --no-fund --no-audit --ignore-scripts
 	@# npm leaves out an optional package that asks for a newer Node. Foundry's programs do, but need no Node at all.
 	@missing=$$(node -p '$(MISSING_PROGRAMS)') && { [ -z "$$missing" ] || npm install --no-save --silent --no-fund --no-audit --ignore-scripts $$missing; }
+	@wrong=$$(node -p '$(MISSING_PROGRAMS)') && { [ -z "$$wrong" ] || { echo "the registry's $$wrong is not what package-lock.json pins" >&2; exit 1; }; }
 	@touch $@
 
 demo: $(VENV)/.lab ## four nodes, a fleet, >= 24 real tasks, in one process; about a minute

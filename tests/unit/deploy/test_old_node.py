@@ -1,6 +1,8 @@
 """What the README's apt line installs on Debian 12 will do: Node 18, here conda-forge's, and its npm."""
 
+import json
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -31,15 +33,31 @@ def _node_18(tmp_path_factory):
         yield
 
 
-def test_make_installs_foundrys_programs_and_leaves_the_lock_alone(tmp_path):
+@pytest.fixture
+def clone(tmp_path):
     (tmp_path / "deploy").mkdir()
     for name in ("Makefile", "package.json", "package-lock.json", "deploy/find_python.sh"):
         shutil.copy(ROOT / name, tmp_path / name)
-    subprocess.run(["make", "node_modules/.ready"], cwd=tmp_path, check=True)
+    return tmp_path
+
+
+def test_make_installs_foundrys_programs_and_leaves_the_lock_alone(clone):
+    subprocess.run(["make", "node_modules/.ready"], cwd=clone, check=True)
     for name in ("anvil", "cast", "forge"):
-        (program,) = tmp_path.glob(f"node_modules/@foundry-rs/{name}-*/bin/{name}")
+        (program,) = clone.glob(f"node_modules/@foundry-rs/{name}-*/bin/{name}")
         subprocess.run([program, "--version"], check=True)
-    assert (tmp_path / "package-lock.json").read_bytes() == (ROOT / "package-lock.json").read_bytes()
+    assert (clone / "package-lock.json").read_bytes() == (ROOT / "package-lock.json").read_bytes()
+
+
+def test_make_refuses_a_program_with_another_hash_than_the_locks(clone):
+    lock = json.loads((clone / "package-lock.json").read_bytes())
+    for place, package in lock["packages"].items():
+        if "@foundry-rs/anvil-" in place:
+            package["integrity"] = lock["packages"]["node_modules/solc"]["integrity"]
+    (clone / "package-lock.json").write_text(json.dumps(lock))
+    made = subprocess.run(["make", "node_modules/.ready"], cwd=clone, capture_output=True, text=True, check=False)
+    assert re.search(r"@foundry-rs/anvil-\S+ is not what package-lock.json pins", made.stderr), made.stderr
+    assert not (clone / "node_modules/.ready").exists()
 
 
 def test_a_platform_fetches_its_chain(tmp_path, monkeypatch):
