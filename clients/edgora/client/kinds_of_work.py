@@ -66,6 +66,8 @@ def _advice(work: object, *, is_async: bool) -> _Advice | None:
         return _Advice("a kernel's name", f'write {edge}.run("{work}", Path(file)), or edge.map("{work}", paths)')
     if isinstance(work, os.PathLike) or (isinstance(work, str) and os.path.isfile(work)):  # noqa: PTH113 - it never raises
         return _Advice("a path", f"write {edge}.run(Program(path)), or {edge}.run(kernel, Path(file)) for an input")
+    if isinstance(work, bytes) and work.startswith(b"\0asm"):
+        return _Advice("a module's bytes", f"write {edge}.run(Program(module))")
     if callable(work):
         f = _name_of(work)
         future = f"asyncio.create_task(edge.call({f}, x))" if is_async else f"edge.executor().submit({f}, x)"

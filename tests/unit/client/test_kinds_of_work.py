@@ -82,6 +82,7 @@ async def test_other_work_is_sent_on_to_its_own_method(edge):
         ("sobel", ("call", "submit", "compute", "quote", "plan"), 'edge.run("sobel", Path(file))'),
         (Program(MODULE), ("call", "submit", "compute", "quote"), "edge.run(program)"),
         (Order(**SIZES), ("call", "run", "plan"), "edge.compute(order)"),
+        (MODULE, ("call", "run", "plan", "submit"), "edge.run(Program(module))"),
         (Path("mine.wasm"), ("call", "run", "submit"), "edge.run(Program(path))"),
         (__file__, ("call", "submit"), "edge.run(Program(path))"),
     ):
