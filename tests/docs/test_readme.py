@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from edgora import __version__
 from edgora.allocator.allocd.jobs.short_work import solve
 
 ROOT = Path(__file__).parents[2]
@@ -59,3 +60,7 @@ def test_its_speeds_and_costs_stand_in_the_manual():
         r"charged (\S+) gas in a full batch, and (\S+) gas", (ROOT / "docs/gas.md").read_text()
     ).groups()
     assert f"{full} gas in a full batch of 100, and {alone} alone" in README
+
+
+def test_the_benchmarks_are_of_this_release():
+    assert set(re.findall(r"version (\d+\.\d+\.\d+)", BENCHMARKS)) == {__version__}
