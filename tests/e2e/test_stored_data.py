@@ -20,7 +20,7 @@ from edgora.client.kernels import order_for_kernel
 from edgora.kernels.images import photo
 from edgora.wire.errors import Refused
 from edgora.wire.versions import NEWEST_VERSION
-from released.consortia import FIFTH, FOURTH, SECOND, SEVENTH, SIXTH, STORED, THIRD, Stored
+from released.consortia import EIGHTH, FIFTH, FOURTH, SECOND, SEVENTH, SIXTH, STORED, THIRD, Stored
 from support.platforms.embedded import binary
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found")]
@@ -64,7 +64,7 @@ def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path:
     (folder / "scenario.json").write_text(json.dumps(scenario))
     for proof in (tmp_path / "proof.json", *tmp_path.glob("*.proof.json")):
         assert edgora("verify", str(proof), "--genesis-id", stored.genesis_id)["ok"]
-    if stored in (FIFTH, SIXTH, SEVENTH):  # one node must rebuild its databases, and still knows what it has earned
+    if stored in (FIFTH, SIXTH, SEVENTH, EIGHTH):  # one node rebuilds its databases, and still knows its earnings
         for name in ("archive", "journal", "small"):
             with (folder / f"node1/api/{name}.sqlite").open("r+b") as file:
                 file.seek(4096)
@@ -77,7 +77,7 @@ def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path:
         if stored.version == NEWEST_VERSION:
             assert submit_here(urls, tmp_path)["state"] == "SETTLED"
             return
-        if stored in (FOURTH, FIFTH, SIXTH, SEVENTH):
+        if stored in (FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH):
             upgrade_while_a_channel_is_open(stored, urls, tmp_path)
             return
         if stored is THIRD:
@@ -129,7 +129,7 @@ def upgrade_while_a_task_runs(stored: Stored, urls: list[str], home: Path) -> No
     assert task["offer"]["long"] is not None  # since version 3
     verdict = get(urls[1], f"/v1/allocations/{task['round']}")["verdict"]["code"]
     # Since version 2 such a round closes at once, unless the validators have voted for a policy.
-    assert (verdict == "UNBEATABLE") == (stored is not SEVENTH)
+    assert (verdict == "UNBEATABLE") == (stored not in (SEVENTH, EIGHTH))
 
 
 def upgrade_while_a_channel_is_open(stored: Stored, urls: list[str], home: Path) -> None:

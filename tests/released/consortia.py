@@ -118,4 +118,16 @@ SEVENTH = Stored(
 """It audits every other task. It ran a verified program, a shared task, a channel, and a task for members only. Its
 validators voted for a preferred policy, and for the wallet of server 4. That seller ran a task, hung, and came last.
 """
-STORED = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH)
+EIGHTH = Stored(
+    release="f68a0def",
+    version=8,
+    genesis_id="0x29e3d4549e7046fee381d0bd4ee80f3ee0e6ff419a96a6ce0016d08fa8441fa0",
+    height=87,
+    ue="0x8d07fa17791b14f24387b718e6d42540a0e5cdda",
+    tasks=6,
+    balance=99_999_999_756_731_000,
+    spent=243_269_000,
+    earned=[67_546_800, 116_909_000, 214_200, 58_599_000],
+)
+"""It audits every other task. Under a preferred policy, it ran two kernels, a verified program, a map and a channel."""
+STORED = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH)

@@ -1,4 +1,4 @@
-"""Under versions 1 to 7 of the rules the market computes what the releases did, to the byte."""
+"""Under versions 1 to 8 of the rules the market computes what the releases did, to the byte."""
 
 import pytest
 
@@ -20,6 +20,8 @@ from unit.market.released_blocks import record
         (6, 1, "0e16f09f6fca54c7"),
         (7, 0, "4fdc02c65588694b"),  # by 94eb407c, as the next
         (7, 1, "cd466d341905812a"),
+        (8, 0, "08d2691ed1ddd706"),  # by f68a0def, as the next
+        (8, 1, "7b5850d1776ccb4d"),
     ],
 )
 def test_receipts_and_writes_are_those_of_the_releases(version, seed, digest):
