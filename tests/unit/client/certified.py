@@ -12,7 +12,7 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Certificate, Header, Phase, Vote
 from edgora.wire.ledger.members import Handover, Member, epoch_hash
 from edgora.wire.market.state_records import account_key, server_key, terms_key
-from edgora.wire.market.transactions import Advert
+from edgora.wire.market.transactions import Advert, VoucherPart
 from support.platforms.consortium import Consortium
 
 WORLD = Consortium()
@@ -96,10 +96,10 @@ def listed(servers: Sequence[rest.Server], height: int = 5, epoch: int = 0) -> r
     return rest.ServerList(items=list(servers), height=height, time_ms=900, proof=hex0x(encode(proof)))
 
 
-def account(ue: bytes, *, spent: int = 0, reserved: int = 0) -> rest.StateValue:
+def account(ue: bytes, *, spent: int = 0, reserved: int = 0, voucher: VoucherPart | None = None) -> rest.StateValue:
     """What the ledger knows of a UE's account, with its proof."""
     key = account_key(ue)
-    return value({key: encode(Account(ue, 10**18, spent, reserved).to_wire())}, key)
+    return value({key: encode(Account(ue, 10**18, spent, reserved, voucher=voucher).to_wire())}, key)
 
 
 def value(state: Mapping[bytes, bytes], key: bytes, height: int = 5, epoch: int = 0) -> rest.StateValue:

@@ -104,6 +104,9 @@ class Budget:
     """The most that a client pays for all its operations together, with fees. Always `spent + held <= limit`.
 
     Each task holds the most that it can cost, from before it is signed until its cost is known. It is kept in memory.
+
+    The ledger tells those costs. So against a lying quorum, the limit bounds each task and not their sum: that quorum
+    can take all that each signed task has held, and up to four times that if several processes use the key at once.
     """
 
     limit: int

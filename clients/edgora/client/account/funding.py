@@ -7,23 +7,26 @@ from collections.abc import Callable
 
 import msgspec
 
-from edgora.client.account.session import Session, account, fetch_state_proof, retry_unavailable, server_url, servers
+from edgora.client.account.session import Session, account, retry_unavailable, server_url, servers
+from edgora.client.account.voucher_caps import VoucherCaps
 from edgora.client.amounts import format_money
-from edgora.client.keys.trust import hex0x
+from edgora.client.keys.marks import sign_marked
+from edgora.client.keys.trust import Untrusted, hex0x
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, ask, decode_reply, get
-from edgora.client.network.steps import Entropy, Flow, Http, Pause, Tell, Unreachable
+from edgora.client.network.steps import Entropy, Flow, Http, Pause, Tell, UnixTime, Unreachable
 from edgora.wire import rest
 from edgora.wire.chain.settlement import Voucher
-from edgora.wire.encoding.codec import from_u96, to_u96
+from edgora.wire.encoding.codec import to_u96
 from edgora.wire.errors import DepositShort, Unavailable, Unknown
 from edgora.wire.market.gas import max_settlement_fee
-from edgora.wire.market.state_records import AccountTotals, account_key, read_record
 from edgora.wire.market.transactions import Offer, VoucherPart
 
-__all__ = ["CLOCK_SLACK_S", "attested", "deposit", "fund", "sign_voucher"]
+__all__ = ["CLOCK_SLACK_S", "attested", "deposit", "fund", "require_near_clock", "sign_voucher"]
 
 CLOCK_SLACK_S = 5
 """The allowance for clock skew in the expiry times of vouchers, and of locks (money set aside for one task)."""
+_MAX_CLOCK_LEAD_MS = 86_400_000
+"""How far the nodes' clock may be ahead of ours. A device may be set to a wrong time zone."""
 _ATTESTING_MS = 100
 """What validators need to attest a faucet's deposit. An earlier poll would only be followed by a longer pause."""
 _NOT_ATTESTED = "the deposit is on the chain, and a quorum has not attested it yet"
@@ -118,33 +121,45 @@ def _find_faucet(session: Session) -> Flow[str | None]:
     return None
 
 
-def sign_voucher(session: Session, offer: Offer, funds: rest.Account, node_time_ms: int) -> Flow[VoucherPart]:
-    """Sign a voucher for everything spent and reserved so far, plus the offer's maximum cost.
+def sign_voucher(
+    session: Session,
+    offer: Offer,
+    funds: rest.Account,
+    node_time_ms: int,
+    caps: VoucherCaps | None = None,
+    *,
+    may_raise: bool = True,
+) -> Flow[VoucherPart]:
+    """Sign a voucher for everything spent and reserved so far, plus the offer's maximum cost, as far as `caps` allow.
 
     The voucher is valid for as long as the ledger allows, because a later voucher must not expire before an earlier
-    one. `node_time_ms` is the current time on the nodes' clock.
+    one. Raises Untrusted if a quorum claims more than this key has signed.
+
+    node_time_ms: The current time on the nodes' clock.
+    caps: What the offer's order has signed before. None means nothing.
+    may_raise: False if the transaction is expected to be refused.
     """
     trust, _ = session.known()
     params = trust.genesis.market
-    owed = yield from _verify_owed(session, int(funds.spent) + int(funds.reserved))
-    cap = owed + offer.max_cost + max_settlement_fee(params, len(trust.genesis.validators), offer.flags)
+    yield from require_near_clock(node_time_ms)
+    caps = caps or VoucherCaps(session.max_owed_wei)
+    caps.mark = caps.mark or offer.digest(trust.market)
+    cost = offer.max_cost + max_settlement_fee(params, len(trust.genesis.validators), offer.flags)
+    cap = yield from caps.next_cap(session, int(funds.spent) + int(funds.reserved), cost, may_raise=may_raise)
     max_valid_until_s = (node_time_ms + 1000 * params.exit_delay_s - params.margin_ms) // 1000
     valid_until_s = max_valid_until_s - CLOCK_SLACK_S
     if funds.voucher is not None:  # the previous voucher
         valid_until_s = max(valid_until_s, min(funds.voucher.valid_until_s, max_valid_until_s))
-    signature = session.wallet.signing.sign(Voucher(cap, valid_until_s).digest(trust.market))
+    signature = sign_marked(session.wallet.signing, Voucher(cap, valid_until_s).digest(trust.market), caps.mark)
     return VoucherPart(to_u96(cap), valid_until_s, signature)
 
 
-def _verify_owed(session: Session, claimed: int) -> Flow[int]:
-    """Return the wei that the account has spent and reserved, given the amount that a node `claimed`.
-
-    A claim above `session.max_owed_wei`, the client's own upper bound on that sum, is checked against a certified
-    proof, and capped at the proven amount.
-    """
-    if claimed > session.max_owed_wei:
-        proof = yield from fetch_state_proof(session, account_key(session.wallet.address))
-        if proof.value is not None:
-            proven = read_record(proof.value, AccountTotals)
-            session.max_owed_wei = from_u96(proven.spent) + from_u96(proven.reserved)
-    return min(claimed, session.max_owed_wei)
+def require_near_clock(node_time_ms: int) -> Flow[None]:
+    """Raise Untrusted if the nodes' clock is so far ahead that they would choose how long a voucher or lock lasts."""
+    if (lead_ms := node_time_ms - (yield UnixTime())) > _MAX_CLOCK_LEAD_MS:
+        raise Untrusted(
+            f"the nodes' clock is {lead_ms // 3_600_000} hours ahead of this device's, "
+            "so a payment would stay valid too long",
+            field="time_ms",
+            fix="set this device's clock; if it is right, use another consortium",
+        )

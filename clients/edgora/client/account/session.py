@@ -120,10 +120,7 @@ class Session(Nodes):
     files: FileMemory = field(default_factory=FileMemory)
     """The keys and ids of the files that were uploaded, and which nodes have them."""
     max_owed_wei: int = 0
-    """The most that the account can have spent and reserved. A node that claims more may lie, so we fetch a proof.
-
-    It is the last proven sum, plus the highest possible cost of each task that we have paid by voucher since.
-    """
+    """The highest cap that this key is known to have signed. No claim above it is believed (`voucher_caps`)."""
     sealed_inputs: dict[bytes, tuple[Offer, Envelope, ContentKey]] = field(default_factory=dict)
     """Sealed inputs by task, oldest first, in case the server that got one fails to forward it (`client.tasks.inputs`)."""
     shared_keys: dict[bytes, SharedKey] = field(default_factory=dict)

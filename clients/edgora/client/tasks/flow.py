@@ -28,6 +28,7 @@ from edgora.client.account.holds import hold_money
 from edgora.client.account.orders import Order, Quote
 from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_listing, require_quorum, retry_unavailable
 from edgora.client.account.session import task as task_state
+from edgora.client.account.voucher_caps import VoucherCaps
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x, offer_body
 from edgora.client.network.checkups import check_clocks
@@ -82,7 +83,7 @@ _STALE_OFFER_RULES = frozenset(
 )
 """Refusals which suggest that the offer was based on servers' stale adverts, or on a node's wrong clock."""
 _AGED_OFFER_RULES = frozenset(("DEADLINE_TOO_SOON", "EXPIRED", "VOUCHER_TOO_EARLY"))
-"""Refusals of a transaction that was signed before an outage, and arrived after it."""
+"""Refusals of a transaction that was signed before an outage or a wait for other processes, and arrived after it."""
 _CLOCK_RULES = frozenset(("DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "VOUCHER_TOO_EARLY", "VOUCHER_TOO_LATE"))
 """Refusals of a time. A node's clock can be wrong although it agrees with ours, as when both are on one host."""
 _TRANSIENT_RULES = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT", "SETTLEMENT_BEHIND"))
@@ -138,14 +139,19 @@ def _submit(
     remark: Mapping[str, str],
     patience_ms: int,
     earlier: Ticket | None = None,
+    caps: VoucherCaps | None = None,
     *,
     is_retry: bool = False,
 ) -> Flow[Ticket]:
     """Submit with the session's cached data. If that fails, refresh the data and submit again.
 
     `earlier` is a refused ticket for the same order. The new transaction reuses its sequence number, so at most one of
-    the two is executed, even if the refusing node lied. `is_retry` means that one source has already failed.
+    the two is executed, even if the refusing node lied. `caps` has what the order has signed so far. `is_retry` means
+    that one source has already failed.
     """
+    caps = caps or VoucherCaps(session.max_owed_wei)
+    submit_again = partial(_submit, session, order, files, agreed, remark, patience_ms, caps=caps)
+    waited_before_ms = caps.waited_ms
     use_cache, outages = session.is_cache_fresh((yield UnixTime())), session.link.outages
     resumed = (yield from interrupted_lock(session, order, agreed)) if order.lock else None
     if resumed is not None:
@@ -157,46 +163,46 @@ def _submit(
             )
         except EdgoraError as error:
             if session.link.outages != outages and isinstance(error.__cause__, Refused):  # the offer may have aged
-                return (yield from _submit(session, order, files, agreed, remark, patience_ms, earlier))
+                return (yield from submit_again(earlier))
             source_failed = isinstance(error, SourceFailed)
             if is_retry or not (use_cache or source_failed):
                 cause = error.__cause__ if source_failed else None  # SourceFailed only wraps the real error
                 raise (cause or error) from None
             session.clear_cache()
             session.files.confirmed.clear()
-            again = _submit(session, order, files, agreed, remark, patience_ms, earlier, is_retry=source_failed)
-            return (yield from again)
+            return (yield from submit_again(earlier, is_retry=source_failed))
         _, quote, offer, key, stored, known = prepared
         unsigned = Unsigned(offer, quote.source_url, stored, key.result_salt, result_secret(key), quote.settling)
         funds = yield from ensure_funds(session, order, quote, known or (yield from account(session)), patience_ms)
     yield from hold_money(session, unsigned.offer)
     retry_until_ms = (yield TimeOnline()) + patience_ms
     if order.lock:  # paid from money locked on the chain for this task, not by a voucher on the deposit
+        caps.count_lock()
         lock_lag_ms = yield from lock_funds(session, order, unsigned)
         retry_until_ms += lock_lag_ms
     for attempt in count():
         seq = next_seq(funds, order.lane) if earlier is None else earlier.submission.seq
-        ticket = yield from _sign_task(session, order, unsigned, remark, funds, seq)
+        ticket = yield from _sign_task(session, order, unsigned, remark, funds, seq, caps)
         try:  # ask the source first: it has just answered, and it knows the account state that was used
             yield from post_submission(session, ticket.task, ticket.body, patience_ms, unsigned.source_url)
         except RuleRefused as error:
             refusal = error
         else:
-            if not order.lock:
-                session.max_owed_wei += unsigned.offer.max_cost + unsigned.settling
             return ticket
-        if session.link.outages != outages and refusal.rule in _AGED_OFFER_RULES:
+        was_delayed = session.link.outages != outages or waited_before_ms < caps.waited_ms < patience_ms
+        if was_delayed and refusal.rule in _AGED_OFFER_RULES:
             with suppress(NotFound):  # it may have arrived before the outage, and only its answer was lost
                 yield from task_state(session, ticket.task)
                 yield WriteJournal(ticket.task, "accepted", {})
                 return ticket
-            return (yield from _submit(session, order, files, agreed, remark, patience_ms, ticket))
+            return (yield from submit_again(ticket))
         had_wrong_clock = refusal.rule in _CLOCK_RULES and (yield from check_clocks(session, is_urgent=True))
         if had_wrong_clock or ((use_cache or resumed is not None) and refusal.rule in _STALE_OFFER_RULES):
             session.clear_cache()
             session.prefer_next()  # in case this node's clock is wrong
-            return (yield from _submit(session, order, files, agreed, remark, patience_ms, ticket))
+            return (yield from submit_again(ticket))
         retryable = yield from _is_retryable(refusal, attempt, retry_until_ms)
+        has_lost_race = refusal.rule == "VOUCHER_SHORT" or is_seq_conflict(refusal)
         if earlier is not None and refusal.rule == "DUPLICATE":  # `earlier` may have been executed after all
             on_ledger = yield from resend(session, earlier.task, earlier.body)
             if on_ledger:
@@ -204,7 +210,9 @@ def _submit(
             earlier = None  # its sequence number is used up, so it can never be ordered
         elif not retryable:
             yield from require_quorum(session)  # a missing quorum may be the real cause; if so, raise that instead
-            raise refusal
+            raise caps.explain(refusal) if has_lost_race or caps.saw_own_voucher else refusal
+        if has_lost_race:
+            yield from caps.back_off()
         if refusal.rule == "SETTLEMENT_BEHIND":
             yield Tell("waiting", "the ledger takes no tasks until the chain has caught up with its payments")
             yield Pause(_SETTLEMENT_PAUSE_MS)
@@ -226,7 +234,13 @@ def _is_retryable(refusal: RuleRefused, attempt: int, until_ms: int) -> Flow[boo
 
 
 def _sign_task(
-    session: Session, order: Order, unsigned: Unsigned, remark: Mapping[str, str], funds: rest.Account, seq: int
+    session: Session,
+    order: Order,
+    unsigned: Unsigned,
+    remark: Mapping[str, str],
+    funds: rest.Account,
+    seq: int,
+    caps: VoucherCaps,
 ) -> Flow[Ticket]:
     """Sign the transaction that carries the offer, write it to the journal, and return the ticket."""
     offer, salt, secret = unsigned.offer, unsigned.salt, unsigned.secret
@@ -234,7 +248,8 @@ def _sign_task(
     voucher = None
     if not order.lock:
         platform = yield from get_listing(session, CACHE_TTL_MS)
-        voucher = yield from sign_voucher(session, offer, funds, platform.to_node_time((yield UnixTime())))
+        node_time_ms, is_seq_free = platform.to_node_time((yield UnixTime())), seq >= next_seq(funds, order.lane)
+        voucher = yield from sign_voucher(session, offer, funds, node_time_ms, caps, may_raise=is_seq_free)
     payload = encode(TaskPayload(offer, unsigned.source_signature, voucher))
     tx = next_tx(session, Kind.TASK, order.lane, seq, payload, funds)
     tx_hash = tx.digest(trust.domain)

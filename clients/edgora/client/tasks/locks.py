@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from edgora.client.account.funding import CLOCK_SLACK_S
+from edgora.client.account.funding import CLOCK_SLACK_S, require_near_clock
 from edgora.client.account.orders import Order, Quote, module_name
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.keys.trust import hex0x, offer_body, offer_of, unhex
@@ -108,7 +108,9 @@ def unless_open() -> Iterator[None]:
 
 def _lag_and_time_left(session: Session, offer: Offer) -> Flow[tuple[int, int]]:
     platform = yield from get_listing(session, CACHE_TTL_MS)
-    return 1000 * platform.info.chain_lag_s, offer.deadline_ms - platform.to_node_time((yield UnixTime()))
+    node_time_ms = platform.to_node_time((yield UnixTime()))
+    yield from require_near_clock(node_time_ms)
+    return 1000 * platform.info.chain_lag_s, offer.deadline_ms - node_time_ms
 
 
 def _fingerprint(order: Order) -> str:

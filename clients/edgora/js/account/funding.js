@@ -1,18 +1,13 @@
-// Funding a UE: a deposit in the contract, and the voucher that lets the platform draw on the deposit.
+// Funding a UE: a deposit in the contract. vouchers.js lets the platform draw on it.
 
 import { formatMoney } from "../wire/amounts.js";
-import { bigEndian, concat, fromBigEndian, hex0x, utf8 } from "../wire/bytes.js";
+import { concat, hex0x, utf8 } from "../wire/bytes.js";
 import { refused, unavailable, outcomeUnknown } from "../wire/errors.js";
 import { keccak } from "../wire/hashing.js";
-import { maxCost, maxSettlementFee } from "../wire/prices.js";
-import { decode } from "../wire/shapes.js";
-import { AccountTotals, Voucher } from "../wire/structures.js";
 
 /** @import { Session, Report } from "./session.js" */
 /** @import { BrowserWallet } from "../types/index.d.ts" */
 
-const CLOCK_SLACK_S = 5; // the allowance for clock skew in a voucher's expiry time
-const ACCOUNT_KEY_PREFIX = utf8("m/a/"); // followed by an address, an account's key in the ledger's state
 const DEPOSIT_FOR_SELECTOR = keccak(utf8("depositFor(address)")).slice(0, 4);
 const DECLINED_CODES = [4001, 4100, 4200]; // EIP-1193: rejected by the user, not authorized, not supported
 const NOT_SENT = /insufficient funds|OutOfFunds|user (rejected|denied)/i;
@@ -104,41 +99,4 @@ async function depositFromWallet(session, wei, wallet, report) {
       field: "balance", fix: `use an account with money on chain ${genesis.chainId}`,
     });
   }
-}
-
-/**
- * Sign a voucher whose cap covers everything spent and reserved so far, plus the maximum cost of this offer.
- *
- * The voucher is valid for as long as the ledger allows, because a later voucher must not expire before an earlier one.
- * @param {Session} session
- * @param {import("../wire/prices.js").Priced} offer
- * @param {any} account
- * @param {number} nodeTimeMs the current time on the nodes' clock
- */
-export async function signVoucher(session, offer, account, nodeTimeMs) {
-  const { market, exitDelayS, marginMs } = session.trust;
-  const owedBefore = await verifiedOwed(session, BigInt(account.spent) + BigInt(account.reserved));
-  const cap = owedBefore + maxCost(offer) + maxSettlementFee(session.trust, offer.flags);
-  const latestExpiry = Math.floor((nodeTimeMs + 1000 * exitDelayS - marginMs) / 1000);
-  // Leave slack for clock skew, unless the voucher would then expire before the account's current one.
-  const validUntil = Math.max(latestExpiry - CLOCK_SLACK_S, Math.min(latestExpiry, account.voucher?.valid_until_s ?? 0));
-  const signature = await session.wallet.sign(Voucher.digest({ cap, validUntil }, market));
-  return { cap: bigEndian(cap, 12), validUntil, signature };
-}
-
-/**
- * Return what the account has spent and reserved. `claimed` is a node's claim, which could inflate the voucher's cap.
- * If it exceeds our own upper bound, a state proof decides.
- * @param {Session} session
- * @param {bigint} claimed
- */
-async function verifiedOwed(session, claimed) {
-  if (claimed > session.maxOwedWei) {
-    const { value } = await session.fetchStateProof(hex0x(concat(ACCOUNT_KEY_PREFIX, session.wallet.address)));
-    if (value) {
-      const { spent, reserved } = decode(AccountTotals, value);
-      session.maxOwedWei = fromBigEndian(spent) + fromBigEndian(reserved);
-    }
-  }
-  return claimed < session.maxOwedWei ? claimed : session.maxOwedWei;
 }

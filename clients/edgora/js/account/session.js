@@ -52,7 +52,7 @@ export class Session extends Nodes {
   _listing = null;
   _nextContactCheckMs = 0; // when `leaveIfCutOff` may ask again
   _lastAcceptedMs = 0; // when the ledger last accepted one of our tasks, which showed a quorum and enough funds
-  /** Upper bound on what our account has spent and reserved, in wei: the last proven total plus our tasks since. */
+  /** The highest cap that this key is known to have signed, in wei. No claim above it is believed (vouchers.js). */
   maxOwedWei = 0n;
   /** @type {Set<string>} the URLs of the modules that we have uploaded */
   storedModules = new Set();

@@ -117,9 +117,14 @@ export class Wallet {
   }
 }
 
-/** @param {Uint8Array} digest @param {Uint8Array} secret */
-export async function signDigest(digest, secret) {
-  const [recovery, ...rs] = await secp.signAsync(digest, secret, { prehash: false, format: "recovered" });
+/**
+ * Sign a digest. The signature is r || s || v.
+ * @param {Uint8Array} digest
+ * @param {Uint8Array} secret
+ * @param {Uint8Array} [mark] enters the nonce (RFC 6979, 3.6), so that the signer can tell this signature from others
+ */
+export async function signDigest(digest, secret, mark) {
+  const [recovery, ...rs] = await secp.signAsync(digest, secret, { prehash: false, format: "recovered", extraEntropy: mark });
   return Uint8Array.from([...rs, V_OFFSET + recovery]);
 }
 

@@ -14,11 +14,10 @@
 
 import { fromBigEndian, hex0x, unhex } from "../wire/bytes.js";
 import { EdgoraError, unavailable } from "../wire/errors.js";
-import { signVoucher } from "../account/funding.js";
+import { backOff, explainRefusal, newCaps, signVoucher } from "../account/vouchers.js";
 import { ensureFunds, prepareOffer } from "./offers.js";
-import { maxCost, maxSettlementFee } from "../wire/prices.js";
 import { encode } from "../wire/shapes.js";
-import { isSeqConflict, signNextTx, RETRY_PAUSE_MS, TASK_LANE } from "./transactions.js";
+import { isSeqConflict, nextSeq, signNextTx, RETRY_PAUSE_MS, TASK_LANE } from "./transactions.js";
 import { checkClocks } from "../network/checkups.js";
 import { pause } from "../network/waits.js";
 import { offerBody, offerOf } from "../keys/trust.js";
@@ -27,6 +26,7 @@ import { KIND, Offer, TaskPayload } from "../wire/structures.js";
 /** @import { Octets } from "../wire/bytes.js" */
 /** @import { Order, Preferences } from "../account/orders.js" */
 /** @import { Session, Report } from "../account/session.js" */
+/** @import { VoucherCaps } from "../account/vouchers.js" */
 /** @import { OfferFields } from "../wire/structures.js" */
 
 /**
@@ -36,6 +36,7 @@ import { KIND, Offer, TaskPayload } from "../wire/structures.js";
  * @property {string} salt needed to check the output against the result's digest
  * @property {string} [secret] decrypts the sealed result; missing in older records
  * @property {string} submission the signed body, as it is sent
+ * @property {VoucherCaps} [caps] what the order has signed, until it is accepted; missing in older records
  * @property {TaskRecord} [earlier] a previous, refused offer for the same order. Both offers have the same sequence
  *   number in the lane, so at most one is executed, even if the refusal was a lie
  */
@@ -51,7 +52,7 @@ const STALE_OFFER_RULES = [
 ];
 // Rules that refuse a time. A node's clock can be wrong although it agrees with ours, as when both are on one host.
 const CLOCK_RULES = ["DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "VOUCHER_TOO_EARLY", "VOUCHER_TOO_LATE"];
-// Rules that refuse a submission which was signed before an outage, and arrived after it.
+// Rules that refuse a submission which was signed before an outage or a wait for other processes, and arrived after it.
 const AGED_OFFER_RULES = ["DEADLINE_TOO_SOON", "EXPIRED", "VOUCHER_TOO_EARLY"];
 // Rules that refuse a submission signed from outdated account data, or sent while a node or the chain is behind.
 const TRANSIENT_RULES = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT", "SETTLEMENT_BEHIND"];
@@ -76,6 +77,7 @@ const SETTLEMENT_PAUSE_MS = 2_000; // between tries while payments are behind; e
 export async function submit(session, order, preferences, save, report, maxWaitMs, earlier, sourceFailed = false) {
   const useCache = session.isCacheFresh;
   const { outages } = session.link;
+  const waitedBeforeMs = earlier?.caps?.waitedMs ?? 0;
   const retryUncached = (/** @type {TaskRecord | undefined} */ refusedRecord, /** @type {boolean} */ hasSourceFailed) => {
     session.clearCache();
     return submit(session, order, preferences, save, report, maxWaitMs, refusedRecord, hasSourceFailed);
@@ -94,7 +96,7 @@ export async function submit(session, order, preferences, save, report, maxWaitM
   }
   const { quote, offer, secrets, sourceSignature } = prepared;
   const account = await ensureFunds(session, quote.maximum, prepared.account ?? (await session.account()), maxWaitMs, report);
-  let record = await signSubmission(session, offer, sourceSignature, { ...secrets, earlier }, account);
+  let record = await signSubmission(session, offer, sourceSignature, { ...secrets, earlier, caps: earlier?.caps }, account);
   const saveLatest = async (/** @type {TaskRecord} */ newest) => {
     record = newest;
     await save(newest);
@@ -105,10 +107,12 @@ export async function submit(session, order, preferences, save, report, maxWaitM
   try {
     return await postUntilAccepted(unstoppable, record, saveLatest, report, maxWaitMs, quote.sourceUrl);
   } catch (error) {
-    if (session.link.outages !== outages && error instanceof EdgoraError && AGED_OFFER_RULES.includes(error.rule ?? "")) {
+    const waitedMs = record.caps?.waitedMs ?? 0;
+    const wasDelayed = session.link.outages !== outages || (waitedBeforeMs < waitedMs && waitedMs < maxWaitMs);
+    if (wasDelayed && error instanceof EdgoraError && AGED_OFFER_RULES.includes(error.rule ?? "")) {
       const hasArrived = await unstoppable.get(`/v1/tasks/${record.task}`).catch((cause) => (cause.code === "not_found" ? null : Promise.reject(cause)));
       if (!hasArrived) return submit(session, order, preferences, save, report, maxWaitMs, record, sourceFailed);
-      await saveLatest({ ...record, stage: "accepted", earlier: undefined });
+      await saveLatest({ ...record, stage: "accepted", earlier: undefined, caps: undefined });
       return record;
     }
     const rule = error instanceof EdgoraError ? (error.rule ?? "") : "";
@@ -133,12 +137,16 @@ export async function submit(session, order, preferences, save, report, maxWaitM
  */
 export async function postUntilAccepted(session, record, save, report, maxWaitMs, firstNode) {
   const deadline = session.waitClockMs() + maxWaitMs;
+  const signedCap = BigInt(JSON.parse(record.submission).voucher?.cap ?? 0); // perhaps before the page was reloaded
+  if (signedCap > session.maxOwedWei) session.maxOwedWei = signedCap;
   for (let attempt = 0; ; attempt += 1) {
     try {
       await postSubmission(session, record, report, maxWaitMs, firstNode);
       break;
     } catch (error) {
       const rule = error instanceof EdgoraError ? (error.rule ?? "") : "";
+      const hasLostRace = rule === "VOUCHER_SHORT" || isSeqConflict(error);
+      const { caps } = record;
       if (rule === "DUPLICATE" && record.earlier) {
         // The sequence number is taken, perhaps by the earlier offer. If so, that one is our task.
         if (await resendAndCheck(session, record.earlier, report, maxWaitMs)) {
@@ -151,9 +159,10 @@ export async function postUntilAccepted(session, record, save, report, maxWaitMs
         const retry = (rule === "DEPOSIT_SHORT" && attempt < DEPOSIT_RETRIES) || (mayPassLater && session.waitClockMs() < deadline);
         if (!retry) {
           if (rule) await session.requireQuorum(); // throws if the real cause is that the ledger has no quorum
-          throw error;
+          throw caps && (hasLostRace || (rule && caps.sawOwnVoucher)) ? explainRefusal(caps, /** @type {EdgoraError} */ (error)) : error;
         }
       }
+      if (caps && hasLostRace) await backOff(caps);
       if (rule === "SETTLEMENT_BEHIND") {
         report("waiting", "the ledger takes no tasks until the chain has caught up with its payments");
         await pause(SETTLEMENT_PAUSE_MS);
@@ -167,7 +176,7 @@ export async function postUntilAccepted(session, record, save, report, maxWaitMs
       await save(record);
     }
   }
-  const accepted = { ...record, stage: "accepted", earlier: undefined };
+  const accepted = { ...record, stage: "accepted", earlier: undefined, caps: undefined };
   await save(accepted);
   return accepted;
 }
@@ -190,8 +199,6 @@ async function postSubmission(session, { task, submission: body }, report, maxWa
   try {
     const [[, { height, why }]] = await session.retryUnavailable(send, maxWaitMs, report);
     session.recordAccepted();
-    const offer = offerOf(JSON.parse(body).offer);
-    session.maxOwedWei += maxCost(offer) + maxSettlementFee(session.trust, offer.flags);
     report("ordered", `on the ledger at height ${height}: ${why}`, { task });
   } catch (error) {
     if (!(error instanceof EdgoraError) || error.rule !== "OFFER_SEEN") throw error;
@@ -221,13 +228,15 @@ async function resendAndCheck(session, record, report, maxWaitMs) {
  * @param {Session} session
  * @param {OfferFields} offer
  * @param {Octets} stored the source's signature that it keeps the input
- * @param {{salt: string, secret?: string, earlier?: TaskRecord}} carriedOver
+ * @param {{salt: string, secret?: string, earlier?: TaskRecord, caps?: VoucherCaps}} carriedOver
  * @param {any} account
  * @returns {Promise<TaskRecord>}
  */
-async function signSubmission(session, offer, stored, { salt, secret, earlier }, account) {
+async function signSubmission(session, offer, stored, { salt, secret, earlier, caps: capsBefore }, account) {
   const seq = earlier && JSON.parse(earlier.submission).seq;
-  const voucher = await signVoucher(session, offer, account, await session.nodeTimeMs());
+  const task = hex0x(Offer.digest(offer, session.trust.market));
+  const caps = capsBefore ? { ...capsBefore } : newCaps(session, task);
+  const voucher = await signVoucher(session, offer, account, caps, !earlier || seq >= nextSeq(account, TASK_LANE));
   const payload = encode(TaskPayload, { offer, stored, voucher });
   const submission = {
     offer: offerBody(offer),
@@ -236,6 +245,5 @@ async function signSubmission(session, offer, stored, { salt, secret, earlier },
     ...(await signNextTx(session, KIND.TASK, TASK_LANE, payload, account, seq)),
     result_key: hex0x(session.wallet.rsaSpki),
   };
-  const task = hex0x(Offer.digest(offer, session.trust.market));
-  return { task, stage: "signed", salt, secret, submission: JSON.stringify(submission), ...(earlier ? { earlier } : {}) };
+  return { task, stage: "signed", salt, secret, caps, submission: JSON.stringify(submission), ...(earlier ? { earlier } : {}) };
 }

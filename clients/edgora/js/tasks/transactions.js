@@ -25,6 +25,9 @@ const MAX_RETRIES = 10; // how often to retry when another process has taken the
 export const isSeqConflict = (error) =>
   error instanceof EdgoraError && (["DUPLICATE", "SEQ_GAP"].includes(error.rule ?? "") || error.code === "conflict");
 
+/** @param {any} account @param {number} lane @returns {number} */
+export const nextSeq = (account, lane) => account.lanes.find((/** @type {any} */ entry) => entry.lane === lane)?.next_seq ?? 0;
+
 /**
  * Sign the next transaction of a lane.
  * @param {Session} session
@@ -35,8 +38,7 @@ export const isSeqConflict = (error) =>
  * @param {number} [seq] the sequence number; by default the lane's next one
  */
 export async function signNextTx(session, kind, lane, payload, account, seq) {
-  /** @type {number} */
-  const number = seq ?? account.lanes.find((/** @type {any} */ entry) => entry.lane === lane)?.next_seq ?? 0;
+  const number = seq ?? nextSeq(account, lane);
   const validUntil = BigInt(account.height) + VALID_BLOCKS;
   const tx = { kind, sender: session.wallet.address, lane, seq: BigInt(number), validUntil, payload };
   const signature = await session.wallet.sign(Tx.digest(tx, session.trust.domain));

@@ -136,8 +136,9 @@ export const Terms = structure("Terms", {
     fuel: uint(48), runMs: uint(32), memoryPages: uint(16), outputBytes: uint(32), moduleBytes: uint(32), fileBytes: bigNumber,
   }, true),
 }, true);
-export const AccountTotals = structure("AccountTotals", {
-  ue: address, balance: octets(12), spent: octets(12), reserved: octets(12),
+export const ProvenAccount = structure("ProvenAccount", {
+  ue: address, balance: octets(12), spent: octets(12), reserved: octets(12), unfinished: uint(32), shortfall: octets(12),
+  voucher: optional(VoucherPart),
 }, true);
 
 // ---- genesis document and server metadata

@@ -4,15 +4,18 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from msgspec import structs
 
 from edgora.client.account.funding import sign_voucher
 from edgora.client.account.session import Session
-from edgora.client.keys.trust import Trust
+from edgora.client.keys.trust import Trust, Untrusted
 from edgora.client.keys.wallet import Wallet
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.wire import rest
-from edgora.wire.encoding.codec import from_u96
+from edgora.wire.chain.settlement import Voucher
+from edgora.wire.encoding.codec import from_u96, to_u96
+from edgora.wire.market.transactions import VoucherPart
 from edgora.wire.units import cost_wei
 from unit.client.account.test_funding import account as told
 from unit.client.account.test_quote import INFO
@@ -25,11 +28,20 @@ MAXIMUM = cost_wei(offer().fuel_limit, offer().price)
 NOW_MS = 1_790_000_000_000
 
 
-def signed(funds: rest.Account, spent: int, reserved: int, owed: int = 0) -> tuple[int, int, Played]:
+def voucher_of(key: SigningKey, cap: int) -> VoucherPart:
+    return VoucherPart(to_u96(cap), 1, key.sign(Voucher(cap, 1).digest(WORLD.genesis.market_domain())))
+
+
+LAST = voucher_of(PAYER.signing, 1_000)
+
+
+def signed(
+    funds: rest.Account, spent: int, reserved: int, owed: int = 0, last: VoucherPart | None = LAST, lead_ms: int = 0
+) -> tuple[int, int, Played]:
     """(cap, valid until) of the voucher that a client signs; and what it asked."""
     session = Session(["http://node0"], PAYER, trust=Trust(WORLD.genesis), info=INFO, max_owed_wei=owed)
-    proven = account(PAYER.address, spent=spent, reserved=reserved)
-    seen = play(sign_voucher(session, offer(), funds, NOW_MS), lambda _: proven)
+    proven = account(PAYER.address, spent=spent, reserved=reserved, voucher=last)
+    seen = play(sign_voucher(session, offer(), funds, NOW_MS + lead_ms), lambda _: proven, NOW_MS)
     voucher = seen.value()
     return from_u96(voucher.cap), voucher.valid_until_s, seen
 
@@ -61,3 +73,20 @@ def test_an_earlier_voucher_that_a_node_invents_makes_this_one_no_longer() -> No
     earlier = rest.Voucher(cap="1", valid_until_s=2**40 - 1)
     _, until, _ = signed(account_that(0, voucher=earlier), 0, 0)
     assert usual <= until <= usual + 5
+
+
+@pytest.mark.parametrize(
+    "last",
+    [None, LAST, voucher_of(SigningKey.derived("another"), 2_000), structs.replace(LAST, cap=to_u96(2_000))],
+    ids=["none", "smaller", "of another key", "changed"],
+)
+def test_a_quorum_is_believed_only_as_far_as_it_shows_our_signature(last: VoucherPart | None) -> None:
+    with pytest.raises(Untrusted, match="shows your signature for only"):
+        signed(account_that(1_001), 1_001, 0, last=last)
+
+
+def test_the_nodes_clock_prolongs_a_voucher_by_at_most_a_day() -> None:
+    _, usual, _ = signed(account_that(0), 0, 0)
+    assert signed(account_that(0), 0, 0, lead_ms=86_400_000)[1] == usual + 86_400
+    with pytest.raises(Untrusted, match="24 hours ahead"):
+        signed(account_that(0), 0, 0, lead_ms=86_400_001)

@@ -1,0 +1,20 @@
+"""Signatures that their signer can tell from other signatures of the same key under the same digest."""
+
+import warnings
+
+from edgora.crypto.sign import SigningKey
+
+with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # as in `crypto.sign`
+    import wallycore
+
+__all__ = ["sign_marked"]
+
+_HEADER_ABOVE_V = 4
+"""wallycore writes 31 plus the recovery id first, and Ethereum 27 plus that id last."""
+
+
+def sign_marked(key: SigningKey, digest: bytes, mark: bytes) -> bytes:
+    """Return an ordinary signature whose nonce also depends on the 32 bytes of `mark` (RFC 6979, 3.6)."""
+    flags = wallycore.EC_FLAG_ECDSA | wallycore.EC_FLAG_RECOVERABLE
+    header, *r_and_s = wallycore.ec_sig_from_bytes_aux(key.secret, digest, mark, flags)
+    return bytes((*r_and_s, header - _HEADER_ABOVE_V))
