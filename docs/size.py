@@ -4,7 +4,7 @@ import sys
 from pathlib import Path
 
 DOCS = Path(__file__).parent
-MOST_PAGES, MOST_WORDS = 30, 46_000
+MOST_PAGES, MOST_WORDS = 30, 48_000
 LOOKED_UP = {"reference", "benchmarks.md", "protocol", "protocol.md", "reproductions.md"}
 
 

@@ -27,6 +27,8 @@ abstract contract Batches is ISettlement, TaskMarket {
     uint256 private constant _PENALTY = 15;
     /// @dev The beneficiary value that marks a penalty to be burnt.
     uint256 private constant _BURN = 255;
+    /// @dev The time in which a fine stops counting against the limit.
+    uint256 private constant _FINE_FADES = 1 days;
 
     /// @dev A credit word holds wei in its low 128 bits (enough for 10,000 lines below 2^90 each) and the number of
     /// computed tasks in its high bits.
@@ -36,12 +38,12 @@ abstract contract Batches is ISettlement, TaskMarket {
 
     /// @inheritdoc ISettlement
     function settle(uint64 batchId, bytes32 taskRoot, bytes calldata payload, Certificate calldata c) external {
-        (address page, uint256 epoch, uint256 last) = _readHead();
+        (address page, uint256 epoch, uint256 last) = _readOpenHead();
         if (batchId != last + 1) revert SettlementOutOfOrder(batchId, last + 1);
         _checkReceipt(page, epoch, batchHash(batchId, taskRoot, keccak256(payload)), c);
         uint256 paid = _pay(batchId, payload);
         // Advance the batch id last. A call that runs out of gas halfway settles nothing.
-        _head.batchId = batchId;
+        _head.batchId = uint32(last) + 1;
         emit BatchSettled(batchId, taskRoot, paid);
     }
 
@@ -56,7 +58,8 @@ abstract contract Batches is ISettlement, TaskMarket {
         uint256 count,
         bytes32[] calldata path
     ) external view returns (bool) {
-        (address page, uint256 epoch,) = _readHead();
+        Head storage h = _head;
+        (address page, uint256 epoch) = (h.page, h.epoch);
         _checkReceipt(page, epoch, batchHash(batchId, taskRoot, payloadHash), c);
         return LedgerProof.included(leaf, index, count, path, taskRoot);
     }
@@ -290,16 +293,12 @@ abstract contract Batches is ISettlement, TaskMarket {
         }
     }
 
-    /// @dev Applies the fines for lost disputes. A batch takes at most a tenth of the stake that a server had before
-    /// the batch.
+    /// @dev Applies the fines for lost disputes.
     function _penalise(bytes calldata payload, uint256 offset, uint256 penalties, uint256[] memory credits)
         private
         returns (uint256)
     {
         if (penalties == 0) return offset;
-        // Each entry is a server id (u16) above the amount that the server may still lose (u96).
-        uint256[] memory fined = new uint256[](penalties);
-        uint256 known = 0;
         uint256 burnt = 0;
         // Fines come out of stakes, and stakes are ether that was paid in, so no sum reaches 2^96.
         unchecked {
@@ -309,19 +308,10 @@ abstract contract Batches is ISettlement, TaskMarket {
                 uint16 id = uint16(penalty >> 240);
                 uint256 beneficiary = uint8(penalty >> 232);
                 Server storage s = _servers[id];
-                if ((beneficiary >= credits.length && beneficiary != _BURN) || s.owner == address(0)) {
+                if ((beneficiary >= credits.length && beneficiary != _BURN) || s.finedAt == 0) {
                     revert SettlementBadPayload(offset);
                 }
-                uint256 i = 0;
-                while (i < known && fined[i] >> 96 != id) ++i;
-                if (i == known) {
-                    fined[i] = uint256(id) << 96 | s.stake / TENTH;
-                    ++known;
-                }
-                uint256 taken = uint96(penalty >> 136);
-                if (taken > uint96(fined[i])) taken = uint96(fined[i]);
-                fined[i] -= taken;
-                s.stake -= uint96(taken);
+                uint256 taken = _fine(s, uint96(penalty >> 136));
                 if (beneficiary == _BURN) burnt += taken;
                 else credits[beneficiary] += taken;
                 emit ServerPenalised(id, taken);
@@ -330,6 +320,21 @@ abstract contract Batches is ISettlement, TaskMarket {
         }
         if (burnt != 0) _counters.burnt += uint96(burnt);
         return offset;
+    }
+
+    /// @dev Takes up to `amount` from a stake, and returns what it took. Recent fines total at most a tenth of the stake
+    /// that the server had before them. They fade evenly in the day after the last one, so a server loses at most a
+    /// tenth at once and another tenth a day, however many batches there are.
+    function _fine(Server storage s, uint256 amount) private returns (uint256 taken) {
+        (uint256 stake, uint256 fined, uint256 finedAt) = (s.stake, s.fined, s.finedAt);
+        unchecked {
+            uint256 elapsed = block.timestamp - finedAt;
+            fined = elapsed < _FINE_FADES ? fined - fined * elapsed / _FINE_FADES : 0;
+            uint256 limit = (stake + fined) / TENTH;
+            taken = limit > fined ? limit - fined : 0;
+            if (taken > amount) taken = amount;
+            (s.stake, s.fined, s.finedAt) = (uint96(stake - taken), uint96(fined + taken), uint40(block.timestamp));
+        }
     }
 
     /// @dev Writes credits and reputation sums to storage, one slot per server. The reputation sums saturate. `open` is

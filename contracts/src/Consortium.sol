@@ -15,23 +15,29 @@ abstract contract Consortium is IConsortium, Terms {
 
     uint256 private constant _MIN_VALIDATORS = 4;
     uint256 private constant _MAX_VALIDATORS = 64;
-    uint256 private constant _ADDRESS = 20;
-    /// @dev Divisor of a stake. A tenth is the bounty for a slashing report, and the most that one batch may fine.
+    uint256 internal constant ADDRESS = 20;
+    /// @dev Divisor of a stake. A tenth is the bounty for a slashing report, and the most that recent fines may take.
     uint256 internal constant TENTH = 10;
 
     // ---- types
 
+    /// @dev One slot, so that `settle` learns all of it with one read.
     struct Head {
         address page;
-        uint32 epoch;
-        uint64 batchId;
+        uint24 epoch;
+        uint32 batchId;
+        uint40 endsAt;
     }
 
+    /// @dev A fine touches only the first slot. `fined` is the sum of recent fines at the time `finedAt`, which is 0
+    /// only for an unknown server. `otherSigner` is 0 if the owner is the signer, which spares most servers a slot.
     struct Server {
-        address owner;
         uint96 stake;
-        address signer;
+        uint96 fined;
+        uint40 finedAt;
+        address owner;
         uint40 unbondAt;
+        address otherSigner;
         bytes32 metaHash;
     }
 
@@ -52,7 +58,7 @@ abstract contract Consortium is IConsortium, Terms {
 
     /// @inheritdoc IConsortium
     function register(address owner, bytes32 metaHash) external payable returns (uint16 id) {
-        _checkPlace();
+        _checkOpen();
         if (owner == address(0)) revert ConsortiumNotOwner();
         if (msg.value < _minStake() || msg.value > type(uint96).max) revert ConsortiumBadStake();
         if (_serverOf[msg.sender] != 0) revert ConsortiumSignerTaken(msg.sender);
@@ -65,7 +71,9 @@ abstract contract Consortium is IConsortium, Terms {
             _counters.serverCount = id + 1;
         }
         _serverOf[msg.sender] = uint256(id) + 1;
-        _servers[id] = Server(owner, uint96(msg.value), msg.sender, 0, metaHash);
+        Server storage s = _servers[id];
+        (s.stake, s.finedAt, s.owner, s.metaHash) = (uint96(msg.value), uint40(block.timestamp), owner, metaHash);
+        if (owner != msg.sender) s.otherSigner = msg.sender;
         _openEarnings(id);
         emit ServerRegistered(id, owner, msg.sender, metaHash, msg.value);
     }
@@ -80,17 +88,21 @@ abstract contract Consortium is IConsortium, Terms {
     function unbond(uint16 id) external {
         Server storage s = _ownedBySender(id);
         if (s.unbondAt != 0) revert ConsortiumTooEarly(s.unbondAt);
-        uint40 when = uint40(block.timestamp + _unbondDelay());
-        s.unbondAt = when;
-        emit ServerUnbonding(id, when);
+        _unbondAt(id, block.timestamp + _unbondDelay());
+        // Only a quorum can remove a validator. If none is left, the stake comes out with the end.
+        if (s.stake != 0 && _isValidator(_signerOf(s))) _tryRequest();
     }
 
     /// @inheritdoc IConsortium
     function withdrawStake(uint16 id) external {
         Server storage s = _ownedBySender(id);
         uint256 when = s.unbondAt;
-        if (when == 0 || _placeOn(_head.page, s.signer) != 0) revert ConsortiumStakeLocked();
-        if (block.timestamp < when) revert ConsortiumTooEarly(when);
+        if (!_hasPassed(_head.endsAt)) {
+            if (when == 0 || _isValidator(_signerOf(s))) revert ConsortiumStakeLocked();
+            if (block.timestamp < when) revert ConsortiumTooEarly(when);
+        } else if (when == 0) {
+            _unbondAt(id, block.timestamp); // nodes take a stake that is gone without unbonding for a slashed one
+        }
         uint256 stake = s.stake;
         if (stake == 0) revert ConsortiumBadStake();
         s.stake = 0;
@@ -109,6 +121,7 @@ abstract contract Consortium is IConsortium, Terms {
         bytes32 hashB,
         bytes calldata sigB
     ) external {
+        _checkNotEnded(_head.endsAt);
         if (hashA == hashB || (phase != LedgerProof.PREPARE && phase != LedgerProof.COMMIT)) revert ConsortiumNoFault();
         address signer = LedgerProof.recover(_voteDigest(phase, epoch, view_, height, hashA), sigA);
         if (
@@ -135,10 +148,10 @@ abstract contract Consortium is IConsortium, Terms {
         bytes calldata validators,
         bytes32 paramsHash
     ) external {
-        (address page, uint256 current, uint64 batchId) = _readHead();
+        (address page, uint256 current,) = _readOpenHead();
         if (header.length != LedgerProof.HEADER) revert LedgerProof.LedgerProofBadHeader(header.length);
         _checkCertificate(page, current, header, view_, bitmap, sigs);
-        uint32 epoch = uint32(current + 1);
+        uint24 epoch = uint24(current) + 1;
         bytes32 announced = keccak256(
             abi.encode(LedgerProof.EPOCH_TYPEHASH, epoch, firstHeight, keccak256(validators), paramsHash)
         );
@@ -147,21 +160,21 @@ abstract contract Consortium is IConsortium, Terms {
         ) revert ConsortiumBadHeader();
         bytes memory set = validators;
         _checkSet(set);
-        for (uint256 offset = 0; offset < set.length; offset += _ADDRESS) {
+        for (uint256 offset = 0; offset < set.length; offset += ADDRESS) {
             // Check only registration; the ledger checks stakes when it approves the set. The set is already certified.
             // If it were refused here because a member has since been fined or has left, no batch could ever be settled
             // again.
             _idOf(_addressAt(set, offset));
         }
-        page = SSTORE2.write(set);
-        _head = Head(page, epoch, batchId);
-        emit EpochAdvanced(epoch, firstHeight, page);
+        address next = SSTORE2.write(set);
+        (_head.page, _head.epoch) = (next, epoch);
+        emit EpochAdvanced(epoch, firstHeight, next);
+        _restartUnbonding(page, next);
     }
 
     /// @inheritdoc IConsortium
     function head() external view returns (address page, uint32 epoch, uint64 batchId) {
-        (address page_, uint256 epoch_, uint64 batchId_) = _readHead();
-        return (page_, uint32(epoch_), batchId_);
+        return (_head.page, _head.epoch, _head.batchId);
     }
 
     /// @inheritdoc IConsortium
@@ -171,7 +184,7 @@ abstract contract Consortium is IConsortium, Terms {
         returns (address owner, uint96 stake, address signer, uint40 unbondAt, bytes32 metaHash)
     {
         Server storage s = _known(id);
-        return (s.owner, s.stake, s.signer, s.unbondAt, s.metaHash);
+        return (s.owner, s.stake, _signerOf(s), s.unbondAt, s.metaHash);
     }
 
     /// @inheritdoc IConsortium
@@ -192,11 +205,33 @@ abstract contract Consortium is IConsortium, Terms {
         _checkSet(validators);
         page = SSTORE2.write(validators);
         _head.page = page;
-        _counters.serverCount = uint16(validators.length / _ADDRESS);
+        _counters.serverCount = uint16(validators.length / ADDRESS);
     }
 
     /// @dev Makes a new server's earnings slot non-zero, so that its first credit costs only a storage update.
     function _openEarnings(uint16 id) internal virtual;
+
+    /// @dev Requests the end, and returns whether that was possible now.
+    function _tryRequest() internal virtual returns (bool);
+
+    function _signerOf(Server storage s) internal view returns (address) {
+        return s.otherSigner == address(0) ? s.owner : s.otherSigner;
+    }
+
+    function _isValidator(address signer) internal view returns (bool) {
+        return _placeOn(_head.page, signer) != 0;
+    }
+
+    /// @dev Reverts unless this is a consortium that has not ended. Called before money is accepted.
+    function _checkOpen() internal view {
+        _checkPlace();
+        _checkNotEnded(_head.endsAt);
+    }
+
+    /// @dev Whether an end at `endsAt` has come. 0 stands for no end.
+    function _hasPassed(uint256 endsAt) internal view returns (bool) {
+        return endsAt != 0 && block.timestamp >= endsAt;
+    }
 
     function _known(uint16 id) internal view returns (Server storage s) {
         s = _servers[id];
@@ -208,10 +243,12 @@ abstract contract Consortium is IConsortium, Terms {
         if (s.owner != msg.sender) revert ConsortiumNotOwner();
     }
 
-    /// @dev Returns the three fields of `_head` with a single storage read.
-    function _readHead() internal view returns (address page, uint256 epoch, uint64 batchId) {
+    /// @dev Returns the fields of `_head` with a single storage read. Reverts if the consortium has ended.
+    function _readOpenHead() internal view returns (address page, uint256 epoch, uint256 batchId) {
         Head storage h = _head;
-        return (h.page, h.epoch, h.batchId);
+        uint256 endsAt;
+        (page, epoch, batchId, endsAt) = (h.page, h.epoch, h.batchId, h.endsAt);
+        _checkNotEnded(endsAt);
     }
 
     /// @dev Sends ether and forwards all gas. This must be the last step of a call, after every write and event.
@@ -233,7 +270,10 @@ abstract contract Consortium is IConsortium, Terms {
         bytes calldata signatures
     ) internal view {
         bytes32 hash = LedgerProof.lastHash(headers);
-        uint256 last = headers.length - LedgerProof.HEADER;
+        uint256 last;
+        unchecked {
+            last = headers.length - LedgerProof.HEADER; // `lastHash` has found at least one header
+        }
         uint256 epoch = LedgerProof.epochOf(headers, last);
         if (epoch != current) revert ConsortiumWrongEpoch(epoch, current);
         bytes32 digest =
@@ -241,7 +281,38 @@ abstract contract Consortium is IConsortium, Terms {
         LedgerProof.checkVotes(page, digest, bitmap, signatures);
     }
 
+    /// @dev Returns the address at an unaligned byte offset of a packed list. Callers keep `offset` in bounds.
+    function _addressAt(bytes memory set, uint256 offset) internal pure returns (address value) {
+        assembly ("memory-safe") {
+            value := shr(96, mload(add(add(set, 0x20), offset)))
+        }
+    }
+
     // ---- private
+
+    function _checkNotEnded(uint256 endsAt) private view {
+        if (_hasPassed(endsAt)) revert ConsortiumEnded(endsAt);
+    }
+
+    function _unbondAt(uint16 id, uint256 when) private {
+        _servers[id].unbondAt = uint40(when);
+        emit ServerUnbonding(id, uint40(when));
+    }
+
+    /// @dev Starts the delay again for each unbonding validator that is not on the next page. Otherwise it could take
+    /// its stake in the second of its removal, before anybody can show its last votes to `slash`.
+    function _restartUnbonding(address page, address next) private {
+        bytes memory before = page.code;
+        bytes memory set = next.code;
+        for (uint256 offset = 1; offset < before.length; offset += ADDRESS) {
+            address signer = _addressAt(before, offset);
+            if (_placeIn(set, signer) != 0) continue;
+            uint256 place = _serverOf[signer]; // a founder may never have registered
+            if (place != 0 && _servers[uint16(place - 1)].unbondAt != 0) {
+                _unbondAt(uint16(place - 1), block.timestamp + _unbondDelay());
+            }
+        }
+    }
 
     function _voteDigest(uint256 phase, uint256 epoch, uint256 view_, uint256 height, bytes32 hash)
         private
@@ -259,9 +330,15 @@ abstract contract Consortium is IConsortium, Terms {
 
     /// @dev Returns the 1-based position of `signer` on a validator page, or 0 if it is not on the page.
     function _placeOn(address page, address signer) private view returns (uint256) {
-        bytes memory code = page.code;
-        for (uint256 offset = 1; offset < code.length; offset += _ADDRESS) {
-            if (_addressAt(code, offset) == signer) return offset / _ADDRESS + 1;
+        return _placeIn(page.code, signer);
+    }
+
+    /// @dev The same for a page's code.
+    function _placeIn(bytes memory code, address signer) private pure returns (uint256) {
+        unchecked {
+            for (uint256 offset = 1; offset < code.length; offset += ADDRESS) {
+                if (_addressAt(code, offset) == signer) return offset / ADDRESS + 1;
+            }
         }
         return 0;
     }
@@ -270,23 +347,16 @@ abstract contract Consortium is IConsortium, Terms {
     function _checkSet(bytes memory set) private pure {
         uint256 length = set.length;
         if (
-            length % _ADDRESS != 0 || length < _MIN_VALIDATORS * _ADDRESS || length > _MAX_VALIDATORS * _ADDRESS
+            length % ADDRESS != 0 || length < _MIN_VALIDATORS * ADDRESS || length > _MAX_VALIDATORS * ADDRESS
         ) revert ConsortiumBadValidators();
         unchecked {
-            for (uint256 offset = 0; offset < length; offset += _ADDRESS) {
+            for (uint256 offset = 0; offset < length; offset += ADDRESS) {
                 address validator = _addressAt(set, offset);
                 if (validator == address(0)) revert ConsortiumBadValidators();
-                for (uint256 earlier = 0; earlier < offset; earlier += _ADDRESS) {
+                for (uint256 earlier = 0; earlier < offset; earlier += ADDRESS) {
                     if (_addressAt(set, earlier) == validator) revert ConsortiumBadValidators();
                 }
             }
-        }
-    }
-
-    /// @dev Returns the address at an unaligned byte offset of a packed list. Callers keep `offset` in bounds.
-    function _addressAt(bytes memory set, uint256 offset) private pure returns (address value) {
-        assembly ("memory-safe") {
-            value := shr(96, mload(add(add(set, 0x20), offset)))
         }
     }
 }

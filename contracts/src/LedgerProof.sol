@@ -31,6 +31,7 @@ library LedgerProof {
     uint256 private constant _RECEIPT_ROOT = 124;
     uint256 private constant _RECEIPT_COUNT = 156;
     uint256 private constant _NEXT_EPOCH = 160;
+    uint256 private constant _TIME_MS = 192;
 
     uint256 internal constant SIGNATURE = 65;
     uint256 internal constant PREPARE = 1;
@@ -81,6 +82,10 @@ library LedgerProof {
 
     function nextEpochOf(bytes calldata header) internal pure returns (bytes32) {
         return bytes32(word(header, _NEXT_EPOCH));
+    }
+
+    function timeMsOf(bytes calldata header) internal pure returns (uint256) {
+        return word(header, _TIME_MS) >> 192;
     }
 
     /// @notice hashStruct(Header) of the packed header at `offset`.

@@ -134,17 +134,20 @@ contract Regions is IRegions, Batches {
         if (!_isClone(address(this))) revert RegionsWrongPlace(address(this));
     }
 
-    /// @dev Sends the deposit to the UE, or to the region that it moves to. A move cannot trap the money, because
-    /// `depositFor` accepts any non-zero amount that fits the uint96 balance.
+    /// @dev Sends the deposit to the region that the UE moves to. If there is none, or it refuses because it has ended,
+    /// the UE gets the money, so a move cannot trap it. A sender cannot choose that by giving too little gas: the 64th
+    /// that a failed call leaves does not pay for the transfer.
     function _payOut(address ue, uint256 amount) internal override {
         address region = _moving[ue];
-        if (region == address(0)) {
-            _send(ue, amount);
-            return;
+        if (region != address(0)) {
+            delete _moving[ue];
+            if (amount == 0) return;
+            // slither-disable-next-line arbitrary-send-eth : `requestMove` takes no place but a region, and its UE says which.
+            try ITaskMarket(region).depositFor{value: amount}(ue) {
+                return;
+            } catch {}
         }
-        delete _moving[ue];
-        // slither-disable-next-line arbitrary-send-eth : `requestMove` takes no place but a region, and its UE says which.
-        if (amount != 0) ITaskMarket(region).depositFor{value: amount}(ue);
+        _send(ue, amount);
     }
 
     // ---- private

@@ -2,13 +2,14 @@
 pragma solidity 0.8.37;
 
 import {Consortium} from "./Consortium.sol";
+import {Ending} from "./Ending.sol";
 import {LedgerProof} from "./LedgerProof.sol";
 import {ITaskMarket} from "./interfaces/ITaskMarket.sol";
 
 /// @title The deposits and locks of UEs, the earnings of servers, and all ways to withdraw them.
 /// @notice In any given second a lock can be either settled or refunded, never both. No withdrawal needs another
 /// party's consent.
-abstract contract TaskMarket is ITaskMarket, Consortium {
+abstract contract TaskMarket is ITaskMarket, Ending {
     // ---- constants
 
     bytes32 internal constant VOUCHER_TYPEHASH = keccak256("Voucher(uint96 cap,uint40 validUntil)");
@@ -43,7 +44,7 @@ abstract contract TaskMarket is ITaskMarket, Consortium {
         uint40 deadline;
     }
 
-    // ---- storage (after Consortium's)
+    // ---- storage (after that of Ending)
 
     mapping(uint16 id => Earned) internal _earned;
     mapping(address ue => Account) internal _account;
@@ -53,7 +54,8 @@ abstract contract TaskMarket is ITaskMarket, Consortium {
 
     /// @inheritdoc ITaskMarket
     function depositFor(address ue) external payable {
-        _checkPlace();
+        _checkOpen();
+        if (ue == address(0)) revert TaskMarketZeroAddress();
         Account storage a = _account[ue];
         uint256 balance = a.balance + msg.value;
         if (msg.value == 0 || balance > type(uint96).max) revert TaskMarketBadAmount();
@@ -63,7 +65,7 @@ abstract contract TaskMarket is ITaskMarket, Consortium {
 
     /// @inheritdoc ITaskMarket
     function open(bytes32 offer, uint40 deadline) external payable {
-        _checkPlace();
+        _checkOpen();
         if (msg.value == 0 || msg.value > type(uint96).max) revert TaskMarketBadAmount();
         if (deadline <= block.timestamp || deadline > block.timestamp + _MAX_LOCK) {
             revert TaskMarketBadDeadline(deadline);
@@ -118,6 +120,7 @@ abstract contract TaskMarket is ITaskMarket, Consortium {
     /// @inheritdoc ITaskMarket
     function withdraw(uint16 id, address to) external {
         _ownedBySender(id);
+        if (to == address(0)) revert TaskMarketZeroAddress();
         Earned storage e = _earned[id];
         uint256 balance = e.balance;
         if (balance == 0) revert TaskMarketBadAmount();
@@ -163,6 +166,8 @@ abstract contract TaskMarket is ITaskMarket, Consortium {
         if (exitDelay < _MIN_EXIT_DELAY || exitDelay > _MAX_EXIT_DELAY) revert TaskMarketBadDeadline(exitDelay);
         // A misbehaving server must stay bonded until the last voucher that it could have certified has expired.
         if (unbondDelay < 2 * exitDelay) revert TaskMarketBadDeadline(unbondDelay);
+        // A longer one could overflow the times that are made from it.
+        if (unbondDelay > type(uint32).max) revert TaskMarketBadDeadline(unbondDelay);
     }
 
     /// @dev Pays out a deposit when its exit delay has passed. Regions overrides this to support moves.

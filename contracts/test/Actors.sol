@@ -46,6 +46,16 @@ contract Actors is Quorum {
     Server[SERVERS] public servers;
     uint256 public burnt;
     uint64 public batches;
+    uint256 public endsAt;
+    uint256 private _requestedAt;
+    uint256[SERVERS] private _fined;
+    uint256[SERVERS] private _finedAt;
+
+    /// @dev For what the contract refuses after the end. `refusedAfterTheEnd` tries those.
+    modifier beforeTheEnd() {
+        VM.assume(!hasEnded());
+        _;
+    }
 
     constructor() {
         deploy(_EXIT_DELAY, _STAKE, SERVERS);
@@ -70,20 +80,24 @@ contract Actors is Quorum {
         return bytes32(ues[ue].offers);
     }
 
+    function hasEnded() private view returns (bool) {
+        return endsAt != 0 && block.timestamp >= endsAt;
+    }
+
     // ---- what UEs do
 
     function pass(uint256 time) external {
         VM.warp(block.timestamp + 1 + time % (2 * _EXIT_DELAY));
     }
 
-    function deposit(uint256 ue, uint96 amount) external {
+    function deposit(uint256 ue, uint96 amount) external beforeTheEnd {
         (ue, amount) = (ue % UES, amount % _MOST + 1);
         VM.deal(address(this), amount);
         market.depositFor{value: amount}(ueOf(ue));
         ues[ue].balance += amount;
     }
 
-    function open(uint256 ue, uint96 amount, uint256 ahead) external {
+    function open(uint256 ue, uint96 amount, uint256 ahead) external beforeTheEnd {
         ue %= UES;
         VM.assume(ues[ue].lock == 0);
         (ues[ue].lock, ues[ue].deadline) = (amount % _MOST + 1, block.timestamp + 1 + ahead % 30 days);
@@ -140,15 +154,16 @@ contract Actors is Quorum {
     }
 
     function withdrawStake(uint256 id) external {
-        id = 4 + id % 2;
+        id = hasEnded() ? id % SERVERS : 4 + id % 2; // I13: after the end, every stake comes out
         Server storage server = servers[id];
-        VM.assume(server.stake != 0 && server.unbondAt != 0 && block.timestamp >= server.unbondAt);
+        VM.assume(server.stake != 0 && (hasEnded() || (server.unbondAt != 0 && block.timestamp >= server.unbondAt)));
+        if (server.unbondAt == 0) server.unbondAt = block.timestamp;
         VM.prank(serverOf(id));
         market.withdrawStake(uint16(id));
         server.stake = 0;
     }
 
-    function slash(uint256 id, uint64 height) external {
+    function slash(uint256 id, uint64 height) external beforeTheEnd {
         id = 4 + id % 2;
         VM.assume(servers[id].stake != 0);
         (bytes32 a, bytes32 b) = (keccak256("a"), keccak256("b"));
@@ -160,15 +175,48 @@ contract Actors is Quorum {
         servers[id].stake = 0;
     }
 
-    function advance() external {
+    function advance() external beforeTheEnd {
         handOver();
+    }
+
+    // ---- the end
+
+    /// @notice A seller asks, and in one case of four the validators stay silent for 30 days.
+    function requestEnd(uint256 seed) external {
+        uint256 id = 4 + seed % 2;
+        VM.assume(servers[id].stake != 0 && endsAt == 0);
+        if (_requestedAt != 0 && block.timestamp < _requestedAt + 30 days) VM.warp(_requestedAt + 30 days);
+        VM.prank(serverOf(id));
+        market.requestEnd(uint16(id));
+        (_requestedAt, endsAt) = (block.timestamp, block.timestamp + 30 days + 2 * _EXIT_DELAY);
+        if (seed % 8 < 2) VM.warp(block.timestamp + 30 days);
+    }
+
+    function answerEnd() external {
+        VM.assume(block.timestamp + 2 * _EXIT_DELAY < endsAt);
+        (bytes memory packed, bytes32 digest) = header(0, 0);
+        market.answerEnd(packed, 0, 7, votes(digest));
+        endsAt = 0;
+    }
+
+    /// @notice I13.
+    function refusedAfterTheEnd() external {
+        VM.assume(hasEnded());
+        VM.deal(address(this), 1);
+        try market.depositFor{value: 1}(ueOf(0)) {
+            revert("I13: deposit");
+        } catch {}
+        Batch memory batch = certified(batches + 1, hex"000000000000");
+        try market.settle(batch.id, 0, batch.payload, batch.certificate) {
+            revert("I13: batch");
+        } catch {}
     }
 
     // ---- batches
 
     /// @notice Two tasks by voucher and one by lock, some of them not payable, and a fine.
     /// Numbers are drawn small, so that caps and balances are just met or just missed.
-    function settle(uint256 seed) external {
+    function settle(uint256 seed) external beforeTheEnd {
         seed = uint256(keccak256(abi.encode(seed))) >> 8;
         Section[2] memory sections;
         bytes memory packed = abi.encodePacked(uint8(2), uint16(2), uint16(1), uint8(1));
@@ -190,11 +238,20 @@ contract Actors is Quorum {
         payLock(payer, fuel * _UNIT, one, two);
         uint256 fine = seed % (servers[one].stake / 5 + 1);
         packed = abi.encodePacked(packed, uint16(one), uint8(255), uint96(fine));
-        if (fine > servers[one].stake / 10) fine = servers[one].stake / 10;
-        (servers[one].stake, burnt) = (servers[one].stake - fine, burnt + fine);
+        burn(one, fine);
 
         Batch memory batch = certified(++batches, packed);
         market.settle(batch.id, 0, batch.payload, batch.certificate);
+    }
+
+    /// @dev I14: recent fines take at most a tenth of what the stake was before them.
+    function burn(uint256 id, uint256 fine) private {
+        uint256 elapsed = block.timestamp - _finedAt[id];
+        uint256 recent = elapsed >= 1 days ? 0 : _fined[id] - _fined[id] * elapsed / 1 days;
+        uint256 limit = (servers[id].stake + recent) / 10;
+        if (recent + fine > limit) fine = limit > recent ? limit - recent : 0;
+        (_fined[id], _finedAt[id]) = (recent + fine, block.timestamp);
+        (servers[id].stake, burnt) = (servers[id].stake - fine, burnt + fine);
     }
 
     /// @dev One line of a UE whose voucher covers it, covers it to the wei, or misses it by little.

@@ -72,9 +72,11 @@ contract Invariants {
         }
     }
 
-    /// @notice I5: batches and epochs rise by one.
+    /// @notice I5, I13: batches and epochs rise by one, and the end comes when it must.
     function order() private view {
         (, uint32 epoch, uint64 batch) = _market.head();
         require(epoch == _actors.epochs() && batch == _actors.batches(), "I5");
+        (,,, uint40 endsAt,) = _market.ending();
+        require(endsAt == _actors.endsAt(), "I13");
     }
 }

@@ -2,12 +2,13 @@
 pragma solidity 0.8.37;
 
 import {IConsortium} from "../src/interfaces/IConsortium.sol";
+import {IEnding} from "../src/interfaces/IEnding.sol";
 import {IRegions} from "../src/interfaces/IRegions.sol";
 import {ISettlement} from "../src/interfaces/ISettlement.sol";
 import {ITaskMarket} from "../src/interfaces/ITaskMarket.sol";
 
 /// @notice The deployed contract.
-interface Market is ISettlement, ITaskMarket, IConsortium {}
+interface Market is ISettlement, ITaskMarket, IConsortium, IEnding {}
 
 /// @notice What forge adds to the EVM, as far as these tests need it.
 interface Vm {
@@ -126,7 +127,7 @@ abstract contract Quorum {
         address proposer = VM.addr(validators[0]);
         packed = bytes.concat(
             abi.encodePacked(epoch, _HEIGHT, bytes32(0), bytes32(0), uint32(1), _HEIGHT - 1, bytes32(0)),
-            abi.encodePacked(receiptRoot, uint32(2), nextEpoch, uint64(0), proposer)
+            abi.encodePacked(receiptRoot, uint32(2), nextEpoch, uint64(block.timestamp * 1000), proposer)
         );
         bytes32 typeHash = keccak256(
             "Header(uint64 epoch,uint64 height,bytes32 parent,bytes32 txRoot,uint32 txCount,uint64 execHeight,bytes32 stateRoot,bytes32 receiptRoot,uint32 receiptCount,bytes32 nextEpoch,uint64 timeMs,address proposer)"
@@ -134,7 +135,7 @@ abstract contract Quorum {
         bytes32 hash = keccak256(
             bytes.concat(
                 abi.encode(typeHash, epoch, _HEIGHT, bytes32(0), bytes32(0), uint32(1), _HEIGHT - 1, bytes32(0)),
-                abi.encode(receiptRoot, uint32(2), nextEpoch, uint64(0), proposer)
+                abi.encode(receiptRoot, uint32(2), nextEpoch, uint64(block.timestamp * 1000), proposer)
             )
         );
         digest = vote(2, epoch, _HEIGHT, hash);

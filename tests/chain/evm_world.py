@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 from hypothesis import Phase
+from msgspec.structs import replace
 
 from chain.certify import Certified, Quorum, certify, quorum_of
 from edgora.adapters.chain.contract_abi import Interface, Log
@@ -274,6 +275,13 @@ class World:
             gas=gas,
         )
         self.batch_id = certified.batch_id
+
+    def answer(self, time_ms: int | None = None, *, quorum: Quorum | None = None, **votes: Any) -> tuple[Any, ...]:
+        """The arguments of `answerEnd`: a certified header of that time, by default of now."""
+        quorum = quorum or self.quorum
+        header = replace(quorum.header(5_000), time_ms=1000 * self.now if time_ms is None else time_ms)
+        certificate = quorum.certificate(header, **votes)
+        return header.packed(), certificate.vote.view, certificate.bitmap, b"".join(certificate.signatures)
 
     def advance(self, following: Sequence[SigningKey], *, height: int = 2_047) -> None:
         """Hand over to the next validators."""

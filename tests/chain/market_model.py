@@ -20,9 +20,12 @@ from edgora.wire.chain.settlement import (
     split,
 )
 from edgora.wire.encoding.eip712 import Domain
+from edgora.wire.ledger.blocks import quorum
 from edgora.wire.units import ZERO_ADDRESS
 
 U56, U40 = 2**56 - 1, 2**40 - 1
+DAY_S = 86_400
+MONTH_S = 30 * DAY_S
 
 
 @dataclass
@@ -51,6 +54,8 @@ class Server:
     desired: int = 0
     actual: int = 0
     tasks: int = 0
+    fined: int = 0
+    fined_at: int = 0
 
 
 @dataclass
@@ -75,6 +80,22 @@ class Model:
     burnt: int = 0
     batch_id: int = 0
     epoch: int = 0
+    requested_at: int = 0
+    notice_at: int = 0
+    """When the notice begins; 0 if no end is scheduled."""
+    votes: dict[bytes, int] = field(default_factory=dict)
+
+    @property
+    def ends_at(self) -> int:
+        return self.notice_at and self.notice_at + UNBOND_DELAY_S
+
+    @property
+    def has_ended(self) -> bool:
+        return 0 < self.ends_at <= self.now
+
+    def _open(self) -> None:
+        if self.has_ended:
+            raise Refused("ConsortiumEnded")
 
     def account(self, ue: bytes) -> Account:
         return self.accounts.setdefault(ue, Account())
@@ -91,11 +112,13 @@ class Model:
     # ---- UEs
 
     def deposit(self, ue: bytes, wei: int) -> None:
+        self._open()
         if wei == 0:
             raise Refused("TaskMarketBadAmount")
         self.account(ue).balance += wei
 
     def open(self, ue: bytes, offer: bytes, deadline: int, wei: int) -> None:
+        self._open()
         if wei == 0:
             raise Refused("TaskMarketBadAmount")
         if not self.now < deadline <= self.now + 30 * 86_400:
@@ -130,6 +153,7 @@ class Model:
     # ---- servers
 
     def register(self, signer: bytes, owner: bytes, stake: int) -> None:
+        self._open()
         if stake < STAKE:
             raise Refused("ConsortiumBadStake")
         if any(server.signer == signer for server in self.servers):
@@ -148,15 +172,18 @@ class Model:
         if server.unbond_at:
             raise Refused("ConsortiumTooEarly")
         server.unbond_at = self.now + UNBOND_DELAY_S
+        if server.stake and server.signer in self.validators:
+            self._request()
 
     def withdraw_stake(self, sender: bytes, id: int) -> int:
         server = self._owned(sender, id)
-        if not server.unbond_at or server.signer in self.validators:
+        if not self.has_ended and (not server.unbond_at or server.signer in self.validators):
             raise Refused("ConsortiumStakeLocked")
-        if self.now < server.unbond_at:
+        if not self.has_ended and self.now < server.unbond_at:
             raise Refused("ConsortiumTooEarly")
         if not server.stake:
             raise Refused("ConsortiumBadStake")
+        server.unbond_at = server.unbond_at or self.now
         paid, server.stake = server.stake, 0
         return paid
 
@@ -169,6 +196,7 @@ class Model:
 
     def slash(self, signer: bytes) -> int:
         """Two votes of that signer were shown. Returns the reporter's share."""
+        self._open()
         server = next((server for server in self.servers if server.signer == signer), None)
         if server is None:
             raise Refused("ConsortiumUnknownServer")
@@ -180,18 +208,65 @@ class Model:
         return bounty
 
     def advance(self, following: list[bytes]) -> None:
+        self._open()
         if len(set(following)) != len(following) or not 4 <= len(following) <= 64:
             raise Refused("ConsortiumBadValidators")
         for signer in following:
             if all(server.signer != signer for server in self.servers):
                 raise Refused("ConsortiumUnknownServer")
+        for server in self.servers:
+            if server.unbond_at and server.signer in self.validators and server.signer not in following:
+                server.unbond_at = self.now + UNBOND_DELAY_S
         self.validators = list(following)
         self.epoch += 1
+
+    # ---- the end
+
+    def _request(self) -> bool:
+        if self.notice_at or (self.requested_at and self.now < self.requested_at + MONTH_S):
+            return False
+        self.requested_at, self.notice_at = self.now, self.now + MONTH_S
+        return True
+
+    def request_end(self, sender: bytes, id: int) -> None:
+        if id >= len(self.servers):
+            raise Refused("ConsortiumUnknownServer")
+        server = self.servers[id]
+        if sender not in (server.owner, server.signer):
+            raise Refused("ConsortiumNotOwner")
+        if 0 < self.notice_at <= self.now:
+            raise Refused("EndingDecided")
+        if sender == server.signer and sender in self.validators:
+            self.votes[sender] = self.now
+            self._request_or_order()
+        elif not server.stake:
+            raise Refused("ConsortiumBadStake")
+        elif not self._request():
+            raise Refused("ConsortiumTooEarly")
+
+    def end_votes(self) -> int:
+        return sum(self.now < at + MONTH_S for voter, at in self.votes.items() if voter in self.validators)
+
+    def _request_or_order(self) -> None:
+        if self.end_votes() >= quorum(len(self.validators)):
+            self.notice_at = self.now
+        else:
+            self._request()
+
+    def answer_end(self, header_ms: int) -> None:
+        if not self.notice_at:
+            raise Refused("EndingNotRequested")
+        if self.notice_at <= self.now:
+            raise Refused("EndingDecided")
+        if header_ms < 1000 * self.requested_at:
+            raise Refused("EndingStaleAnswer")
+        self.notice_at = 0
 
     # ---- batches
 
     def settle(self, batch_id: int, packed: bytes) -> Settled:
         """Pay a certified batch."""
+        self._open()
         if batch_id != self.batch_id + 1:
             raise Refused("SettlementOutOfOrder")
         try:
@@ -230,12 +305,11 @@ class Model:
             if lock.amount == 0:
                 del self.locks[key]
             self._credit(payload, line)
-        left: dict[int, int] = {}
         for penalty in payload.penalties:
             server = self.servers[penalty.server]
-            left.setdefault(penalty.server, server.stake // 10)
-            taken = min(penalty.wei, left[penalty.server])
-            left[penalty.server] -= taken
+            recent = server.fined - server.fined * min(self.now - server.fined_at, DAY_S) // DAY_S
+            taken = min(penalty.wei, max(0, (server.stake + recent) // 10 - recent))
+            server.fined, server.fined_at = recent + taken, self.now
             server.stake -= taken
             if penalty.beneficiary == BURN:
                 self.burnt += taken

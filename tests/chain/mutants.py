@@ -27,6 +27,7 @@ HERE = Path(__file__).resolve().parent
 BATTERY = (
     "test_money_attacks.py",
     "test_attacks.py",
+    "test_ending.py",
     "test_vectors.py",
     "test_one_bit.py",
     "test_payload_paths.py",
@@ -40,8 +41,8 @@ const solc = require("solc");
 require("readline").createInterface({ input: process.stdin }).on("line", (line) => console.log(solc.compile(line)));
 """
 
-PROOF, CONSORTIUM, MARKET, SETTLEMENT, REGIONS = (
-    f"src/{name}.sol" for name in ("LedgerProof", "Consortium", "TaskMarket", "Batches", "Regions")
+PROOF, CONSORTIUM, ENDING, MARKET, SETTLEMENT, REGIONS = (
+    f"src/{name}.sol" for name in ("LedgerProof", "Consortium", "Ending", "TaskMarket", "Batches", "Regions")
 )
 
 MUTANTS = {
@@ -86,7 +87,7 @@ MUTANTS = {
         SETTLEMENT, "balance | desired << 96 | actual << 152", "balance | actual << 96 | desired << 152"
     ),
     "sums wrap": Edit(SETTLEMENT, "if (desired > type(uint56).max) desired = type(uint56).max;", ""),
-    "head not written": Edit(SETTLEMENT, "_head.batchId = batchId;", ""),
+    "head not written": Edit(SETTLEMENT, "_head.batchId = uint32(last) + 1;", ""),
     "trailing octets": Edit(SETTLEMENT, "if (offset != payload.length) revert SettlementBadPayload(offset);", ""),
     "place unchecked": Edit(
         SETTLEMENT, "iszero(and(lt(receiver, places), lt(executor, places)))", "iszero(lt(receiver, places))"
@@ -94,9 +95,22 @@ MUTANTS = {
     "unknown server": Edit(
         SETTLEMENT, "if (word >> 248 == 0) revert SettlementBadPayload(_COUNTS + _ROW * place);", ""
     ),
-    "fine beyond a tenth": Edit(SETTLEMENT, "uint256(id) << 96 | s.stake / TENTH", "uint256(id) << 96 | s.stake"),
-    "a tenth a line": Edit(SETTLEMENT, "fined[i] -= taken;", ""),
-    "fine not taken": Edit(SETTLEMENT, "s.stake -= uint96(taken);", ""),
+    "fine beyond a tenth": Edit(SETTLEMENT, "(stake + fined) / TENTH", "stake + fined"),
+    "a tenth a line": Edit(SETTLEMENT, "uint96(fined + taken)", "uint96(fined)"),
+    "fines never fade": Edit(SETTLEMENT, "elapsed < _FINE_FADES ? fined - fined * elapsed / _FINE_FADES : 0", "fined"),
+    "fine not taken": Edit(SETTLEMENT, "uint96(stake - taken)", "uint96(stake)"),
+    "anyone asks for the end": Edit(ENDING, "!isSigner && msg.sender != s.owner", "false"),
+    "an owner votes": Edit(ENDING, "isSigner && _isValidator(msg.sender)", "_isValidator(_signerOf(s))"),
+    "end without a stake": Edit(ENDING, "if (s.stake == 0) revert ConsortiumBadStake();", ""),
+    "votes never lapse": Edit(ENDING, "block.timestamp < _voteEnds[", "0 < _voteEnds["),
+    "end by a vote less": Edit(ENDING, "_votes() >=", "_votes() + 1 >="),
+    "end without a notice": Edit(ENDING, "_schedule(block.timestamp + _unbondDelay());", "_schedule(block.timestamp);"),
+    "requests without a pause": Edit(ENDING, " || (last != 0 && block.timestamp < last + _PERIOD)", ""),
+    "stale answer": Edit(ENDING, "< requestedAt * 1000)", "< requestedAt)"),
+    "answer of nobody": Edit(ENDING, "_checkCertificate(h.page, h.epoch, header, view_, bitmap, sigs);", ""),
+    "answer during the notice": Edit(ENDING, "if (_isDecided()) revert EndingDecided(h.endsAt);", ""),
+    "open after the end": Edit(CONSORTIUM, "if (_hasPassed(endsAt)) revert ConsortiumEnded(endsAt);", ""),
+    "removal frees a stake at once": Edit(CONSORTIUM, "_restartUnbonding(page, next);", ""),
     "signer unchecked": Edit(PROOF, "if (signer != validator) revert LedgerProofBadSigner(i);", ""),
     "quorum of q - 1": Edit(PROOF, "(n + (n - 1) / 3) / 2 + 1", "(n + (n - 1) / 3) / 2"),
     "votes counted by signatures": Edit(
@@ -116,13 +130,13 @@ MUTANTS = {
         PROOF, "and(eq(offset, add(path.offset, shl(5, path.length))), eq(node, root))", "eq(node, root)"
     ),
     "index beyond the count": Edit(PROOF, "held := lt(index, count)", "held := 1"),
-    "epoch not raised": Edit(CONSORTIUM, "uint32 epoch = uint32(current + 1);", "uint32 epoch = uint32(current);"),
+    "epoch not raised": Edit(CONSORTIUM, "uint24 epoch = uint24(current) + 1;", "uint24 epoch = uint24(current);"),
     "header epoch unchecked": Edit(
         CONSORTIUM, "if (epoch != current) revert ConsortiumWrongEpoch(epoch, current);", "epoch = current;"
     ),
     "next epoch unannounced": Edit(CONSORTIUM, "|| announced != LedgerProof.nextEpochOf(header)", ""),
     "unregistered validators": Edit(CONSORTIUM, "            _idOf(_addressAt(set, offset));\n", ""),
-    "stake of a validator": Edit(CONSORTIUM, "when == 0 || _placeOn(_head.page, s.signer) != 0", "when == 0"),
+    "stake of a validator": Edit(CONSORTIUM, "when == 0 || _isValidator(_signerOf(s))", "when == 0"),
     "stake returned early": Edit(CONSORTIUM, "if (block.timestamp < when) revert ConsortiumTooEarly(when);", ""),
     "stake returned twice": Edit(
         CONSORTIUM, "        s.stake = 0;\n        emit StakeReturned", "        emit StakeReturned"
@@ -178,6 +192,7 @@ MUTANTS = {
     ),
     "move to where one is": Edit(REGIONS, "region == address(this) || ", ""),
     "move for ever": Edit(REGIONS, "        delete _moving[ue];\n", ""),
+    "move into an ended region": Edit(REGIONS, "catch {}", "catch { return; }"),
 }
 
 # Not planted, because nothing can see them: `_head` written before the sections (whatever fails reverts all of it), a

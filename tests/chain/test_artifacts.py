@@ -7,10 +7,19 @@ from edgora.contracts import Artifact, build, expected_code, settlement
 from edgora.crypto.sign import SigningKey
 from edgora.wire.encoding.hashing import keccak
 
-SLOTS = ["_head", "_servers", "_serverOf", "_counters", "_earned", "_account", "_lock"]
+SLOTS = ["_head", "_servers", "_serverOf", "_counters", "_request", "_voteEnds", "_earned", "_account", "_lock"]
 WORDS = {
-    "_head": [("page", 160), ("epoch", 32), ("batchId", 64)],
-    "_servers": [("owner", 160), ("stake", 96), ("signer", 160), ("unbondAt", 40), ("metaHash", 256)],
+    "_head": [("page", 160), ("epoch", 24), ("batchId", 32), ("endsAt", 40)],
+    "_servers": [
+        ("stake", 96),
+        ("fined", 96),
+        ("finedAt", 40),
+        ("owner", 160),
+        ("unbondAt", 40),
+        ("otherSigner", 160),
+        ("metaHash", 256),
+    ],
+    "_request": [("serial", 32), ("requestedAt", 40)],
     "_counters": [("serverCount", 16), ("burnt", 96)],
     "_earned": [("balance", 96), ("desiredMs", 56), ("actualMs", 56), ("tasks", 40), ("open", 8)],
     "_account": [("balance", 96), ("spent", 96), ("exitAt", 40), ("exitNonce", 24)],

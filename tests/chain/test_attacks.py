@@ -271,7 +271,6 @@ def test_short_and_long_signatures_are_nobodys(world: World) -> None:
 
 
 def test_exit_for_the_zero_address_cannot_be_forged_with_garbage(world: World) -> None:
-    world.send(RICH, "depositFor", bytes(20), wei=5)
     with pytest.raises(Refused, match="BadSignature"):
         world.send(RICH, "requestExitFor", bytes(20), START_S + 60, bytes(65))
     world.settle(Payload(ROWS, (Section(bytes(65), 10**18, START_S + 60, (Line(0, 0, 0, 1),)),)))

@@ -13,9 +13,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 from typer.testing import CliRunner
 
-from chain.certify import certify, quorum_of
+from chain.certify import Quorum, certify, quorum_of
 from chain.other_chains import OTHER_CHAINS, other_chain
 from edgora.adapters.chain.anvil_chain import Anvil, find_anvil, start_anvil
 from edgora.adapters.chain.chain_deploy import check_deployment, deploy_settlement, read_deployment, write_deployment
@@ -26,6 +27,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.deploy.setup.chain import anvil_arguments
 from edgora.deploy.setup.run_folder import read_genesis
 from edgora.ports.chain import Chain, FoundFact
+from edgora.wire.chain.facts import EndScheduled
 from edgora.wire.chain.settlement import (
     Exit,
     Line,
@@ -258,6 +260,11 @@ async def test_chain_facts_of_a_whole_life(bench: Bench) -> None:
     await chain.unbond(QUORUM.keys[3], 3)
     with pytest.raises(RuleRefused, match="ConsortiumStakeLocked"):
         await chain.withdraw_stake(QUORUM.keys[3], 3)
+    asked = await chain.ending()
+    header = replace(QUORUM.header(128), epoch=1, time_ms=1000 * asked.requested_at_s)
+    next_quorum = Quorum(QUORUM.keys[::-1], QUORUM.domain, 1)
+    await chain.answer_end(RELAYER, header, next_quorum.certificate(header, signers=range(4)))
+    assert (asked.ends_at_s > 0, await chain.ending()) == (True, (2, asked.requested_at_s, 0, 0, 0))
     hashes = keccak(b"a"), keccak(b"b")
     votes = [(b, QUORUM.keys[2].sign(Vote(2, 0, 0, 9, b).digest(LEDGER))) for b in hashes]
     await chain.transact(RELAYER, "slash", 2, 0, 0, 9, *votes[0], *votes[1])
@@ -280,6 +287,8 @@ async def test_chain_facts_of_a_whole_life(bench: Bench) -> None:
         facts.ServerMetaChanged,
         facts.EpochAdvanced,
         facts.ServerUnbonding,
+        EndScheduled,
+        EndScheduled,
         facts.ServerSlashed,
     ]
     by_kind = {type(one.fact.fact): one for one in found}
@@ -299,6 +308,7 @@ async def test_chain_facts_of_a_whole_life(bench: Bench) -> None:
     assert by_kind[facts.OfferRefunded].fact.fact == facts.OfferRefunded(
         offer, UE.address, (10**16 - amount).to_bytes(12, "big")
     )
+    assert [one.fact.fact for one in found[-3:-1]] == [EndScheduled(1, asked.ends_at_s), EndScheduled(2, 0)]
     assert found[9].fact.fact == facts.ExitRequested(UE.address, when)
     assert from_u96(by_kind[facts.Exited].fact.fact.wei) == 10**18 - amount
     registered = [one.fact.fact for one in found[:4]]

@@ -1,4 +1,4 @@
-"""I1-I8, I11, I12: the contract and a plain model side by side, on random calls (contracts.md 12).
+"""I1-I8, I11-I14: the contract and a plain model side by side, on random calls (contracts.md 12).
 
 Each rule makes one call on both. They must agree on the answer: done, or refused with the same error. After each call
 every word of state is compared, so a call that should not have moved something is caught at once.
@@ -9,8 +9,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from chain.evm_world import EXIT_DELAY_S, HUNTED, PHASES, RICH, STAKE, World, refusal_of
-from chain.market_model import Model, Settled
+from chain.evm_world import EXIT_DELAY_S, HUNTED, PHASES, RICH, STAKE, UNBOND_DELAY_S, World, refusal_of
+from chain.market_model import DAY_S, MONTH_S, Model, Settled
 from edgora.crypto.sign import SigningKey
 from edgora.wire.chain.settlement import (
     BURN,
@@ -73,7 +73,7 @@ class ContractMachine(RuleBasedStateMachine):
 
     # ---- time
 
-    @rule(seconds=st.sampled_from([1, 13, 600, EXIT_DELAY_S - 1, EXIT_DELAY_S]))
+    @rule(seconds=st.sampled_from([1, 13, 600, EXIT_DELAY_S - 1, EXIT_DELAY_S, DAY_S, MONTH_S - 1]))
     def pass_time(self, seconds: int) -> None:
         self.world.pass_time(seconds)
         self.model.now = self.world.now
@@ -168,6 +168,37 @@ class ContractMachine(RuleBasedStateMachine):
             old = self.world.quorum
             self.world.quorum = type(old)(tuple(chosen), old.domain, self.model.epoch)
 
+    # ---- the end
+
+    @rule(id=ids, sender=st.sampled_from(["signer", "signer", "owner", "stranger"]))
+    def request_end(self, id: int, sender: str) -> None:
+        signer = self.keys[self.model.servers[id].signer] if id < len(self.model.servers) else RICH
+        key = {"signer": signer, "owner": self._owner(id), "stranger": RICH}[sender]
+        self.both(key, "requestEnd", (id,), lambda: self.model.request_end(key.address, id))
+
+    @rule(late_ms=st.sampled_from([-1, 0, 5_000]))
+    def answer_end(self, late_ms: int) -> None:
+        time_ms = max(0, 1000 * self.model.requested_at + late_ms)
+        self.both(RICH, "answerEnd", self.world.answer(time_ms), lambda: self.model.answer_end(time_ms))
+
+    def teardown(self) -> None:
+        """I13: whatever has happened, all money comes out once the validators have stopped, but what is burnt."""
+        model = self.model
+        self.pass_time(MONTH_S + 1)
+        for id in range(len(model.servers)):
+            self.request_end(id, "owner")
+        self.pass_time(MONTH_S + UNBOND_DELAY_S)
+        for id in range(len(model.servers)):
+            self.withdraw_stake(id, stranger=False)
+            self.withdraw(id, stranger=False)
+        for ue in range(len(UES)):
+            self.request_exit(ue)
+            self.pass_time(EXIT_DELAY_S)
+            self.finish_exit(ue)
+            for offer in range(len(OFFERS)):
+                self.refund(ue, offer)
+        assert self.world.balance(self.world.market) == self.world.view("counters")[1]
+
     # ---- batches
 
     def _section(self, draw, places: int) -> Section:
@@ -238,7 +269,12 @@ class ContractMachine(RuleBasedStateMachine):
         certified = data.draw(st.sampled_from(self.settled))
         refused = refusal_of(lambda: self.world.settle(certified))
         assert refused is not None, "a settled batch settled again"
-        assert refused.rule in ("SettlementOutOfOrder", "ConsortiumWrongEpoch", "LedgerProofBadSigner")
+        assert refused.rule in (
+            "SettlementOutOfOrder",
+            "ConsortiumWrongEpoch",
+            "LedgerProofBadSigner",
+            "ConsortiumEnded",
+        )
 
     # ---- what holds after every call
 
@@ -248,6 +284,7 @@ class ContractMachine(RuleBasedStateMachine):
         assert world.balance(world.market) == model.total()
         assert world.view("head")[1:] == (model.epoch, model.batch_id)
         assert world.view("counters") == (len(model.servers), model.burnt)
+        assert world.view("ending")[1:] == (model.requested_at, model.notice_at, model.ends_at, model.end_votes())
         for place, ue in enumerate(UES):
             account = model.account(ue.address)
             assert world.view("account", ue.address) == (account.balance, account.spent, account.exit_at, account.nonce)

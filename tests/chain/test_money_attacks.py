@@ -308,7 +308,7 @@ def test_reputation_sums_saturate(world: World) -> None:
     assert world.view("reputation", 0) == 0
     world.settle(Payload((ServerRow(0, 3_000, 2_000),)))
     assert world.view("reputation", 0) == 15 * 10**17
-    slot = int.from_bytes(keccak(bytes(32) + (4).to_bytes(32, "big")), "big")
+    slot = int.from_bytes(keccak(bytes(32) + (6).to_bytes(32, "big")), "big")
     full = (2**56 - 5) << 96 | (2**56 - 5) << 152 | (2**40 - 1) << 208 | 1 << 248
     world.evm.insert_account_storage(hexed(world.market), slot, full)
     world.settle(Payload((ServerRow(0, 9, 2**32 - 1),), (world.section(world.ue("ue"), [Line(0, 0, 1, 1)]),)))
@@ -349,6 +349,7 @@ def test_a_batch_fines_at_most_a_tenth_of_the_stake(world: World) -> None:
     assert world.view("server", 2)[1] == STAKE - STAKE // 10
     assert [values[1] for values in world.named("ServerPenalised")] == [STAKE // 10, 0, 0, 0]
     assert world.view("earned", 0)[0] == STAKE // 10
+    world.pass_time(86_400)
     world.settle(Payload(ROWS, (), (), (Penalty(2, BURN, 7), Penalty(3, 1, 5), Penalty(2, 1, STAKE))))
     left = STAKE - STAKE // 10
     assert world.view("server", 2)[1] == left - left // 10
@@ -415,6 +416,7 @@ def test_stake_comes_back_only_late_and_off_duty(world: World) -> None:
     with pytest.raises(Refused, match="StakeLocked"):
         world.send(key, "withdrawStake", 0)
     world.advance(newcomers)
+    world.pass_time(2 * EXIT_DELAY_S)
     world.send(key, "withdrawStake", 0)
     assert world.named("StakeReturned") == [(0, key.address, STAKE)]
     with pytest.raises(Refused, match="BadStake"):

@@ -15,6 +15,7 @@ from chain.evm_world import (
     RICH,
     ROWS,
     STAKE,
+    UNBOND_DELAY_S,
     Refused,
     World,
     hexed,
@@ -114,6 +115,30 @@ RegionMachine.TestCase.settings = settings(
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large, HealthCheck.filter_too_much],
 )
 test_no_call_changes_another_region = pytest.mark.slow(RegionMachine.TestCase)
+
+
+def test_a_region_ends_alone_and_traps_no_move(world: World, neighbour: World) -> None:
+    early, late = world.ue("early"), world.ue("late")
+    world.send(early, "requestMove", neighbour.market)
+    for id in range(3):
+        neighbour.send(neighbour.quorum.keys[id], "requestEnd", id)
+    world.pass_time(UNBOND_DELAY_S)
+    world.send(RICH, "finishExit", early.address)
+    assert (world.balance(early.address), world.view("movingTo", early.address)) == (10**18, bytes(20))
+    assert world.view("ending") == (0, 0, 0, 0, 0)
+    world.settle(world.one_section(late))
+
+
+def test_no_amount_of_gas_turns_a_move_into_an_exit(world: World, neighbour: World) -> None:
+    ue = world.ue("ue")
+    world.send(ue, "requestMove", neighbour.market)
+    world.pass_time(EXIT_DELAY_S)
+    next(
+        gas
+        for gas in range(22_000, 200_000, 250)
+        if not refusal_of(lambda: world.send(RICH, "finishExit", ue.address, gas=gas))
+    )  # noqa: B023
+    assert (world.balance(ue.address), neighbour.view("account", ue.address)[0]) == (0, 10**18)
 
 
 def test_lying_quorum_cannot_spend_in_another_region(world: World, neighbour: World) -> None:

@@ -9,6 +9,7 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.contracts import expected_code, released
 from edgora.crypto.sign import SigningKey
 from edgora.gas.testbed import contract_parameters
+from edgora.wire.chain.region import region_address
 from edgora.wire.chain.settlement import market_address
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict
@@ -18,12 +19,14 @@ DEPLOYER = SigningKey.derived("an earlier deployer")
 ADDRESS = market_address(DEPLOYER.address)
 
 
-@pytest.mark.parametrize("version", ["c06b6d42", "3832690d"])
+@pytest.mark.parametrize("version", ["c06b6d42", "3832690d", "a8e4e1f7"])
 async def test_deploying_again_finds_the_released_contract(anvil: RpcChain, version: str) -> None:
     [artifact] = (each for each in released("Settlement") if keccak(each.runtime).hex().startswith(version))
     code = expected_code(PARAMETERS, 31337, DEPLOYER.address, artifact)
     await anvil.rpc("anvil_setCode", "0x" + ADDRESS.hex(), "0x" + code.hex())
     assert (await deploy_settlement(anvil, DEPLOYER, *PARAMETERS)).code_hash == "0x" + keccak(code).hex()
+    anvil.market = ADDRESS
+    assert await anvil.ending() is None
     with pytest.raises(Conflict, match="code hash"):
         await deploy_settlement(anvil, DEPLOYER, *PARAMETERS._replace(lambda_bps=1))
 
@@ -32,3 +35,5 @@ async def test_a_released_shared_contract_takes_a_new_region(anvil: RpcChain) ->
     await anvil.rpc("anvil_setCode", "0x" + ADDRESS.hex(), "0x" + released("Regions")[0].runtime.hex())
     region = await ensure_region(anvil, PAYER, ADDRESS, PARAMETERS)
     assert await ensure_region(anvil, PAYER, ADDRESS, PARAMETERS) == region
+    anvil.market = region_address(ADDRESS, PARAMETERS)
+    assert await anvil.ending() is None

@@ -91,7 +91,7 @@ def test_vouchers(worlds: dict[int, World], cap: int, ahead: int) -> None:
 def test_exits(worlds: dict[int, World], nonce: int) -> None:
     world = worlds[4]
     ue = world.ue(f"exit ue {nonce}", wei=1)
-    slot = int.from_bytes(keccak(bytes(12) + ue.address + (5).to_bytes(32, "big")), "big")
+    slot = int.from_bytes(keccak(bytes(12) + ue.address + (7).to_bytes(32, "big")), "big")
     world.evm.insert_account_storage("0x" + world.market.hex(), slot, 1 | nonce << 232)
     exit_ = Exit(nonce, world.now + 100)
     digest = exit_.digest(world.domain)

@@ -8,11 +8,11 @@ from collections.abc import Mapping
 __all__ = ["BUDGETS", "GOALS", "PAPER_FUNCTIONS", "PAPER_GAS", "ratios"]
 
 BUDGETS: Mapping[str, int] = {
-    "deploy": 2_700_000,
+    "deploy": 3_100_000,
     "register": 145_000,
-    "deposit_first": 46_500,
-    "deposit_later": 29_500,
-    "open": 47_500,
+    "deposit_first": 48_800,
+    "deposit_later": 31_800,
+    "open": 49_800,
     "refund": 33_000,
     "withdraw": 39_500,
     "request_exit": 29_000,
@@ -33,7 +33,7 @@ BUDGETS: Mapping[str, int] = {
     "advance_epoch_4": 137_000,
     "advance_epoch_13": 280_000,
     "slash": 58_000,
-    "share": 3_000_000,
+    "share": 3_400_000,
     "begin": 220_000,
     "region_settle_1": 87_000,
     "region_settle_1000x10": 673_000,

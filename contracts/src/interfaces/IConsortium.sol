@@ -17,6 +17,7 @@ interface IConsortium {
     error ConsortiumStakeLocked();
     error ConsortiumNoFault();
     error ConsortiumSendFailed(address to);
+    error ConsortiumEnded(uint256 when);
 
     // ---- events
 
@@ -42,13 +43,16 @@ interface IConsortium {
     function setMeta(uint16 id, bytes32 metaHash) external;
 
     /// @notice Start unbonding: the stake can be withdrawn after unbondDelay. Allowed only once per server.
+    /// A validator's delay starts again when it is removed. Its call also requests the end, but is no vote for it.
     function unbond(uint16 id) external;
 
-    /// @notice Pay the stake to the owner. Requires that the delay has passed and that the signer is not a validator.
+    /// @notice Pay the stake to the owner. Requires that the delay has passed and that the signer is not a validator,
+    /// or that the consortium has ended.
     function withdrawStake(uint16 id) external;
 
     /// @notice Slash a signer that voted for two different hashes in the same phase, epoch, view and height. The sender
-    /// gets 10 % of the stake, and the rest is burnt (it stays locked in the contract). Votes of any epoch count.
+    /// gets 10 % of the stake, and the rest is burnt (it stays locked in the contract). Votes of any epoch count,
+    /// until the consortium has ended.
     /// Reverts with ConsortiumBadStake if no stake is left.
     function slash(
         uint8 phase,

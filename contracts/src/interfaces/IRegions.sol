@@ -31,6 +31,7 @@ interface IRegions {
     function found(bytes calldata validators) external;
 
     /// @notice Like `requestExit`, but `finishExit` pays the balance into the UE's deposit in another region.
+    /// If that region has ended by then, it pays the UE.
     function requestMove(address region) external;
 
     /// @notice Like `requestMove`, but anyone may send it for a UE that signed Move(its exitNonce, validUntil, region).

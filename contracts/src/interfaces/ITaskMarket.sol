@@ -12,6 +12,7 @@ interface ITaskMarket {
     error TaskMarketTooEarly(uint256 when);
     error TaskMarketBadSignature();
     error TaskMarketExiting();
+    error TaskMarketZeroAddress();
 
     // ---- events
 

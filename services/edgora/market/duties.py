@@ -14,6 +14,7 @@ from edgora.market.audits.channels import is_abandoned
 from edgora.market.machine import BatchView, Market
 from edgora.market.model import rules
 from edgora.market.model.records import ENDED_UNPAID, LAST_DRAW, Lock, Task
+from edgora.market.payments import fine_limits
 from edgora.market.tasks import debts
 from edgora.market.tasks.checks import AUDIT_EXTRA_MS, AUDIT_RUN_FACTOR, tasks_awaiting_draw
 from edgora.wire.encoding.codec import to_u128
@@ -294,8 +295,9 @@ def advert_due(market: Market, server: int, now_ms: int, lead_ms: int) -> bool:
         return False
     if record.advert is None or record.advert.until_ms <= now_ms + lead_ms:
         return True
-    # A failure clears `fit`, and only a new ADVERT sets it again, once the server owes nothing.
-    return not record.fit and not debts.owes(market.execution, server)
+    # A failure clears `fit`, and only a new ADVERT sets it again, once the server owes nothing and need not pause.
+    is_paused = fine_limits.pause_ends_ms(market.execution, server) > now_ms
+    return not record.fit and not is_paused and not debts.owes(market.execution, server)
 
 
 def head_due(market: Market, server: int, now_ms: int, *, posted_ms: int = 0) -> bool:

@@ -4,6 +4,8 @@ from copy import copy
 
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Server
+from edgora.market.payments.ending import ends_ms
+from edgora.market.payments.fine_limits import pause_ends_ms
 from edgora.market.tasks.absence import is_unreached
 from edgora.market.tasks.permits import why_barred
 from edgora.market.tasks.standing import why_last
@@ -15,10 +17,14 @@ __all__ = ["hindrance", "why_last_now"]
 
 def hindrance(execution: Execution, server: Server, now_ms: int) -> Reason | None:
     """The weightiest reason, if any. `now_ms` is the reader's time, because that of an idle ledger stands still."""
+    if 0 < ends_ms(execution) <= now_ms:
+        return Reason("ENDS", "", (ends_ms(execution) // 1000,))
     if not server.registered or server.leaving:
         return Reason("NOT_BONDED")
     if code := why_barred(execution, server.id):
         return Reason(code)
+    if (until_ms := pause_ends_ms(execution, server.id)) > now_ms:
+        return Reason("FINED_OUT", "", (until_ms,))
     if server.advert is None or server.advert.capacity <= TOKEN_CAPACITY:
         return Reason("WITHDRAWN" if server.advert else "NO_ADVERT")
     if server.advert.until_ms <= now_ms:

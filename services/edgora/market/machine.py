@@ -22,7 +22,7 @@ from edgora.market.mining import grants, rewards, work_rounds
 from edgora.market.model.execution import FORGIVE_MS, Execution
 from edgora.market.model.records import Conviction, Server, Task
 from edgora.market.model.rules import Refusal, require
-from edgora.market.payments import facts, settlement, stakes
+from edgora.market.payments import facts, fine_limits, settlement, stakes
 from edgora.market.queries import BatchView, MarketView, RoundView
 from edgora.market.tasks import (
     absence,
@@ -187,6 +187,13 @@ class Market(MarketView):
             return False
         return 2 * stakes.min_remaining_stake(self.execution, record) >= self.execution.min_stake
 
+    def may_stay(self, address: bytes, server: int) -> bool:
+        """Whether the contract would take a next set in which this validator stays."""
+        if not rules_of(self.execution.genesis.version).changing_validators:
+            return self.may_validate(address, server)  # the first release's contract refuses a set with a leaver
+        record = self.execution.state.servers.get(server)
+        return record is not None and record.signer == address and record.registered
+
     def wake_at(self) -> Millis | None:
         wake_ms = self.execution.state.meta.wake_ms
         return Millis(wake_ms) if wake_ms else None
@@ -265,6 +272,8 @@ class Market(MarketView):
             self.execution.emit(events.AdvertFiled(server.id, advert))
             if debts.owes(self.execution, server.id):
                 lifecycle.mark_not_live(self.execution, server.id, "OWES")
+            if fine_limits.pause_ends_ms(self.execution, server.id) > self.execution.now_ms:
+                lifecycle.mark_not_live(self.execution, server.id, "FINED")
             if previous is None or (previous.speed, previous.uplink) != (advert.speed, advert.uplink):
                 self._speeds_changed = True
             if terms != self.execution.state.terms.get(server.id):
@@ -308,6 +317,8 @@ class Market(MarketView):
         return payload.batch_hash if dry else settlement.certify_batch(self.execution)
 
     def _fact(self, sender: bytes, fact: ChainFact, dry: bool) -> bytes:
+        if not facts.is_known_kind(self.execution, fact.fact):
+            raise WireError("this fact needs version 9 of the rules")  # earlier releases cannot decode it
         server = checks.sender_validator(self.execution, sender)
         if dry:
             facts.check_attestation(self.execution, server, fact)

@@ -24,7 +24,7 @@ from edgora.wire.chain.development import DEVELOPMENT_CHAIN_ID, GANACHE_CHAIN_ID
 from edgora.wire.chain.region import ContractParameters
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused, Unavailable
-from edgora.wire.ledger.blocks import ReceiptProof
+from edgora.wire.ledger.blocks import Certificate, Header, ReceiptProof
 from edgora.wire.ledger.members import Handover
 from edgora.wire.ledger.pbft import SignedVote
 from edgora.wire.market.transactions import ChainFact
@@ -36,6 +36,7 @@ __all__ = [
     "Chain",
     "ChainBlock",
     "EarnedView",
+    "EndView",
     "FeeAboveCap",
     "FoundFact",
     "HeadView",
@@ -131,6 +132,20 @@ class ServerView(NamedTuple):
     signer: bytes
     unbond_at_s: int
     meta_hash: bytes
+
+
+class EndView(NamedTuple):
+    """What is known of a consortium's end. `notice_at_s` and `ends_at_s` are 0 unless one is scheduled."""
+
+    serial: int
+    """The number of requests, answers and orders so far."""
+    requested_at_s: int
+    """The time of the last request, also if it was answered; 0 if there was none."""
+    notice_at_s: int
+    """From then on, the end cannot be cancelled."""
+    ends_at_s: int
+    votes: int = 0
+    """How many validators have voted for the end within 30 days."""
 
 
 class TotalsView(NamedTuple):
@@ -308,6 +323,10 @@ class Chain(Protocol):
         """Install the next validator set in the contract, which then rejects certificates of the old set."""
         ...
 
+    async def answer_end(self, key: SigningKey, header: Header, certificate: Certificate) -> Mined:
+        """Cancel a request to end the consortium, with a certified header that is not older than the request."""
+        ...
+
     # ---- views
 
     async def totals(self, block: int) -> TotalsView:
@@ -323,6 +342,10 @@ class Chain(Protocol):
     async def earned(self, server: int) -> EarnedView: ...
 
     async def head(self) -> HeadView: ...
+
+    async def ending(self) -> EndView | None:
+        """None if the contract is of release 0.7.0 or earlier, and so cannot end."""
+        ...
 
     async def validators(self) -> tuple[bytes, ...]:
         """The addresses of the validators whose certificates the contract accepts now, in index order."""

@@ -278,6 +278,16 @@ class Code(_ReceiptCode):
     FLOOR_RANGE = 189, "floor_bps {0} is above 10,000; choose one within 0..10,000"
     NO_WORK_ROUNDS = 190, "this consortium has no work rounds; prefer no policy for grants"
 
+    # The end of a consortium.
+    CONSORTIUM_ENDS = (
+        192,
+        "this consortium ends at {0} s, too soon to pay this task; take your deposit out with `edgora wallet exit`",
+    )
+    BEYOND_NOTICE = (
+        193,
+        "the task may be payable {0} ms longer than a notice of the end lasts; choose an earlier deadline",
+    )
+
 
 NOT_EXECUTED = frozenset(
     (LedgerCode.DUPLICATE, LedgerCode.SEQ_GAP, LedgerCode.UNKNOWN_SENDER, LedgerCode.TOO_MANY_LANES)

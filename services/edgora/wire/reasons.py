@@ -161,6 +161,7 @@ STANDING_SENTENCES = {
     "DRAW_MISSED": "it missed a draw",
     "AUDIT_MISSED": "it missed an audit",
     "OWES": "it owes its auditors what they need to repeat a run",
+    "FINED": "its recent fines have reached a tenth of its stake",
     "DONE": "a task done in time",
     "RAISED": "a quorum raised the credit of all servers",
     "RECOVERED": "ten minutes without a fault",
@@ -183,6 +184,9 @@ HINDRANCE_SENTENCES = {
     "WITHDRAWN": "it has withdrawn its advert; start its node, or ask that node with `edgora doctor`",
     "ADVERT_EXPIRED": "its advert expired at {0:unix_ms}; start its node",
     "ADVERT_AWAITED": "it has failed since its last advert; its node files a new one once it owes its auditors nothing",
+    "FINED_OUT": "its fines have reached a tenth of its stake, so it gets no work until {0:unix_ms}; "
+    "check its hardware and its runtimes",
+    "ENDS": "the consortium ends at {0:unix_s}; from then on, `edgora server stake` takes each stake out",
     "LAST_LATE": _LAST + "it was late (recent faults: {1}); check that it has the cores and memory that it sells",
     "LAST_ABSENT": _LAST + "the validators missed it (recent faults: {1}); check its network, and stop it by SIGTERM",
     "LAST_LOST_AUDIT": _LAST + "it lost an audit (recent faults: {1}); check its hardware and its runtimes",

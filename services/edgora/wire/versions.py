@@ -142,6 +142,15 @@ class RuleSet:
     turns_under_preference: bool = False
     """Once a task is overdue, accounts take turns under a preferred policy too. The policy still chooses the servers."""
 
+    # ---- version 9
+
+    endings: bool = False
+    """The ledger knows when the contract ends, and admits no task that could become payable after that."""
+    daily_fine_limit: bool = False
+    """Fines count against a limit for a day, and a server that has used it up gets no work."""
+    leavers_may_stay: bool = False
+    """A validator that is leaving or was fined may stay in the next set, so that several can be replaced in turn."""
+
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
 
@@ -271,7 +280,16 @@ _EIGHTH = replace(
     preferred_duplicates=True,
     turns_under_preference=True,
 )
-_RULES = {1: _FIRST, 2: _SECOND, 3: _THIRD, 4: _FOURTH, 5: _FIFTH, 6: _SIXTH, 7: _SEVENTH, 8: _EIGHTH}
+_NINTH = replace(
+    _EIGHTH,
+    changes="A consortium that ends takes no task that it could not pay. "
+    "A server that has been fined a tenth of its stake gets no work for a day. "
+    "Several validators that are leaving can be replaced one after the other.",
+    endings=True,
+    daily_fine_limit=True,
+    leavers_may_stay=True,
+)
+_RULES = dict(enumerate((_FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH, _SIXTH, _SEVENTH, _EIGHTH, _NINTH), start=1))
 
 VERSIONS: Mapping[int, str] = {version: rules.changes for version, rules in _RULES.items()}
 """What each version changed."""

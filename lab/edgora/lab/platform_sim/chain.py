@@ -10,7 +10,7 @@ from edgora.contracts import gas_table
 from edgora.crypto.sign import SigningKey, recover
 from edgora.lab.platform_sim.idle_time import LoopClock
 from edgora.lab.protocol_sim.market.actors import Consortium, DevChain
-from edgora.ports.chain import AccountView, ChainBlock, FoundFact, HeadView, LockView, Mined, ServerView
+from edgora.ports.chain import AccountView, ChainBlock, EndView, FoundFact, HeadView, LockView, Mined, ServerView
 from edgora.wire.chain.settlement import Exit, decode_payload, payload_gas
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.encoding.hashing import keccak
@@ -216,6 +216,9 @@ class FakeChain:
 
     async def head(self) -> HeadView:
         return HeadView(bytes(20), 0, self.dev.batch_id)
+
+    async def ending(self) -> EndView | None:
+        return EndView(serial=0, requested_at_s=0, notice_at_s=0, ends_at_s=0)
 
     async def close(self) -> None:
         pass

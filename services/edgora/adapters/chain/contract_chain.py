@@ -17,6 +17,7 @@ from edgora.ports.chain import (
     AccountView,
     ChainBlock,
     EarnedView,
+    EndView,
     FoundFact,
     HeadView,
     LockView,
@@ -43,6 +44,7 @@ PAYOUT_GAS_LIMIT = 100_000
 If the address has code, that code runs at the sender's expense. Even a user's own address can have code (EIP-7702).
 Paying a plain address needs 35,000 gas, and paying a contract wallet somewhat more.
 """
+_PUSH4 = b"\x63"
 
 
 class ContractChain(ABC):
@@ -182,11 +184,14 @@ class ContractChain(ABC):
     async def _call_view(self, name: str, *arguments: object, block: int | None = None) -> tuple[Any, ...]:
         return interface().result(name, await self._call(interface().call(name, *arguments), block=block))
 
-    async def code_hash(self, address: bytes) -> bytes | None:
+    async def _whole_code(self, address: bytes) -> bytes:
+        """Return the code at an address. A region's only delegates, so that of the shared contract follows it."""
         code = await self._code(address)
         shared = shared_contract_of(code)
-        if shared is not None:  # the code only delegates to a contract that regions share, so hash that too
-            code += await self._code(shared)
+        return code if shared is None else code + await self._code(shared)
+
+    async def code_hash(self, address: bytes) -> bytes | None:
+        code = await self._whole_code(address)
         return keccak(code) if code else None
 
     async def events(self, from_block: int, to_block: int) -> Sequence[FoundFact]:
@@ -271,6 +276,11 @@ class ContractChain(ABC):
         params_hash = members_hash(handover.members)
         return await self._advance_epoch(key, handover.header, handover.certificate, handover.addresses, params_hash)
 
+    async def answer_end(self, key: SigningKey, header: Header, certificate: Certificate) -> Mined:
+        quorum = exact_quorum(certificate, len(await self.validators()))
+        votes = quorum.vote.view, quorum.bitmap, b"".join(quorum.signatures)
+        return await self.transact(key, "answerEnd", header.packed(), *votes)
+
     # ---- views
 
     async def totals(self, block: int) -> TotalsView:
@@ -293,6 +303,13 @@ class ContractChain(ABC):
 
     async def head(self) -> HeadView:
         return HeadView(*await self._call_view("head"))
+
+    async def ending(self) -> EndView | None:
+        # Providers word the revert of an unknown function in many ways, so look for its selector in the code.
+        code = await self._whole_code(self.market)
+        if code and _PUSH4 + interface().call("ending") not in code:
+            return None
+        return EndView(*await self._call_view("ending"))
 
     async def validators(self) -> tuple[bytes, ...]:
         page = (await self.head()).page

@@ -69,7 +69,8 @@ class Executor:
         check_version(version)
         self._application = application
         self.upgrades = Upgrades(version, validators)
-        self.members = ValidatorSets(validators, params, application.may_validate)
+        may_stay = getattr(application, "may_stay", None)
+        self.members = ValidatorSets(validators, params, application.may_validate, may_stay)
         self._lanes_per_sender = params.lanes_per_sender
         self._tree = StateTree(application.snapshot())
         self._lanes: dict[bytes, dict[int, int]] = {}

@@ -34,11 +34,17 @@ _APPROVAL_PREFIX = LEDGER_KEY_PREFIX + b"member-approval/"
 class ValidatorSets:
     """The current validators, the decided change if there is one, and the pending approvals."""
 
-    def __init__(self, founders: Sequence[bytes], params: Params, may_validate: Callable[[bytes, int], bool]) -> None:
-        """`founders` are the validators of the genesis document. `may_validate` is `Application.may_validate`."""
+    def __init__(
+        self,
+        founders: Sequence[bytes],
+        params: Params,
+        may_validate: Callable[[bytes, int], bool],
+        may_stay: Callable[[bytes, int], bool] | None = None,
+    ) -> None:
+        """`founders` are the validators of the genesis document. See `Application.may_validate` for the others."""
         self._founders = tuple(founders)
         self._params = params
-        self._may_validate = may_validate
+        self._may_validate, self._may_stay = may_validate, may_stay or may_validate
         self.terms: dict[int, EpochRecord] = {}
         """All epochs after the first, by number."""
         self.term: EpochRecord | None = None
@@ -98,14 +104,14 @@ class ValidatorSets:
             proposal = decode(tx.payload, NextMembers)
         except WireError:
             return None
-        refusal = self._refusal(proposal)
+        refusal = self._refusal(proposal, version)
         if refusal is not None:
             return refusal
         self.approvals[tx.sender] = proposal
         writes[_APPROVAL_PREFIX + tx.sender] = encode(proposal)
         return Outcome(LedgerCode.OK)
 
-    def _refusal(self, proposal: NextMembers) -> Outcome | None:
+    def _refusal(self, proposal: NextMembers, version: int) -> Outcome | None:
         """Return why this set cannot be the next one, or None if it can."""
         if self.next_term is not None:
             return Outcome(LedgerCode.EPOCH_DECIDED, encode((self.next_term.first_height,)))
@@ -125,7 +131,9 @@ class ValidatorSets:
         if max(joining, leaving) > max_changes:
             return Outcome(LedgerCode.SET_TOO_DIFFERENT, encode((joining, leaving, max_changes)))
         for member in proposal.members:
-            if not self._may_validate(member.address, member.server):
+            # Only f may go at a time. If all that are unfit had to, more than f of them would freeze the set.
+            stays = member.address in old_set and rules_of(version).leavers_may_stay
+            if not (self._may_stay if stays else self._may_validate)(member.address, member.server):
                 return Outcome(LedgerCode.MEMBER_UNFIT, encode((member.server,)))
             if not self._is_reachable(member):
                 return Outcome(LedgerCode.ENDPOINT_UNKNOWN, encode((member.server,)))

@@ -42,6 +42,7 @@ __all__ = [
     "Meta",
     "PackRecord",
     "PermitRecord",
+    "RecentFines",
     "Repayment",
     "Result",
     "RoundRecord",
@@ -108,6 +109,17 @@ class FirstPay(_Record, frozen=True):
     """When the first result of a server that is neither a validator nor admitted became FINAL."""
 
     at_ms: U48
+
+
+class RecentFines(_Record, frozen=True):
+    """What counts against a server's limit on fines (since rules version 9)."""
+
+    stake: U96
+    """What all its fines have left of a minimum stake."""
+    wei: U96
+    """The sum of the fines that still counted at `at_ms`, the time of the last one."""
+    at_ms: U48
+    paused_until_ms: U48
 
 
 class Conviction(_Record, frozen=True):

@@ -16,6 +16,7 @@ The tables by letter, with the record's key in parentheses (`records` and `work_
     D sample (offer id)    O debts for audits (id)    R repayment (offer id)
     V permit (subject)    W endorsement (id)    L vote for a preference (id)    M preference
     H standing (id)    N standing of unproven strangers    F first pay (id)    T turn (ue)    Q sweep
+    E end    C recent fines (id)
 
 An id is a server's. An order is a number from `next_order`. A fact is an event of the contract, and its place is its
 position in the chain's log.
@@ -32,6 +33,7 @@ from edgora.market.model import records, work_records
 from edgora.market.model.account_queues import AccountQueues
 from edgora.market.model.tables import Table, bytes_keyed_table, int_key_codec, int_keyed_table
 from edgora.market.model.timers import Timers
+from edgora.wire.chain.facts import EndScheduled
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Broken
 from edgora.wire.ledger.application import Writes
@@ -134,6 +136,8 @@ class State:
         self.endorsements = int_keyed_table("W", 2, Endorsement)
         self.preference_votes = int_keyed_table("L", 2, Preference)
         self._preference = bytes_keyed_table("M", Preference)
+        self._end = bytes_keyed_table("E", EndScheduled)
+        self.recent_fines = int_keyed_table("C", 2, records.RecentFines)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
         self._reset_indexes()
@@ -282,6 +286,15 @@ class State:
     @preference.setter
     def preference(self, preference: Preference) -> None:
         self._preference.put(b"", preference)
+
+    @property
+    def end(self) -> EndScheduled | None:
+        """The contract's newest word on the consortium's end; None if nobody has ever asked for one."""
+        return self._end.get(b"")
+
+    @end.setter
+    def end(self, end: EndScheduled) -> None:
+        self._end.put(b"", end)
 
     # ---- records with indexes
 

@@ -16,8 +16,10 @@ from edgora.market.model.costs import MAX_WEI
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import ENDED_UNPAID, Account, Attestation, FactRecord, HeadSeen, Lock, Server
 from edgora.market.model.rules import Refusal, require
+from edgora.market.payments import ending
 from edgora.market.payments.settlement import close_batch
 from edgora.market.tasks.lifecycle import mark_refunded
+from edgora.wire.chain.facts import EndScheduled
 from edgora.wire.chain.settlement import lock_key
 from edgora.wire.encoding.codec import encode, from_u96, to_u96
 from edgora.wire.encoding.hashing import keccak
@@ -42,7 +44,7 @@ from edgora.wire.market.transactions import (
 )
 from edgora.wire.units import Digest
 
-__all__ = ["MAX_PENDING", "attest", "check_attestation", "fact_key"]
+__all__ = ["MAX_PENDING", "attest", "check_attestation", "fact_key", "is_known_kind"]
 
 MAX_PENDING = 256
 """The most attestations of one validator that may wait for a quorum. Beyond that, its oldest one is dropped."""
@@ -51,6 +53,11 @@ MAX_PENDING = 256
 def fact_key(fact: ChainFact) -> Digest:
     """The key of the fact's place on the chain."""
     return keccak(fact.block_hash + fact.tx_index.to_bytes(4, "big") + fact.log_index.to_bytes(4, "big"))
+
+
+def is_known_kind(execution: Execution, fact: Fact) -> bool:
+    """Whether the rules in force have such facts."""
+    return execution.rules.endings or not isinstance(fact, EndScheduled)
 
 
 def _content_hash(fact: ChainFact) -> Digest:
@@ -138,6 +145,8 @@ def _apply(execution: Execution, fact: Fact) -> None:
     elif isinstance(fact, EpochAdvanced):
         epoch = max(execution.state.meta.chain_epoch, fact.epoch)
         execution.state.meta = replace(execution.state.meta, chain_epoch=epoch)
+    elif isinstance(fact, EndScheduled):
+        ending.schedule(execution, fact)
 
 
 def _account(execution: Execution, ue: bytes) -> Account:

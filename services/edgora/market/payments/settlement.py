@@ -26,7 +26,7 @@ from edgora.market.model.costs import is_paid_by_lock
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import BatchRecord, Entry, Settler, Task
 from edgora.market.model.rules import Refusal
-from edgora.market.payments import withdrawal
+from edgora.market.payments import ending, withdrawal
 from edgora.market.tasks import audit_pay, lifecycle
 from edgora.wire.chain.settlement import (
     BURN,
@@ -213,18 +213,20 @@ def _section(execution: Execution, ue: bytes, tasks: list[Task], row_of: dict[in
 
 
 def _expiry_ms(execution: Execution, task: Task) -> int:
-    """The time when the voucher or lock that pays the task expires; 0 if there is none."""
+    """The time when the voucher or lock that pays the task expires, or the consortium ends; 0 if nothing pays it."""
     if is_paid_by_lock(task.offer):
         lock = execution.state.locks.get(lock_key(task.offer.ue, task.offer_id))
-        return lock.deadline_s * 1000 if lock is not None else 0
-    voucher = execution.state.accounts[task.offer.ue].voucher
-    return voucher.valid_until_s * 1000 if voucher is not None else 0
+        expiry_ms = lock.deadline_s * 1000 if lock is not None else 0
+    else:
+        voucher = execution.state.accounts[task.offer.ue].voucher
+        expiry_ms = voucher.valid_until_s * 1000 if voucher is not None else 0
+    return min(expiry_ms, ending.ends_ms(execution) or expiry_ms)
 
 
 def _first_expiry_ms(execution: Execution) -> int | None:
     """The earliest expiry of what pays the tasks of a full batch. Every block asks, and few change the answer."""
     state = execution.state
-    revisions = (state.entries.revision, state.accounts.revision, state.locks.revision)
+    revisions = (state.entries.revision, state.accounts.revision, state.locks.revision, ending.ends_ms(execution))
     if state.first_expiry[0] != revisions:
         paying = (entry for entry in _first_entries(execution, FULL_BATCH_TASKS) if entry.line)
         expiries = (_expiry_ms(execution, state.tasks[entry.offer_id]) for entry in paying)

@@ -1,8 +1,8 @@
 """Fines for wrong filings (the results that executors and auditors report), and the stake behind them (market.md 5).
 
 Only a fraction of the results, `audit_bps`, is audited. A fine is therefore twice the possible gain of the lie, divided
-by that fraction. In one settlement batch the contract takes at most a tenth of a server's stake. If that does not cover
-the fine, more of the server's results are audited.
+by that fraction. Recent fines take at most a tenth of a server's stake (`fine_limits`). If what is left of that does not
+cover the fine, more of the server's results are audited.
 """
 
 from collections.abc import Sequence
@@ -11,6 +11,8 @@ from edgora.market.model.costs import MAX_WEI, max_fuel_cost, penalty_shares, pr
 from edgora.market.model.execution import U48_MAX, Execution
 from edgora.market.model.records import Server, Task
 from edgora.market.model.rules import BASIS_POINTS, require
+from edgora.market.payments import fine_limits
+from edgora.market.payments.fine_limits import STAKE_DIVISOR
 from edgora.market.tasks import debts, lifecycle
 from edgora.wire.encoding.codec import from_u96, to_u96
 from edgora.wire.market import events
@@ -34,8 +36,6 @@ __all__ = [
 
 DETERRENCE_FACTOR = 2
 """The ratio of a liar's expected fine to the gain from the lie."""
-_STAKE_DIVISOR = 10
-"""One batch takes at most the stake divided by this."""
 _MAX_COUNTED_DISPUTES = 400
 """Bounds a loop. After this many lost disputes, next to nothing is left of a stake."""
 _LEAST_FINE_S = 10
@@ -102,7 +102,7 @@ def min_remaining_stake(execution: Execution, server: Server) -> int:
         return 0
     stake = execution.min_stake
     for _ in range(min(server.disputed, _MAX_COUNTED_DISPUTES)):
-        stake -= stake // _STAKE_DIVISOR
+        stake -= stake // STAKE_DIVISOR
     return stake
 
 
@@ -123,16 +123,15 @@ def audit_rates(execution: Execution, drawn: Sequence[Task]) -> dict[int, int]:
         if task.executor in gains:
             gains[task.executor] += max_fuel_cost(task.offer)
     collectable = {
-        server: min_remaining_stake(execution, execution.state.servers[server]) // _STAKE_DIVISOR for server in rates
+        server: min_remaining_stake(execution, execution.state.servers[server]) // STAKE_DIVISOR for server in rates
     }
     for order in execution.state.queue:  # fines that are queued already reduce what is left to collect
         for part in execution.state.entries[order].penalties:
             if part.server in collectable:
                 collectable[part.server] -= from_u96(part.wei)
     for server, gain in gains.items():
-        needed_rate = (
-            DETERRENCE_FACTOR * gain * BASIS_POINTS // collectable[server] if collectable[server] > 0 else BASIS_POINTS
-        )
+        most = min(collectable[server], fine_limits.collectable(execution, server))
+        needed_rate = DETERRENCE_FACTOR * gain * BASIS_POINTS // most if most > 0 else BASIS_POINTS
         rates[server] = (
             BASIS_POINTS if debts.owes(execution, server) else min(max(base_rate, needed_rate), BASIS_POINTS)
         )
@@ -140,7 +139,7 @@ def audit_rates(execution: Execution, drawn: Sequence[Task]) -> dict[int, int]:
 
 
 def required_stake(params: MarketParams, price: int) -> int:
-    """The stake in wei with which one batch can collect the fines for all tasks that a new server may hold at once.
+    """The stake in wei with which the contract can collect the fines for all tasks that a new server may hold at once.
 
     Those tasks total `credit0` fuel. `price` is in gwei per Mfuel.
     """
@@ -149,7 +148,7 @@ def required_stake(params: MarketParams, price: int) -> int:
 
 def required_stake_at(params: MarketParams, fine_price: int) -> int:
     """`required_stake` at a price in wei per fuel."""
-    return _STAKE_DIVISOR * DETERRENCE_FACTOR * params.credit0 * fine_price * BASIS_POINTS // max(params.audit_bps, 1)
+    return STAKE_DIVISOR * DETERRENCE_FACTOR * params.credit0 * fine_price * BASIS_POINTS // max(params.audit_bps, 1)
 
 
 def max_raise(execution: Execution) -> int:
@@ -163,7 +162,7 @@ def max_raise(execution: Execution) -> int:
         return 0
     if not execution.params.audit_bps:  # nobody is fined, so stakes cover nothing and limit nothing
         return U48_MAX
-    per_fuel = _STAKE_DIVISOR * DETERRENCE_FACTOR * asks[execution.f] * BASIS_POINTS
+    per_fuel = STAKE_DIVISOR * DETERRENCE_FACTOR * asks[execution.f] * BASIS_POINTS
     return min(execution.min_stake * execution.params.audit_bps // per_fuel, U48_MAX)
 
 

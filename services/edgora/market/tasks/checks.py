@@ -21,6 +21,7 @@ from edgora.market.model.costs import MAX_WEI, auditable, gwei_down, gwei_up, is
 from edgora.market.model.execution import U48_MAX, Execution
 from edgora.market.model.records import Auditor, Server, Task
 from edgora.market.model.rules import Refusal, ceil_div, require, run_ms
+from edgora.market.payments import ending
 from edgora.market.tasks import full_table
 from edgora.market.tasks.permits import may_sell
 from edgora.wire.chain.settlement import Voucher, lock_key
@@ -109,6 +110,7 @@ def task(execution: Execution, sender: bytes, payload: TaskPayload) -> CheckedOf
     _check_limits(execution, offer)
     offer_id = offer.digest(execution.market_domain)
     require(offer_id not in execution.state.tasks, Code.OFFER_SEEN)
+    ending.check_end(execution, offer)
     source = execution.state.servers.get(offer.source)
     if source is None or not source.registered:
         raise Refusal(Code.SOURCE_UNKNOWN, offer.source)
@@ -272,6 +274,7 @@ def _check_lock(execution: Execution, offer: Offer, offer_id: bytes, voucher: Vo
     require(lock.wei >= offer.max_cost, Code.LOCK_SHORT, gwei_down(lock.wei), gwei_up(offer.max_cost))
     min_expiry_ms = _min_expiry_ms(execution, offer)
     require(lock.deadline_s * 1000 >= min_expiry_ms, Code.LOCK_DEADLINE, lock.deadline_s, ceil_div(min_expiry_ms, 1000))
+    ending.check_notice(execution, offer)
 
 
 def _check_voucher(execution: Execution, offer: Offer, voucher: VoucherPart | None) -> None:

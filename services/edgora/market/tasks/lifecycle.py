@@ -22,6 +22,7 @@ from edgora.market.model.execution import FORGIVE_MS, U48_MAX, Execution
 from edgora.market.model.records import DisputeRecord, Entry, LongTask, RunRecord, Server, Task, with_run
 from edgora.market.model.rules import pair_ok, room_of
 from edgora.market.model.work_records import LatencySample
+from edgora.market.payments import fine_limits
 from edgora.market.tasks import audit_pay, standing
 from edgora.wire.chain.settlement import MAX_PENALTIES, lock_key
 from edgora.wire.encoding.codec import to_u96
@@ -143,6 +144,8 @@ def update_reputation(
             task.offer_id, server_id, desired_ms=0, actual_ms=0, line=False, queued_ms=execution.now_ms, penalties=part
         )
         execution.state.put_entry(execution.state.next_order(), entry)
+    for fined in fine_limits.count(execution, penalties):
+        mark_not_live(execution, fined, "FINED", task.offer_id.hex())
 
 
 def count_late(

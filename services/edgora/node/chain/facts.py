@@ -24,6 +24,7 @@ import logging
 from collections.abc import Sequence
 
 from edgora.market.duties import head_due
+from edgora.market.payments.facts import is_known_kind
 from edgora.node.chain.memory import ChainMemory
 from edgora.node.chain.reader import FactReader
 from edgora.node.chain.rollback import cancelling_fact, describe_fatal_loss, fatal_loss_fix
@@ -358,7 +359,9 @@ class ChainFacts:
         if self._member.market.execution.validator_index(self._member.index) is None:
             self._has_skipped_facts |= bool(facts)
             return []  # the ledger would refuse each, from each seller
-        facts = [fact for fact in facts if not self._member.market.has_fact(fact, self._member.index)]
+        market = self._member.market
+        facts = [fact for fact in facts if is_known_kind(market.execution, fact.fact)]
+        facts = [fact for fact in facts if not market.has_fact(fact, self._member.index)]
         codes: list[int] = []
         for first in range(0, len(facts), MAX_IN_FLIGHT):
             codes += await asyncio.gather(*(self._attest(fact) for fact in facts[first : first + MAX_IN_FLIGHT]))

@@ -6,7 +6,7 @@ newest value again, at a position derived from that of its fact. The ledger need
 
 from collections.abc import Sequence
 
-from edgora.market.payments.facts import MAX_PENDING, fact_key
+from edgora.market.payments.facts import MAX_PENDING, fact_key, is_known_kind
 from edgora.node.chain.facts import ChainFacts
 from edgora.node.view.member import Member
 from edgora.ports.chain import Chain
@@ -36,7 +36,8 @@ class LateFacts:
     def __init__(self, member: Member, chain: Chain, duty: ChainFacts, facts: Sequence[ChainFact]) -> None:
         """`facts` are all that were found, in chain order."""
         self._member, self._chain, self._duty = member, chain, duty
-        self._waiting, self._has_tried = facts, False
+        self._waiting = [fact for fact in facts if is_known_kind(member.market.execution, fact.fact)]
+        self._has_tried = False
         self._newest = {found[0]: (fact, found[1]) for fact in facts if (found := _value_set_by(fact))}
 
     async def attest(self) -> int:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 from edgora.market.hindrances import why_last_now
 from edgora.market.model.records import Server
+from edgora.market.payments.fine_limits import pause_ends_ms
 from edgora.market.reasons import reason_sentence
 from edgora.market.tasks import debts
 from edgora.market.tasks.absence import is_unreached
@@ -98,7 +99,8 @@ class Earnings:
             fix = "a registration counts once its block is final. If this lasts, run `edgora doctor` on the validators"
             return _trouble("the ledger does not know its registration", cause, fix)
         return (
-            self._exclusion(server)
+            self._chain.ending.notice
+            or self._exclusion(server)
             or self._advert_trouble(server, now)
             or self._refusal_of_tasks(now)
             or self._reach_trouble(server)
@@ -116,6 +118,8 @@ class Earnings:
             return "it is convicted of signing two conflicting votes; replace it by a server with new keys"
         if code := why_barred(market.execution, server.id):
             return reason_sentence(Reason(code))
+        if (until_ms := pause_ends_ms(market.execution, server.id)) > member.ledger_ms():
+            return reason_sentence(Reason("FINED_OUT", "", (until_ms,)))
         if debts.owes(market.execution, server.id):
             return (
                 "it owes its auditors an input or a result, and gets no work until they have it; "

@@ -10,6 +10,7 @@ __all__ = [
     "BatchSettled",
     "ChainFact",
     "Deposited",
+    "EndScheduled",
     "EpochAdvanced",
     "ExitRequested",
     "Exited",
@@ -108,6 +109,15 @@ class BatchSettled(WireStruct, frozen=True, tag=11):
     skipped_locks: tuple[B32, ...]
 
 
+class EndScheduled(WireStruct, frozen=True, tag=12):
+    """The consortium's end was scheduled, brought forward or cancelled (since rules version 9)."""
+
+    serial: U32
+    """The number of such changes so far. Facts can overtake each other."""
+    ends_at_s: U40
+    """The chain time from which the contract refuses batches; 0 if it goes on."""
+
+
 Fact = (
     Head
     | ServerRegistered
@@ -121,6 +131,7 @@ Fact = (
     | ExitRequested
     | Exited
     | BatchSettled
+    | EndScheduled
 )
 
 

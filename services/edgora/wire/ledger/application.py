@@ -47,7 +47,11 @@ class Application(Protocol):
         ...
 
     def may_validate(self, address: bytes, server: int, /) -> bool:
-        """Return whether the server with this id and address may be a validator in the next epoch."""
+        """Return whether the server with this id and address may be a validator in the next epoch.
+
+        An application may also have `may_stay`, with the same arguments, which then decides for those that are
+        validators already (since rules version 9). Both are called before `apply`, so they must not rely on its block.
+        """
         ...
 
     def wake_at(self) -> Millis | None:

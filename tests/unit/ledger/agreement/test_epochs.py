@@ -2,12 +2,15 @@
 
 import pytest
 
+from edgora.ledger.config import params_of
+from edgora.ledger.execution.executor import Executor
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Kind, LedgerCode, Phase, Tx
 from edgora.wire.ledger.members import Handover, Member, NextMembers, epoch_hash
 from edgora.wire.ledger.pbft import GetBlocks, PutCertificate, PutHandovers
 from unit.ledger.execution.test_execution import Bench
 from unit.ledger.harness import KEYS, Solo
+from unit.market.world import World
 
 ADDRESSES = [key.address for key in KEYS]
 
@@ -67,6 +70,38 @@ def test_a_set_that_a_quorum_approved_takes_over_at_the_next_checkpoint():
 )
 def test_a_set_that_could_not_work_is_refused(wanted, epoch, code):
     assert bench().codes(approval(0, wanted, epoch)) == [code]
+
+
+@pytest.mark.parametrize(("version", "code"), [(8, LedgerCode.MEMBER_UNFIT), (9, LedgerCode.OK)])
+def test_of_two_leavers_one_may_stay_while_the_other_goes(version, code):
+    world = World(version=version)
+    spares = [world.seller(number).key.address for number in world.register(2)]
+    for leaver in (2, 3, 5):
+        world.attest(world.chain.unbond(leaver, 1))
+    founders = [Member(key.address, n, b"key of %d" % n, "") for n, key in enumerate(world.consortium.keys)]
+    # A replica that has just loaded a snapshot has seen no block yet, and must decide like the others.
+    restored = World(version=8, ready=False).market
+    restored.restore(world.market.snapshot())
+
+    def verdict(market, spare):
+        executor = Executor(market, world.genesis.addresses, params_of(world.genesis.consensus), version)
+        wanted = (*founders[:3], Member(spares[spare], 4 + spare, b"new key", "host:7000"))
+        tx = Tx(Kind.RECONFIG, founders[0].address, 7, 0, 999, encode(NextMembers(1, wanted)))
+        return executor.members.approve(tx, version, {}).code
+
+    assert verdict(world.market, 0) == verdict(restored, 0) == code
+    assert verdict(world.market, 1) == LedgerCode.MEMBER_UNFIT, "no leaver may join"
+
+
+def test_no_leaver_stays_where_the_contract_would_refuse_the_set():
+    """That of the first release would, and could then pay no batch ever again."""
+    world = World(version=1)
+    world.version = 9
+    world.attest(world.chain.unbond(2, 1))
+    assert [world.market.may_stay(key.address, n) for n, key in enumerate(world.consortium.keys)] == [1, 1, 0, 1]
+    assert not World(ready=False).market.may_stay(world.consortium.keys[0].address, 0), (
+        "every contract wants it registered"
+    )
 
 
 def test_nobody_without_a_stake_is_approved():
