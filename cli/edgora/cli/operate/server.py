@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple, NoReturn
 import typer
 
 from edgora.cli.options import LOCAL_RPC_URL, RpcUrl
-from edgora.cli.output import CommandResult, build_table, cli_command
+from edgora.cli.output import CommandResult, build_table, cli_command, print_wrapped, progress
 from edgora.cli.use.payments import ContractSession, YesFlag, format_time, open_contract, read_key
 from edgora.wire.chain.coins import format_ether, parse_address
 from edgora.wire.errors import Conflict, NotFound, Refused, RuleRefused
@@ -21,23 +21,23 @@ if TYPE_CHECKING:
     from edgora.ports.chain import ServerView
     from edgora.wire.consortium.genesis import Genesis
 
-__all__ = ["app_commands"]
+__all__ = ["FolderOption", "HomeOption", "OwnerKeyOption", "RegisteredServer", "app_commands", "open_server"]
 
 server_app = typer.Typer(help="Register a server, and withdraw its earnings and stake.", no_args_is_help=True)
 
-_Home = Annotated[Path, typer.Option("--home", help="The node's own folder.")]
-_Folder = Annotated[
+HomeOption = Annotated[Path, typer.Option("--home", help="The node's own folder.")]
+FolderOption = Annotated[
     Path | None,
     typer.Option(
         "--folder", help="Folder with the genesis document. Default: the document in --home, or that of its node."
     ),
 ]
-_OwnerKey = Annotated[
+OwnerKeyOption = Annotated[
     Path | None, typer.Option("--key", help="Key file of the server's owner. Default: the node's own key.")
 ]
 
 
-class _RegisteredServer(NamedTuple):
+class RegisteredServer(NamedTuple):
     """A registered server: a session with the contract, the server's number, and its record on the contract."""
 
     contract: ContractSession
@@ -62,9 +62,9 @@ def _load_genesis(home: Path, folder: Path | None) -> "Genesis":
 
 
 @contextmanager
-def _open_server(
+def open_server(
     home: Path, folder: Path | None, key: Path | None, rpc: str, *, require_owner: bool = True
-) -> Iterator[_RegisteredServer]:
+) -> Iterator[RegisteredServer]:
     """Find the server of `home` on the contract. With `require_owner`, raise Refused unless the key is its owner's."""
     from edgora.node.host.process import read_signing_key
 
@@ -86,7 +86,7 @@ def _open_server(
                 field="key",
                 fix="give the owner's key file: --key",
             )
-        yield _RegisteredServer(contract, number, record)
+        yield RegisteredServer(contract, number, record)
 
 
 def _key_document_hash(home: Path) -> bytes:
@@ -99,8 +99,8 @@ def _key_document_hash(home: Path) -> bytes:
 @server_app.command("register")
 @cli_command(needs_extra="node")
 def server_register(
-    home: _Home,
-    folder: _Folder = None,
+    home: HomeOption,
+    folder: FolderOption = None,
     owner: Annotated[
         str | None,
         typer.Option(
@@ -147,14 +147,18 @@ def server_register(
 @server_app.command("meta")
 @cli_command(needs_extra="node")
 def server_meta(
-    home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: RpcUrl = LOCAL_RPC_URL, yes: YesFlag = False
+    home: HomeOption,
+    folder: FolderOption = None,
+    key: OwnerKeyOption = None,
+    rpc: RpcUrl = LOCAL_RPC_URL,
+    yes: YesFlag = False,
 ) -> CommandResult:
     """Record the server's new keys or addresses on the contract.
 
     A node that is its own owner does this itself.
     """
     meta_hash = _key_document_hash(home)
-    with _open_server(home, folder, key, rpc) as (contract, number, record):
+    with open_server(home, folder, key, rpc) as (contract, number, record):
         if record.meta_hash == meta_hash:
             raise Conflict(f"the contract names the keys of server {number} already", field="home")
         payment = contract.transact(f"name the new keys of server {number}", "setMeta", number, meta_hash, yes=yes)
@@ -163,14 +167,20 @@ def server_meta(
 
 @server_app.command("earnings")
 @cli_command(needs_extra="node")
-def server_earnings(home: _Home, folder: _Folder = None, rpc: RpcUrl = LOCAL_RPC_URL) -> CommandResult:
+def server_earnings(home: HomeOption, folder: FolderOption = None, rpc: RpcUrl = LOCAL_RPC_URL) -> CommandResult:
     """Show a server's earnings, stake, owner, and coins for gas."""
-    with _open_server(home, folder, key=None, rpc=rpc, require_owner=False) as (contract, number, record):
+    with open_server(home, folder, key=None, rpc=rpc, require_owner=False) as (contract, number, record):
         earned = contract.run(contract.chain.earned(number))
         coins = contract.run(contract.chain.balance(record.signer))
         amounts = (("earnings", earned.balance), ("stake", record.stake), ("coins of the node's key, for gas", coins))
         summary = f"of {earned.tasks} tasks; owner 0x{record.owner.hex()}"
         service_status = f"unbonding until {format_time(record.unbond_at_s)}" if record.unbond_at_s else "in service"
+        end = contract.run(contract.chain.ending())
+        if end is not None and end.ends_at_s:
+            is_open = contract.run(contract.chain.time_s()) < end.notice_at_s
+            service_status += (
+                f"; the consortium ends at {format_time(end.ends_at_s)}" + is_open * " unless a quorum answers"
+            )
         document = {
             "server": number,
             "owner": "0x" + record.owner.hex(),
@@ -179,6 +189,7 @@ def server_earnings(home: _Home, folder: _Folder = None, rpc: RpcUrl = LOCAL_RPC
             "coins_wei": str(coins),
             "tasks": earned.tasks,
             "unbond_at_s": record.unbond_at_s or None,
+            "ends_at_s": (end and end.ends_at_s) or None,
         }
         rows = [(name, format_ether(wei)) for name, wei in amounts]
         return CommandResult(document, build_table(f"server {number}", "what | amount", rows), summary, service_status)
@@ -187,15 +198,15 @@ def server_earnings(home: _Home, folder: _Folder = None, rpc: RpcUrl = LOCAL_RPC
 @server_app.command("withdraw")
 @cli_command(needs_extra="node")
 def server_withdraw(
-    home: _Home,
-    folder: _Folder = None,
-    key: _OwnerKey = None,
+    home: HomeOption,
+    folder: FolderOption = None,
+    key: OwnerKeyOption = None,
     to: Annotated[str | None, typer.Option("--to", help="Address to pay. Default: the owner.")] = None,
     rpc: RpcUrl = LOCAL_RPC_URL,
     yes: YesFlag = False,
 ) -> CommandResult:
     """Withdraw all of a server's earnings."""
-    with _open_server(home, folder, key, rpc) as (contract, number, record):
+    with open_server(home, folder, key, rpc) as (contract, number, record):
         payee = record.owner if to is None else parse_address(to, "to")
         earned = contract.run(contract.chain.earned(number)).balance
         try:
@@ -216,20 +227,30 @@ def server_withdraw(
 @server_app.command("unbond")
 @cli_command(needs_extra="node")
 def server_unbond(
-    home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: RpcUrl = LOCAL_RPC_URL, yes: YesFlag = False
+    home: HomeOption,
+    folder: FolderOption = None,
+    key: OwnerKeyOption = None,
+    rpc: RpcUrl = LOCAL_RPC_URL,
+    yes: YesFlag = False,
 ) -> CommandResult:
     """Take a server out of service and start releasing its stake.
 
-    The server gets no more tasks. After a delay, withdraw the stake with `edgora server stake`.
+    The server gets no more tasks, and this cannot be undone. After a delay, withdraw the stake with
+    `edgora server stake`. A validator's delay starts when a quorum has removed it.
     """
-    with _open_server(home, folder, key, rpc) as (contract, number, record):
+    with open_server(home, folder, key, rpc) as server:
+        contract, number, record = server
+        caveat = _validator_caveat(server)
+        if caveat and not record.unbond_at_s:
+            print_wrapped(progress, f"unbonding cannot be undone, and {caveat}")
         try:
             payment = contract.transact(f"unbond server {number}", "unbond", number, yes=yes)
         except RuleRefused as refused:
             if refused.rule != "ConsortiumTooEarly":
                 raise
             raise Conflict(
-                f"server {number} is unbonding already, until {format_time(record.unbond_at_s)}",
+                f"server {number} is unbonding already, "
+                + (f"but {caveat}" if caveat else f"until {format_time(record.unbond_at_s)}"),
                 field="server",
                 fix="run `edgora server stake` then",
             ) from None
@@ -237,22 +258,45 @@ def server_unbond(
         unbond_at_s = updated_record.unbond_at_s
         return contract.payment_result(
             payment,
-            f"run `edgora server stake` from {format_time(unbond_at_s)} on",
+            caveat or f"run `edgora server stake` from {format_time(unbond_at_s)} on",
             server=number,
             unbond_at_s=unbond_at_s,
+            caveat=caveat or None,
         )
+
+
+def _validator_caveat(server: RegisteredServer) -> str:
+    """Return what keeps a validator's stake locked although it unbonds; "" for any other server."""
+    contract, chain = server.contract, server.contract.chain
+    if server.record.signer not in contract.run(chain.validators()):
+        return ""
+    locked = f"server {server.id} is a validator. Its stake stays locked until a quorum has removed or replaced it"
+    if contract.run(chain.ending()) is None:
+        return (
+            f"{locked}. This contract is of release 0.7.0 or earlier and cannot end, so the last four validators never "
+            "get their stakes back. Let one validator unbond at a time, or it may be impossible to replace any. "
+            "Keep its node running until it is replaced"
+        )
+    return (
+        f"{locked} and the delay has passed again, or until the consortium has ended. Keep its node running until then"
+    )
 
 
 @server_app.command("stake")
 @cli_command(needs_extra="node")
 def server_stake(
-    home: _Home, folder: _Folder = None, key: _OwnerKey = None, rpc: RpcUrl = LOCAL_RPC_URL, yes: YesFlag = False
+    home: HomeOption,
+    folder: FolderOption = None,
+    key: OwnerKeyOption = None,
+    rpc: RpcUrl = LOCAL_RPC_URL,
+    yes: YesFlag = False,
 ) -> CommandResult:
     """Withdraw a server's stake.
 
-    The delay after `edgora server unbond` must be over, and the server must not be a validator.
+    The delay after `edgora server unbond` must be over, and the server must not be a validator. Once the
+    consortium has ended, every stake is free.
     """
-    with _open_server(home, folder, key, rpc) as server:
+    with open_server(home, folder, key, rpc) as server:
         try:
             payment = server.contract.transact(
                 f"take {format_ether(server.record.stake)} of stake back", "withdrawStake", server.id, yes=yes
@@ -262,18 +306,24 @@ def server_stake(
         return server.contract.payment_result(payment, server=server.id)
 
 
-def _raise_stake_error(server: _RegisteredServer, refused: RuleRefused) -> NoReturn:
+def _raise_stake_error(server: RegisteredServer, refused: RuleRefused) -> NoReturn:
     """Raise an error that explains why the contract refused to pay out the stake."""
     number = server.id
     unbond_at_s = server.record.unbond_at_s  # 0 while the server is in service
+    contract = server.contract
+    end = contract.run(contract.chain.ending())
+    is_ending = end is not None and 0 < end.notice_at_s <= contract.run(contract.chain.time_s())
     match refused.rule:
+        case "ConsortiumStakeLocked" if end and is_ending:
+            raise contract.locked_error(f"the stake of server {number}", end.ends_at_s, "server") from None
         case "ConsortiumTooEarly":
-            raise server.contract.locked_error(f"the stake of server {number}", unbond_at_s, "server") from None
+            raise contract.locked_error(f"the stake of server {number}", unbond_at_s, "server") from None
         case "ConsortiumStakeLocked" if unbond_at_s:
             raise Conflict(
                 f"server {number} is a validator, so its stake is locked",
                 field="server",
-                fix=f"have a quorum run `edgora consortium remove {number}`, and try again in the next epoch",
+                fix=f"have a quorum run `edgora consortium remove {number}` or `rotate`, and try again in the next epoch"
+                + ("" if end is None else ". If no quorum is left, or all want to stop, run `edgora consortium end`"),
             ) from None
         case "ConsortiumStakeLocked":
             raise Refused(f"server {number} is in service", field="server", fix="run `edgora server unbond`") from None
