@@ -16,7 +16,7 @@ from edgora.ports.consensus import EvidenceView
 from edgora.wire.chain.settlement import lock_key
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import TooLarge
+from edgora.wire.errors import RuleRefused, TooLarge
 from edgora.wire.ledger.blocks import Kind, Phase, Vote
 from edgora.wire.ledger.members import EpochRecord
 from edgora.wire.ledger.pbft import Evidence, Offence, SignedVote
@@ -47,6 +47,22 @@ async def test_a_deposit_from_the_faucet_counts_at_once_and_other_facts_wait(pla
     platform.chain.put(platform.chain.dev.request_exit(ue.key.address, began_ms // 1000))
     await platform.funded_ue()
     assert platform.clock.now_ms() - began_ms >= 2_000, "facts keep their order, and the exit must be saved first"
+
+
+async def test_no_node_keeps_sending_a_batch_that_the_contract_has_paid() -> None:
+    async with Platform() as platform:
+        chain, senders = platform.chain, list[bytes]()
+
+        async def settle_unseen(key: SigningKey, batch_id: int, *_: Any) -> None:
+            senders.append(key.address)
+            chain.dev.batch_id = batch_id  # paid, and the ledger does not learn of it
+            raise RuleRefused("the contract reverted", rule="Reverted")
+
+        chain.settle = settle_unseen
+        await (await platform.funded_ue()).submit()
+        await platform.until(lambda: bool(senders))
+        await asyncio.sleep(60)
+    assert len(senders) == len(set(senders))
 
 
 async def test_on_a_development_chain_too_servers_sell_no_more_speed_than_they_keep() -> None:

@@ -20,7 +20,7 @@ from edgora.adapters.chain.contract_chain import ContractChain
 from edgora.adapters.chain.gas_search import search_gas
 from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken, Unclassified
 from edgora.adapters.chain.transactions import TxFields
-from edgora.adapters.chain.tx_sender import MINING_TIMEOUT_S, STUCK_AFTER_S, TxSender, eth_call_params
+from edgora.adapters.chain.tx_sender import MINING_TIMEOUT_S, STUCK_AFTER_S, PaidReverts, TxSender, eth_call_params
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import ChainBlock, FoundFact, HistoryExpired, Mined
 from edgora.wire.chain.development import DEV_CHAINS, DEVELOPMENT_CHAIN_ID, GANACHE_CHAIN_ID
@@ -39,6 +39,8 @@ _NO_FINALITY = re.compile(
     re.IGNORECASE,
 )
 """How clients say that they have no finalised block, or do not know the tag. Any other error may pass."""
+_NO_PENDING_STATE = re.compile(r"pending.*(not |un)(yet )?(supported|available|implemented|found)", re.IGNORECASE)
+"""How clients say that they run no call on the pending block."""
 _RULES_OF_TIME = frozenset(("TaskMarketTooEarly", "ConsortiumTooEarly", "TaskMarketBadDeadline"))
 """The contract's errors that a later block may not give."""
 _MAX_LOST_NONCES = 16
@@ -96,6 +98,9 @@ class RpcChain(ContractChain):
         self._chain_id: int | None = None
         self._is_bft = False
         self._is_ganache: bool | None = None
+        self._has_pending_state = True
+        """False once the Ethereum node has said that it runs no calls on the pending block."""
+        self._paid_reverts = PaidReverts()
         self._log_window = _MAX_LOG_WINDOW
         """The number of blocks in the next eth_getLogs request."""
         self.awaited_txs: set[tuple[bytes, int]] = set()
@@ -339,7 +344,8 @@ class RpcChain(ContractChain):
         # Add an eighth to the estimate: each nested call withholds 1/64 of the gas, and the state may change before the
         # block is made. Add a small random amount too: otherwise two programs that send the same call with one key
         # would sign identical bytes, and each would take the one mined transaction for its own.
-        gas = estimate * 9 // 8 + secrets.randbelow(1_000)
+        # EthereumJS, which has no pending state, estimates what is left after refunds. These can be a fifth of the gas.
+        gas = estimate + estimate // (8 if self._has_pending_state else 3) + secrets.randbelow(1_000)
         # What fits must not fail for its margin. From Amsterdam on, gas for new state does not count towards the cap.
         for cap in (TX_GAS_CAP, terms.block_gas_limit, max_gas):
             if cap is not None and estimate <= cap:
@@ -350,7 +356,14 @@ class RpcChain(ContractChain):
     async def _estimate_next(self, call: Mapping[str, Any]) -> int:
         """Estimate on the pending block: this transaction may depend on one that is not mined yet."""
         if not await self.is_ganache():
-            return await self._number(lambda: self._eth.estimate_gas(call, "pending"))
+            if self._has_pending_state:
+                try:
+                    return await self._checked_estimate(call, "pending")
+                except EdgoraError as error:
+                    if isinstance(error, RuleRefused) or not _NO_PENDING_STATE.search(error.detail):
+                        raise
+                    self._has_pending_state = False
+            return await self._checked_estimate(call, "latest")
         try:
             return await search_gas(self.provider, call, (await self.latest()).number, is_exact=False)
         except RuleRefused as error:
@@ -363,7 +376,17 @@ class RpcChain(ContractChain):
         if await self.is_ganache():
             number = (await self.latest()).number if block is None else block
             return await search_gas(self.provider, call, number, is_exact=True)
-        return await self._number(lambda: self._eth.estimate_gas(dict(call), "latest" if block is None else block))
+        return await self._checked_estimate(call, "latest" if block is None else block)
+
+    async def _checked_estimate(self, call: Mapping[str, Any], block: str | int) -> int:
+        """Return the Ethereum node's estimate. Raises RuleRefused if the call would revert.
+
+        Some clients answer with the gas that a call uses until it reverts. Only a dry run shows the revert there.
+        """
+        gas = await self._number(lambda: self._eth.estimate_gas(dict(call), block))
+        if "to" in call and call["data"]:
+            await self._data(lambda: self._eth.call(dict(call), block))
+        return gas
 
     async def gas_cap(self) -> int:
         async def read() -> int:
@@ -400,6 +423,7 @@ class RpcChain(ContractChain):
         for _ in range(_MAX_LOST_NONCES):
             await self._wait_for_strangers(key.address)
             fields = await self.build_tx(key.address, to, data, wei, most_gas)
+            self._paid_reverts.check(call)
             if nonce not in {None, fields["nonce"]}:
                 break
             sender = TxSender(self, key, fields)
@@ -438,7 +462,14 @@ class RpcChain(ContractChain):
             await self.sleep(1)
 
     async def _wait_for_outcome(self, sender: TxSender, call: Mapping[str, str]) -> Mined:
-        return await self.check_receipt(await sender.wait_until_mined(), call)
+        receipt = await sender.wait_until_mined()
+        try:
+            mined = await self.check_receipt(receipt, call)
+        except RuleRefused as error:
+            self._paid_reverts.add(call, error.rule)
+            raise
+        self._paid_reverts.forget(call)
+        return mined
 
     async def check_receipt(self, receipt: Mapping[str, Any], call: Mapping[str, str]) -> Mined:
         """Convert a receipt to `Mined`. Raises RuleRefused if the transaction reverted.

@@ -4,9 +4,10 @@ Once it is broadcast, only proof ends the wait: its receipt, or another transact
 error does, and neither does a count of nonces beside a missing receipt, for the two may come from different nodes.
 
 A transaction that stays pending too long is replaced by one with a higher fee. Both have the same nonce, so at most one
-of them is mined.
+of them is mined. One that was mined and reverted is sent again ever more seldom.
 """
 
+import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Protocol, cast
@@ -15,9 +16,17 @@ from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken,
 from edgora.adapters.chain.transactions import FEE_FIELDS, TxFields, max_gas_price, signed_transaction
 from edgora.crypto.sign import SigningKey
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import Refused, Unavailable, Unknown
+from edgora.wire.errors import Refused, RuleRefused, Unavailable, Unknown
 
-__all__ = ["MAX_NODE_LAG_S", "MINING_TIMEOUT_S", "STUCK_AFTER_S", "TxFields", "TxSender", "eth_call_params"]
+__all__ = [
+    "MAX_NODE_LAG_S",
+    "MINING_TIMEOUT_S",
+    "STUCK_AFTER_S",
+    "PaidReverts",
+    "TxFields",
+    "TxSender",
+    "eth_call_params",
+]
 
 _EXTRA_TIP_WEI = 10**9
 """The least that is added to the tip when the Ethereum node rejects the first attempt as underpriced."""
@@ -32,6 +41,9 @@ STUCK_AFTER_S = 40
 """A transaction that is pending for this long is replaced by one with a higher fee."""
 MAX_NODE_LAG_S = 10
 """How far the Ethereum nodes behind one URL usually lag in learning that a transaction is mined."""
+_FIRST_PAUSE_S = 30
+"""The pause after a call's second paid revert. The first may be a race that another sender has won."""
+_REMEMBERED_REVERTS = 4_096
 _RECEIPT_NUMBERS = ("status", "blockNumber", "blockHash", "transactionIndex", "gasUsed")
 
 
@@ -39,6 +51,39 @@ def eth_call_params(sender: bytes, to: bytes | None, data: bytes, wei: int) -> d
     """Return a transaction as the parameter object of the read-only `eth_call`."""
     call = {"from": "0x" + sender.hex(), "data": "0x" + data.hex(), "value": hex(wei)}
     return call if to is None else {**call, "to": "0x" + to.hex()}
+
+
+class PaidReverts:
+    """The calls that passed their dry run, and then reverted in a block at their sender's cost.
+
+    A provider's dry run may be wrong, and a payee's code can tell one from a transaction. A node repeats its calls
+    until they take effect, so the pause before a call is paid for again doubles with each revert.
+    """
+
+    def __init__(self) -> None:
+        self._calls: dict[bytes, tuple[float, int, str]] = {}
+        """By the call's hash: when its pause ends, how often it has reverted, and with which error."""
+
+    def check(self, call: Mapping[str, str]) -> None:
+        """Raise RuleRefused while the call, in the form of `eth_call_params`, must pause."""
+        until_s, count, rule = self._calls.get(_call_hash(call), (0.0, 0, ""))
+        if count and (left_s := until_s - time.monotonic()) > 0:
+            detail = f"this call has reverted in {count} blocks with {rule}, so it is not sent for {left_s:.0f} s"
+            raise RuleRefused(detail, rule=rule)
+
+    def add(self, call: Mapping[str, str], rule: str) -> None:
+        name = _call_hash(call)
+        _, count, _ = self._calls.pop(name, (0.0, 0, ""))
+        self._calls[name] = time.monotonic() + _FIRST_PAUSE_S * (2**count - 1), count + 1, rule
+        if len(self._calls) > _REMEMBERED_REVERTS:
+            del self._calls[next(iter(self._calls))]
+
+    def forget(self, call: Mapping[str, str]) -> None:
+        self._calls.pop(_call_hash(call), None)
+
+
+def _call_hash(call: Mapping[str, str]) -> bytes:
+    return keccak(" ".join(call.values()).encode())
 
 
 class _Chain(Protocol):

@@ -69,7 +69,7 @@ class Settle:
         """The id of the last batch that we know the contract has paid.
 
         The settlement is still resent until the ledger has learnt of the payment, because the chain may drop the block.
-        A duplicate is refused before it costs gas.
+        The contract is asked first whether it has the batch, so a duplicate costs no gas.
         """
         self._sent_ms: dict[bytes | int, int] = {}
         """When each batch (by id) and each refund (by lock key) was last sent to the chain."""
@@ -130,8 +130,12 @@ class Settle:
     async def _send(self, record: BatchRecord, tasks: Sequence[bytes], proof: ReceiptProof, now: int) -> None:
         """Call `settle` on the contract to pay a batch."""
         member = self._member
+        is_repeated = record.id in self._sent_ms
         self._sent_ms[record.id], self._obstacle = now, ""
         try:
+            if is_repeated and (await self._chain.head()).batch_id >= record.id:
+                self._last_paid_id = record.id
+                return
             mined = await self._chain.settle(member.signer, record.id, record.task_root, record.payload, proof)
         except RuleRefused as error:
             if error.rule == "SettlementOutOfOrder":
