@@ -67,6 +67,8 @@ def test_a_user_leaves_though_all_servers_are_gone(url: str, tmp_path: Path, mon
     other = told("exit", 1, "--genesis-id", f"0x{'ab' * 32}")
     assert other["error"]["code"] == "unavailable", "the known contract is not the one that was asked for"
     left = told("exit", 0, "--genesis-id", f"0x{setup.genesis.id.hex()}")
+    balance = CliRunner().invoke(app, ["wallet", "balance", "--node", gone, "--json"], catch_exceptions=False)
+    assert msgspec.json.decode(balance.stdout)["deposit_wei"] == str(ETHER // 2)
     assert "is locked for another" in told("withdraw", 2)["error"]["detail"]
     asyncio.run(pass_time(url, setup.genesis.market.exit_delay_s))
     paid = told("withdraw")

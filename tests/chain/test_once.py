@@ -142,6 +142,7 @@ async def pool(chain: RpcChain, _: Disk) -> None:
 def registration(key: SigningKey, index: int) -> Flow:
     async def run(chain: RpcChain, _: Disk) -> None:
         genesis = Stub(chain_id=31337, is_development=True, market_address=MARKET, min_stake_gwei=10**9)
+        genesis.contract_parameters, genesis.deployer = TERMS, DEPLOYER.address
         member = Stub(genesis=genesis, signer=key, index=index, market=Stub(server=lambda _: None))
         duty = Registration(member, chain, keccak(b"key document"), None)
         if not await duty._try():

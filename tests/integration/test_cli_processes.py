@@ -136,7 +136,7 @@ def test_pins_bind_strangers_and_can_be_forgotten(
     assert edgora(*quote).exit_code == 0, "a platform of this machine may be made anew"
     listed = document(edgora("pins", "list", "--json", node=False))["pins"]
     assert {"node": first, "genesis_id": platform.genesis_id, "binding": False} in listed
-    assert document(edgora("pins", "forget", first, "--json", node=False)) == {"forgotten": [first]}
+    assert document(edgora("pins", "forget", first, "--json", node=False))["forgotten"] == [first]
     assert document(edgora("pins", "forget", first, "--json", node=False), 2)["error"]["field"] == "node"
 
 

@@ -165,6 +165,27 @@ def test_a_submission_that_dies_after_its_lock_goes_on_with_that_lock(
     assert [lock.offer.hex() for lock in locks_of(platform, keys.address)] == [done["task"][2:]]
 
 
+def test_deposits_and_locks_enter_unknown_code_only_by_its_hash(platform: Embedded, keys: Wallet) -> None:
+    chain, address = platform.chain, f"0x{platform.genesis.market_address.hex()}"
+    code = platform.run(chain.rpc("eth_getCode", address, "latest"))
+    platform.run(chain.rpc("anvil_setCode", address, code + "00"))  # it works as before
+    try:
+        accept = ("--accept-code", f"0x{platform.run(chain.code_hash(chain.market)).hex()}")
+        deposit = ("wallet", "deposit", "5 gwei", "--yes")
+        lock = ("submit", "--kernel", "spin", "--arg", "rounds=1", "--pay", "lock")
+        for command in (deposit, lock):
+            assert accept[1] in told(platform, *command, code=2)["error"]["detail"]
+        assert platform.run(chain.balance(keys.address)) == ETHER
+        platform.funded()  # the faucet needs no acceptance
+        told(platform, *lock, *accept)
+        assert len(locks_of(platform, keys.address)) == 1
+        accepted = run(platform, *deposit, *accept)
+        assert accepted.exit_code == 0, accepted.output
+        assert "an exit takes 2:00:00" in accepted.stderr
+    finally:
+        platform.run(chain.rpc("anvil_setCode", address, code))
+
+
 def test_a_user_deposits_spends_and_takes_the_rest_out(platform: Embedded, keys: Wallet) -> None:
     paid = told(platform, "wallet", "deposit", "0.25ether", "--yes")
     assert int(paid["paid_wei"]) == int(paid["deposit_wei"]) == ETHER // 4

@@ -84,6 +84,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
     journal is kept in memory.
     on_progress: A callback that receives each progress message as a `Tell`.
     open_lock: A callback that calls the contract's `open` and waits until it is mined. Orders with `lock=True` need it.
+    The client does not see the chain, so the callback should first call `edgora.contracts.known.check_code`.
     http: Your own httpx2 client, for example with a client certificate. You have to close it yourself. Its headers
     go to every server, so put a login for one node into that node's URL.
     inside: Set this if the client runs inside the deployment's network, to use the servers' internal addresses.

@@ -243,10 +243,10 @@ class UE {
     return balanceOf(await this.session.account());
   }
 
-  /** @param {bigint} [wei] @param {import("./types/index.d.ts").BrowserWallet} [wallet] */
-  async deposit(wei = DEFAULT_DEPOSIT_WEI, wallet) {
+  /** @param {bigint} [wei] @param {import("./types/index.d.ts").BrowserWallet} [wallet] @param {{acceptCode?: string}} [options] */
+  async deposit(wei = DEFAULT_DEPOSIT_WEI, wallet, { acceptCode } = {}) {
     const target = totalDeposits(await this.session.account()) + wei;
-    return balanceOf(await deposit(this.session, wei, (account) => totalDeposits(account) >= target, wallet, MAX_WAIT_MS, this.report));
+    return balanceOf(await deposit(this.session, wei, (account) => totalDeposits(account) >= target, wallet, MAX_WAIT_MS, this.report, acceptCode));
   }
 
   async standing() {

@@ -7,6 +7,8 @@ depends on its parameters. `expected_code` fills in the immutables, and a node c
 This package imports only `wire`, and talks to no chain. A new contract gets an entry in `build` and a loader here.
 
 build       compiles the Solidity sources
+known       checks a contract's code before money is sent to it
+javascript  writes the table with which the JavaScript client checks that
 sources     tells whether an artifact is stale
 artifacts/  one JSON file for each compiled contract; released.json has the code that earlier releases deployed
 gas.json    the gas table that `edgora.gas.measure` produces

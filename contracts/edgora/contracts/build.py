@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 
 from edgora.contracts import Artifact, paper_trading, regions, settlement
+from edgora.contracts.javascript import TABLE, table_text
 from edgora.contracts.sources import (
     ARTIFACTS,
     ROOT,
@@ -160,8 +161,18 @@ def rebuild(names: Collection[str]) -> None:
     except (RuntimeError, OSError) as error:
         detail = f"the artifacts of {', '.join(names)} are stale, and cannot be built: {error}"
         raise Refused(detail, field="contracts", fix="correct that, and run `make gas`") from None
+    _refresh_table(check=False)
+
+
+def _refresh_table(*, check: bool) -> bool:
+    """Load the artifacts anew. Return whether the JavaScript client's table differed; write it unless `check`."""
     for loader in (settlement, regions, paper_trading):
         loader.cache_clear()
+    if not TABLE.exists() or TABLE.read_text("utf-8") == table_text():
+        return False
+    if not check:
+        TABLE.write_text(table_text(), "utf-8")
+    return True
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -183,7 +194,12 @@ def main(arguments: list[str] | None = None) -> int:
         else:
             path.write_text(text, "utf-8")
             sys.stderr.write(f"{path.name}: written\n")
-    return 1 if check and differing else 0
+    if check and differing:
+        return 1
+    is_table_stale = _refresh_table(check=check)
+    if is_table_stale:
+        sys.stderr.write(f"{TABLE.name}: {'differs; run python -m edgora.contracts.build' if check else 'written'}\n")
+    return 1 if check and is_table_stale else 0
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ import typer
 from edgora.cli.operate.operations import retry_until_available
 from edgora.cli.options import LOCAL_RPC_URL, GenesisId, Json, RpcUrl
 from edgora.cli.output import announce_server, cli_command, print_wrapped, progress
-from edgora.cli.use.payments import YesFlag
+from edgora.cli.use.payments import AcceptCode, YesFlag
 from edgora.wire.errors import NoRoute, Refused, Unavailable
 from edgora.wire.urls import base_url, shown_url
 
@@ -58,6 +58,7 @@ def node_join(
     ] = None,
     yes: YesFlag = False,
     as_json: Json = False,
+    accept_code: AcceptCode = None,
 ) -> None:
     """Sell this machine's processor to a consortium, until interrupted.
 
@@ -84,7 +85,14 @@ def node_join(
     save_answer(answer, genesis, home)
     _prepare_home(home, endpoint)
     index = ensure_registered(
-        home, genesis, key, rpc, partial(check_entry, answer), yes=yes, approved_wallets=answer.approved_wallets
+        home,
+        genesis,
+        key,
+        rpc,
+        partial(check_entry, answer),
+        yes=yes,
+        approved_wallets=answer.approved_wallets,
+        accept_code=accept_code,
     )
     told = {
         "EDGORA_CONTRACT_BLOCK": answer.chain_block,

@@ -13,7 +13,7 @@ import typer
 
 from edgora.cli.options import LOCAL_RPC_URL, RpcUrl
 from edgora.cli.output import CommandResult, build_table, cli_command, print_wrapped, progress
-from edgora.cli.use.payments import ContractSession, YesFlag, format_time, open_contract, read_key
+from edgora.cli.use.payments import AcceptCode, ContractSession, YesFlag, format_time, open_contract, read_key
 from edgora.wire.chain.coins import format_ether, parse_address
 from edgora.wire.errors import Conflict, NotFound, Refused, RuleRefused
 
@@ -109,6 +109,7 @@ def server_register(
     ] = None,
     rpc: RpcUrl = LOCAL_RPC_URL,
     yes: YesFlag = False,
+    accept_code: AcceptCode = None,
 ) -> CommandResult:
     """Register a server on the contract, paying its stake from the node's key.
 
@@ -121,7 +122,7 @@ def server_register(
     meta_hash = _key_document_hash(home)
     owner_address = signer.address if owner is None else parse_address(owner, "owner")
     stake_wei = genesis.min_stake_gwei * 10**9
-    with open_contract(rpc, genesis, signer) as contract:
+    with open_contract(rpc, genesis, signer, accept_code) as contract:
         try:
             payment = contract.transact(
                 "register with a stake", "register", owner_address, meta_hash, wei=stake_wei, yes=yes

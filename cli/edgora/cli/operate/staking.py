@@ -43,6 +43,7 @@ def ensure_registered(
     *,
     yes: bool,
     approved_wallets: Sequence[str] | None = None,
+    accept_code: str | None = None,
 ) -> int:
     """Return the number of the server in `home`. Register it first if the contract does not know it, and `check_entry` passes.
 
@@ -51,10 +52,11 @@ def ensure_registered(
     keys = read_node_keys(home)
     signer, meta_hash = keys.signing, bytes(keys.metadata(read_endpoint(home)).hash)
     try:
-        with open_contract(rpc, genesis, signer) as contract:
+        with open_contract(rpc, genesis, signer, accept_code) as contract:
             chain = contract.chain
             contract.run(chain.wait_for_pending(signer.address))
             if contract.run(chain.server_of(signer.address)) is None:
+                contract.check_code(genesis)  # before the wallet sends the stake to the seller's key
                 owner = signer if key_file is None else read_key(key_file)
                 contract.run(retry_until_available(check_entry))
                 if key_file is not None:

@@ -21,7 +21,16 @@ if TYPE_CHECKING:
     from edgora.adapters.chain.rpc_chain import RpcChain
     from edgora.wire.consortium.genesis import Genesis
 
-__all__ = ["ContractSession", "YesFlag", "format_time", "open_contract", "read_key", "read_passphrase"]
+__all__ = [
+    "AcceptCode",
+    "ContractSession",
+    "YesFlag",
+    "format_time",
+    "open_address",
+    "open_contract",
+    "read_key",
+    "read_passphrase",
+]
 
 T = TypeVar("T")
 
@@ -29,6 +38,15 @@ _NO_CAP_GWEI = 10**18
 """A person is shown each cost, and must be able to take their money back whatever gas costs."""
 
 YesFlag = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before sending.")]
+AcceptCode = Annotated[
+    str | None,
+    typer.Option(
+        "--accept-code",
+        envvar="EDGORA_ACCEPT_CODE",
+        metavar="HASH",
+        help="Pay into a contract whose code has this hash, although no release up to this one builds it.",
+    ),
+]
 
 
 def read_passphrase(*, new: bool = False) -> str:
@@ -58,17 +76,32 @@ def _print_progress(sentence: str) -> None:
 class ContractSession:
     """A blocking, interactive interface to the contract for one key."""
 
-    def __init__(self, runner: asyncio.Runner, chain: "RpcChain", key: SigningKey) -> None:
+    def __init__(
+        self,
+        runner: asyncio.Runner,
+        chain: "RpcChain",
+        key: SigningKey,
+        genesis: "Genesis | None" = None,
+        accept_code: str | None = None,
+    ) -> None:
+        """With `genesis`, money goes only into known code, or into code whose hash is `accept_code`."""
         from edgora.adapters.chain.payments import Payer
 
         self._runner = runner
-        self.chain = chain
+        self.chain, self.genesis, self._accept_code = chain, genesis, accept_code
+        self.address = key.address
         # The folder keeps a signed transaction until it is mined, so that an interrupted run can resume it.
         self._payer = Payer(chain, key, edgora_home() / "sending", _print_progress)
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Block until a coroutine, such as a query of `chain`, has finished, and return its result."""
         return self._runner.run(coroutine)
+
+    def check_code(self, genesis: "Genesis") -> None:
+        """Raise Refused unless the contract of this consortium has code that is known or accepted."""
+        from edgora.contracts.known import check_code_hash
+
+        check_code_hash(genesis, self.run(self.chain.code_hash(genesis.market_address)), self._accept_code)
 
     def transact(
         self, what: str, function: str, *arguments: object, wei: int = 0, yes: bool, remember: bool = False
@@ -77,7 +110,11 @@ class ContractSession:
 
         `what` describes the call to the user, and `yes` skips the confirmation. With `remember`, repeating the same
         call returns this payment instead of paying again, until `forget` is called.
+
+        A call that carries `wei` checks the contract's code first. No other does, so money can always come out.
         """
+        if wei and self.genesis is not None:
+            self.check_code(self.genesis)
         bill = self.run(self._payer.prepare_bill(function, *arguments, wei=wei))
         self._print_bill(what, bill, wei)
         # If an interrupted run has signed this transaction, the user agreed then. Ask again only if the fee has risen.
@@ -158,23 +195,39 @@ class ContractSession:
 
 
 @contextmanager
-def open_contract(rpc: str, genesis: "Genesis", key: SigningKey) -> Iterator[ContractSession]:
+def open_contract(
+    rpc: str, genesis: "Genesis", key: SigningKey, accept_code: str | None = None
+) -> Iterator[ContractSession]:
     """Yield a session with the consortium's contract. Raises Refused if `rpc` has another chain or no contract."""
+    with _connect(rpc, genesis.market_address, genesis.chain_id) as (runner, chain):
+        yield ContractSession(runner, chain, key, genesis, accept_code)
+
+
+@contextmanager
+def open_address(
+    rpc: str, contract: bytes, key: SigningKey, accept_code: str | None = None
+) -> Iterator[ContractSession]:
+    """Yield a session for taking money out of a contract of which only the address is known."""
+    with _connect(rpc, contract, chain_id=None) as (runner, chain):
+        yield ContractSession(runner, chain, key, accept_code=accept_code)
+
+
+@contextmanager
+def _connect(rpc: str, contract: bytes, chain_id: int | None) -> Iterator[tuple[asyncio.Runner, "RpcChain"]]:
     from edgora.adapters.chain.fees import configured_cap_gwei
     from edgora.adapters.chain.rpc_chain import RpcChain
 
-    contract = genesis.market_address
     with asyncio.Runner() as runner:
         chain = RpcChain(rpc, contract, max_gas_price_gwei=configured_cap_gwei() or _NO_CAP_GWEI)
         try:
             actual_id = runner.run(chain.chain_id())
-            if actual_id != genesis.chain_id or runner.run(chain.code_hash(contract)) is None:
+            if chain_id not in {None, actual_id} or runner.run(chain.code_hash(contract)) is None:
                 raise Refused(
-                    f"the chain at {chain.provider.origin} (id {actual_id}) has no contract 0x{contract.hex()}; "
-                    f"its chain has id {genesis.chain_id}",
+                    f"the chain at {chain.provider.origin} (id {actual_id}) has no contract 0x{contract.hex()}"
+                    + ("" if chain_id is None else f"; its chain has id {chain_id}"),
                     field="rpc",
                     fix="give the URL of the chain that the consortium uses: --rpc, or ETH_RPC_URL",
                 )
-            yield ContractSession(runner, chain, key)
+            yield runner, chain
         finally:
             runner.run(chain.close())

@@ -42,11 +42,19 @@ def pins_forget(
     if everything == bool(node):  # both or neither
         raise Refused("name a node or give --all", field="node", fix="`edgora pins list` shows them")
     forgotten = [pin_name(url) for url in node or pins.genesis_ids]
+    documents = {genesis.id: genesis for url in forgotten if (genesis := pins.genesis_of(url)) is not None}.values()
     for url in forgotten:
         if pins.genesis_ids.pop(url, None) is None:
             raise NotFound(f"{url} has no pin", field="node", fix="`edgora pins list` shows them")
     pins.write()
-    return CommandResult({"forgotten": forgotten}, f"forgotten: {', '.join(forgotten) or 'nothing'}")
+    # The pin was the user's link to the contract, and a deposit may still be there.
+    contracts = [{"address": f"0x{one.market_address.hex()}", "chain_id": one.chain_id} for one in documents]
+    ways_out = [
+        f"a deposit on chain {one['chain_id']} stays yours: edgora wallet exit --contract {one['address']} --rpc URL"
+        for one in contracts
+    ]
+    summary = f"forgotten: {', '.join(forgotten) or 'nothing'}"
+    return CommandResult({"forgotten": forgotten, "contracts": contracts}, summary, *ways_out)
 
 
 def app_commands(app: typer.Typer) -> None:

@@ -29,6 +29,7 @@ from edgora.cli.output import (
 )
 from edgora.cli.use.jobs import OutDir, ProgramCommand, SubmitOptions, takes_job
 from edgora.cli.use.orders import read_input
+from edgora.cli.use.payments import AcceptCode
 from edgora.cli.use.programs import (
     STDOUT,
     build_program,
@@ -299,6 +300,7 @@ def submit(
     timeout: WaitTimeout = None,
     verbose: Verbose = False,
     as_json: Json = False,
+    accept_code: AcceptCode = None,
 ) -> None:
     """Run a bundled kernel or your own program on the edge servers.
 
@@ -341,7 +343,8 @@ def submit(
         if must_confirm and not typer.confirm("sign and submit?", err=True):
             raise typer.Exit(1)
 
-    with open_client(node, key, genesis_id, lock_rpc=announced(rpc) if lock else rpc, verbose=verbose) as client:
+    lock_rpc = announced(rpc) if lock else rpc
+    with open_client(node, key, genesis_id, lock_rpc=lock_rpc, verbose=verbose, accept_code=accept_code) as client:
         if isinstance(work, Program):
             document, tasks = _run_program(client, work, outputs, confirm, waits)
         else:

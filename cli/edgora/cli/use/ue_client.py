@@ -32,11 +32,13 @@ def open_client(
     lock_rpc: str = "",
     verbose: bool = False,
     quiet: bool = False,
+    accept_code: str | None = None,
 ) -> Iterator[Client]:
     """Yield a connected client. Its key file is created if it is missing, and its journal is stored next to that file.
 
-    `lock_rpc` is the chain's JSON-RPC URL. Only tasks paid by lock (money locked for one task) need it. `verbose` prints
-    every step. `quiet` prints none of a task's, which would break into text that is being printed.
+    `lock_rpc` is the chain's JSON-RPC URL. Only tasks paid by lock (money locked for one task) need it, and
+    `accept_code`. `verbose` prints every step. `quiet` prints none of a task's, which would break into text that is
+    being printed.
 
     Without `genesis_id`, the client trusts the consortium that was pinned at the first contact with the first node.
     A pin is not enforced for a node on this machine, so a local platform can be recreated without `edgora pins forget`.
@@ -47,7 +49,7 @@ def open_client(
         trust = client.trust  # `client` is bound below, before it can call this
         genesis = trust.genesis
         end_progress()
-        with open_contract(lock_rpc, genesis, wallet.signing) as contract:
+        with open_contract(lock_rpc, genesis, wallet.signing, accept_code) as contract:
             contract.transact("lock for this task", "open", step.offer, step.deadline_s, wei=step.wei, yes=True)
 
     nodes = node_urls(nodes_or_local(node))
@@ -70,7 +72,7 @@ def open_client(
             client.connect()
         except Untrusted as error:
             if genesis_id is None:
-                error.fix = f"if it was set up anew, run `edgora pins forget {nodes[0]}`"
+                error.fix = f"if it was set up anew, take your deposit out with `edgora wallet exit`, and run `edgora pins forget {nodes[0]}`"
             raise
         except NoAnswer as error:
             if not node:

@@ -5,7 +5,8 @@ with. Taking a deposit back has two steps: `exit` requests it, and `withdraw` pa
 """
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from datetime import timedelta
 from pathlib import Path
 from typing import Annotated
 
@@ -14,15 +15,24 @@ import typer
 from edgora.cli.local_defaults import IfNeeded, announced
 from edgora.cli.observe.top_model import format_duration
 from edgora.cli.options import LOCAL_RPC_URL, GenesisId, KeyFile, NodeUrls, RpcUrl, nodes_or_local
-from edgora.cli.output import CommandResult, build_table, cli_command, progress
-from edgora.cli.use.payments import ContractSession, YesFlag, format_time, open_contract, read_passphrase
+from edgora.cli.output import CommandResult, build_table, cli_command, print_wrapped, progress
+from edgora.cli.use.payments import (
+    AcceptCode,
+    ContractSession,
+    YesFlag,
+    format_time,
+    open_address,
+    open_contract,
+    read_passphrase,
+)
+from edgora.cli.use.refunds import refund_locks
 from edgora.cli.use.ue_client import open_client, open_wallet
-from edgora.client import Client
-from edgora.client.tools import Pins, edgora_home, export_wallet, import_wallet, other_region_address, unhex
+from edgora.client import Client, Untrusted
+from edgora.client.tools import Pins, edgora_home, export_wallet, import_wallet, other_region_address
 from edgora.wire import rest
 from edgora.wire.chain.coins import format_ether, parse_address, parse_wei
 from edgora.wire.consortium.genesis import Genesis
-from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable
+from edgora.wire.errors import Conflict, EdgoraError, NotANode, NotFound, Refused, RuleRefused, Unavailable, WireError
 
 __all__ = ["app_commands"]
 
@@ -35,40 +45,68 @@ _RESUME_HINT = "run the same command again to go on waiting: nothing is paid twi
 _ByNode = Annotated[
     bool, typer.Option("--by-node", help="Only sign; a node sends the transaction and pays the gas. Needs no --rpc.")
 ]
-
-
-@contextmanager
-def _open_client_and_contract(
-    node: list[str] | None, key: Path | None, genesis_id: str | None, rpc: str
-) -> Iterator[tuple[Client, ContractSession]]:
-    with open_client(node, key, genesis_id) as client:
-        genesis = _genesis_of(client)
-        with open_contract(rpc, genesis, client.wallet.signing) as contract:
-            yield client, contract
+_ContractAddress = Annotated[
+    str | None, typer.Option("--contract", metavar="ADDRESS", help="The contract's address. With it, no node is asked.")
+]
+_NODE_FAILURES = (Unavailable, Untrusted, NotANode, NotFound, WireError)
+"""What a URL gives whose node is gone, belongs to another consortium, or has made way for another program."""
 
 
 @contextmanager
 def _open_contract_for_exit(
-    node: list[str] | None, key: Path | None, genesis_id: str | None, rpc: str
-) -> Iterator[tuple[bytes, Genesis, ContractSession]]:
-    """Yield the user's address, the consortium's genesis document, and a session with its contract.
+    node: list[str] | None,
+    key: Path | None,
+    genesis_id: str | None,
+    rpc: str,
+    address: str | None,
+    accept_code: str | None = None,
+) -> Iterator[ContractSession]:
+    """Yield a session with the contract that holds the user's money. No node can prevent that.
 
-    If no node answers, use the genesis document that was saved for the first node, unless `genesis_id` names
-    another one.
+    The contract is the one at `address`, or that of the saved document with `genesis_id`. Only without these is a node
+    asked. If it fails, or names another consortium than the pinned one, the pinned one's saved document counts.
     """
-    try:
-        with open_client(node, key, genesis_id) as client:
-            genesis = _genesis_of(client)
-            wallet = client.wallet
-    except Unavailable:
-        saved_genesis = Pins().genesis_of(nodes_or_local(node)[0])
-        if saved_genesis is None or (genesis_id and unhex(genesis_id) != saved_genesis.id):
-            raise
-        genesis = saved_genesis
-        wallet, _ = open_wallet(key)
-        progress.print("no node answers, and none is needed: the contract is known")
-    with open_contract(rpc, genesis, wallet.signing) as contract:
-        yield wallet.address, genesis, contract
+    if address is not None:
+        if genesis_id is not None:
+            raise Refused("--contract and --genesis-id both name a contract", field="contract", fix="leave one out")
+        with open_address(rpc, parse_address(address, "contract"), open_wallet(key)[0].signing, accept_code) as session:
+            yield session
+        return
+    genesis = None if genesis_id is None else Pins().saved_genesis(genesis_id)
+    wallet = None
+    if genesis is None:
+        try:
+            with open_client(node, key, genesis_id) as client:
+                genesis, wallet = _genesis_of(client), client.wallet
+        except _NODE_FAILURES as error:
+            genesis = _saved_instead(error, node, genesis_id)
+    with open_contract(rpc, genesis, (wallet or open_wallet(key)[0]).signing, accept_code) as session:
+        yield session
+
+
+def _saved_instead(error: EdgoraError, node: list[str] | None, genesis_id: str | None) -> Genesis:
+    """Return the saved genesis document that stands in for a node that has failed. Without one, raise `error`."""
+    genesis = Pins().genesis_of(nodes_or_local(node)[0]) if genesis_id is None else Pins().saved_genesis(genesis_id)
+    if genesis is None:
+        error.fix = "name the contract with --contract ADDRESS, which needs no node" + (
+            f"; or {error.fix}" if error.fix else ""
+        )
+        raise error
+    progress.print(f"no node answers for it, and none is needed: the contract is 0x{genesis.market_address.hex()}")
+    return genesis
+
+
+def _refuse_with_node(address: str | None) -> None:
+    if address is not None:
+        raise Refused("a node sends only to its own contract", field="contract", fix="leave out --by-node")
+
+
+def _print_terms(genesis: Genesis) -> None:
+    """Tell the user what they need to get a deposit back."""
+    delay = timedelta(seconds=genesis.market.exit_delay_s)
+    print_wrapped(
+        progress, f"an exit takes {delay}, and needs the contract's address: 0x{genesis.market_address.hex()}"
+    )
 
 
 def _fetch_genesis(url: str, key: Path | None) -> Genesis:
@@ -102,14 +140,19 @@ def wallet_deposit(
     key: KeyFile = None,
     genesis_id: GenesisId = None,
     yes: YesFlag = False,
+    accept_code: AcceptCode = None,
 ) -> CommandResult:
     """Move coins from your address into a deposit, which pays for tasks.
 
-    Waits until the servers have seen the deposit.
+    Refuses a contract with unknown code. Waits until the servers have seen the deposit.
     """
     wei = parse_wei(amount, "amount")
-    with _open_client_and_contract(node, key, genesis_id, rpc) as (client, contract):
+    with (
+        open_client(node, key, genesis_id) as client,
+        open_contract(rpc, _genesis_of(client), client.wallet.signing, accept_code) as contract,
+    ):
         ue = client.wallet.address if to is None else parse_address(to, "for")
+        _print_terms(_genesis_of(client))
         # `remember`: if this command is interrupted, its next run finds this payment and does not pay again.
         payment = contract.transact(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, remember=True)
         account = contract.run(contract.chain.account(ue))
@@ -134,21 +177,40 @@ def wallet_deposit(
 @wallet_app.command("balance")
 @cli_command(needs_extra="chain")
 def wallet_balance(
-    rpc: RpcUrl = LOCAL_RPC_URL, node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId = None
+    rpc: RpcUrl = LOCAL_RPC_URL,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
+    contract_address: _ContractAddress = None,
 ) -> CommandResult:
-    """Show your coins, your deposit, and how much of the deposit is free."""
-    with _open_client_and_contract(node, key, genesis_id, rpc) as (client, contract):
-        address = client.wallet.address
+    """Show your coins, your deposit, and how much of the deposit is free.
+
+    Only a node knows what is free. Without one, the rest is shown.
+    """
+    ledger_account = None
+    with ExitStack() as stack:
+        if contract_address is not None:
+            contract = stack.enter_context(_open_contract_for_exit(node, key, genesis_id, rpc, contract_address))
+        else:
+            try:
+                with open_client(node, key, genesis_id) as client:
+                    genesis, wallet, ledger_account = _genesis_of(client), client.wallet, client.account()
+            except _NODE_FAILURES as error:
+                genesis, wallet = _saved_instead(error, node, genesis_id), open_wallet(key)[0]
+            contract = stack.enter_context(open_contract(rpc, genesis, wallet.signing))
+        address = contract.address
         coins = contract.run(contract.chain.balance(address))
         account = contract.run(contract.chain.account(address))
-        ledger_account = client.account()
-    reserved = int(ledger_account.reserved)
-    unpaid = int(ledger_account.spent) - account.spent  # spent on the ledger, but not yet settled on the chain
-    amounts = {"coins": coins, "deposit": account.balance, "unpaid": unpaid, "reserved": reserved}
-    amounts["free"] = max(0, account.balance - unpaid - reserved)
+    amounts = {"coins": coins, "deposit": account.balance}
+    if ledger_account is not None:
+        reserved = int(ledger_account.reserved)
+        # Spent on the ledger, but not yet settled on the chain. The chain was read later, and may be ahead.
+        unpaid = max(0, int(ledger_account.spent) - account.spent)
+        amounts |= {"unpaid": unpaid, "reserved": reserved, "free": max(0, account.balance - unpaid - reserved)}
     labels = ("coins of the address", "deposit", "of that, for tasks that are done", "for tasks under way", "free")
-    rows = [(name, format_ether(wei)) for name, wei in zip(labels, amounts.values(), strict=True)]
+    rows = [(name, format_ether(wei)) for name, wei in zip(labels, amounts.values(), strict=False)]
     document = {f"{name}_wei": str(wei) for name, wei in amounts.items()}
+    document["contract"] = f"0x{contract.chain.market.hex()}"
     exit_status = (
         f"an exit is under way: withdraw it from {format_time(account.exit_at_s)} on"
         if account.exit_at_s
@@ -176,6 +238,8 @@ def wallet_exit(
     ] = None,
     by_node: _ByNode = False,
     yes: YesFlag = False,
+    contract_address: _ContractAddress = None,
+    accept_code: AcceptCode = None,
 ) -> CommandResult:
     """Start withdrawing your whole deposit.
 
@@ -185,14 +249,17 @@ def wallet_exit(
     # A region is a consortium that shares its contract with others. Its genesis document identifies it.
     region = None if into is None else _fetch_genesis(into, key)
     if by_node:
+        _refuse_with_node(contract_address)
         with open_client(node, key, genesis_id) as client:
             reply = client.leave(region=region)
             return CommandResult(reply, f"run `edgora wallet withdraw` from {format_time(reply.exit_at_s or 0)} on")
-    with _open_contract_for_exit(node, key, genesis_id, announced(rpc)) as (address, genesis, contract):
-        call = ("requestExit",) if region is None else ("requestMove", other_region_address(genesis, region))
+    with _open_contract_for_exit(node, key, genesis_id, announced(rpc), contract_address, accept_code) as contract:
+        address = contract.address
+        call = ("requestExit",) if region is None else ("requestMove", _checked_destination(contract, region))
         account = contract.run(contract.chain.account(address))
         if not account.balance and not account.exit_at_s:
-            raise Refused(f"0x{address.hex()} has no deposit", field="deposit")
+            detail = f"0x{address.hex()} has no deposit in the contract 0x{contract.chain.market.hex()}"
+            raise Refused(detail, field="deposit", fix="name an earlier consortium with --contract or --genesis-id")
         try:
             payment = contract.transact(f"exit with {format_ether(account.balance)}", *call, yes=yes)
         except RuleRefused as refused:
@@ -204,9 +271,19 @@ def wallet_exit(
                 fix="run `edgora wallet withdraw` then",
             ) from None
         exit_at_s = contract.run(contract.chain.account(address)).exit_at_s
+        named = f" --contract 0x{contract.chain.market.hex()}" if contract_address or genesis_id else ""
         return contract.payment_result(
-            payment, f"run `edgora wallet withdraw` from {format_time(exit_at_s)} on", exit_at_s=exit_at_s
+            payment, f"run `edgora wallet withdraw{named}` from {format_time(exit_at_s)} on", exit_at_s=exit_at_s
         )
+
+
+def _checked_destination(contract: ContractSession, region: Genesis) -> bytes:
+    """Return the address of the region that a deposit moves to. For that region, the move is a deposit."""
+    # Without our own document, it is left to the contract to refuse what is not one of its regions.
+    address = region.market_address if contract.genesis is None else other_region_address(contract.genesis, region)
+    contract.check_code(region)
+    _print_terms(region)
+    return address
 
 
 @wallet_app.command("withdraw")
@@ -218,16 +295,19 @@ def wallet_withdraw(
     genesis_id: GenesisId = None,
     by_node: _ByNode = False,
     yes: YesFlag = False,
+    contract_address: _ContractAddress = None,
 ) -> CommandResult:
     """Withdraw your deposit after the delay of `edgora wallet exit`.
 
     The money returns to your address, or moves to the region that you chose with `exit --into`.
     """
     if by_node:
+        _refuse_with_node(contract_address)
         with open_client(node, key, genesis_id) as client:
             reply = client.withdraw()
             return CommandResult(reply, f"the deposit of {reply.address} was paid out")
-    with _open_contract_for_exit(node, key, genesis_id, announced(rpc)) as (address, _, contract):
+    with _open_contract_for_exit(node, key, genesis_id, announced(rpc), contract_address) as contract:
+        address = contract.address
         account = contract.run(contract.chain.account(address))
         try:
             payment = contract.transact(f"withdraw {format_ether(account.balance)}", "finishExit", address, yes=yes)
@@ -241,6 +321,27 @@ def wallet_withdraw(
         if moved:
             return contract.payment_result(payment, "the deposit is in the other region now")
         return contract.payment_result(payment)
+
+
+@wallet_app.command("refund")
+@cli_command(needs_extra="chain")
+def wallet_refund(
+    task: Annotated[
+        str | None, typer.Argument(help="The task's whole id. Default: all your locks, from the contract's logs.")
+    ] = None,
+    rpc: RpcUrl = LOCAL_RPC_URL,
+    node: NodeUrls = None,
+    key: KeyFile = None,
+    genesis_id: GenesisId = None,
+    contract_address: _ContractAddress = None,
+    yes: YesFlag = False,
+) -> CommandResult:
+    """Take back what `submit --pay lock` has locked, once the lock has ended.
+
+    Servers do this for you while they run.
+    """
+    with _open_contract_for_exit(node, key, genesis_id, rpc, contract_address) as contract:
+        return refund_locks(contract, task, yes=yes)
 
 
 _KeystoreFile = Annotated[

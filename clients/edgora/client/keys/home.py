@@ -19,7 +19,7 @@ from edgora.client.keys.wallet import Wallet
 from edgora.systems import when_not_in_use
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode
-from edgora.wire.errors import Refused
+from edgora.wire.errors import Refused, WireError
 from edgora.wire.urls import HIDDEN, redact, without_userinfo
 
 __all__ = ["Pins", "edgora_home", "is_loopback_url", "journal_path", "open_key", "pin_name"]
@@ -112,8 +112,16 @@ class Pins:
     def genesis_of(self, node: str) -> Genesis | None:
         """Return the saved genesis document of the node's pinned consortium, or None."""
         pin = self.get(node)
-        path = None if pin is None else self._genesis_path(pin)
-        return Genesis.from_bytes(path.read_bytes()) if path is not None and path.exists() else None
+        return None if pin is None else self.saved_genesis(pin)
+
+    def saved_genesis(self, genesis_id: str) -> Genesis | None:
+        """Return the saved genesis document with this id, in hex. None if it is missing or damaged."""
+        with suppress(OSError, ValueError, WireError):
+            wanted = bytes.fromhex(genesis_id.removeprefix("0x"))
+            genesis = Genesis.from_bytes(self._genesis_path(f"0x{wanted.hex()}").read_bytes())
+            if genesis.id == wanted:
+                return genesis
+        return None
 
     def members_of(self, node: str) -> list[str]:
         """Return the saved URLs of the validators of the consortium that is enforced for a node."""

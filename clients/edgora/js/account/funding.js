@@ -26,9 +26,10 @@ export const totalDeposits = ({ balance, spent }) => BigInt(balance) + BigInt(sp
  * @param {BrowserWallet | undefined} wallet
  * @param {number} maxWaitMs
  * @param {Report} report
+ * @param {string} [acceptCode] the hash of unknown code that the wallet may pay into
  */
-export async function deposit(session, wei, isEnough, wallet, maxWaitMs, report) {
-  const doubt = await (wallet ? depositFromWallet(session, wei, wallet, report) : depositFromFaucet(session, wei, maxWaitMs, report));
+export async function deposit(session, wei, isEnough, wallet, maxWaitMs, report, acceptCode) {
+  const doubt = await (wallet ? depositFromWallet(session, wei, wallet, report, acceptCode) : depositFromFaucet(session, wei, maxWaitMs, report));
   return session.retryUnavailable(async () => {
     const account = await session.account();
     if (isEnough(account)) return account;
@@ -71,11 +72,12 @@ async function findFaucet(session) {
 
 /**
  * Resolves to the wallet's error message if that leaves open whether the transaction was sent.
- * @param {Session} session @param {bigint} wei @param {BrowserWallet} wallet @param {Report} report
+ * @param {Session} session @param {bigint} wei @param {BrowserWallet} wallet @param {Report} report @param {string} [acceptCode]
  * @returns {Promise<string | undefined>}
  */
-async function depositFromWallet(session, wei, wallet, report) {
-  const { genesis, contract } = session.trust;
+async function depositFromWallet(session, wei, wallet, report, acceptCode) {
+  const { checkCode, readCode } = await import("./code.js"); // few pages need it
+  const { genesis, contract, sharedContract, exitDelayS } = session.trust;
   const chainId = `0x${genesis.chainId.toString(16)}`;
   let isSending = false;
   try {
@@ -84,16 +86,18 @@ async function depositFromWallet(session, wei, wallet, report) {
       await wallet.request({ method: "wallet_switchEthereumChain", params: [{ chainId }] });
     }
     // Many development chains share one id, and ether that is sent to an address without code is lost.
-    const readCode = async () => wallet.request({ method: "eth_getCode", params: [hex0x(contract), "latest"] });
-    if (await readCode().catch(() => "unknown") === "0x") throw new Error(`its chain has no contract at ${hex0x(contract)}`);
+    const code = await readCode(wallet, contract);
+    if (!code.length) throw new Error(`its chain has no contract at ${hex0x(contract)}`);
+    checkCode(session.trust, code, sharedContract ? await readCode(wallet, sharedContract) : new Uint8Array(), acceptCode);
     // The ABI pads the address to 32 bytes.
     const data = hex0x(concat(DEPOSIT_FOR_SELECTOR, new Uint8Array(12), session.wallet.address));
     const value = `0x${wei.toString(16)}`;
-    report("deposit", `asking your wallet for ${formatMoney(wei)}`);
+    report("deposit", `asking your wallet for ${formatMoney(wei)}; taking it out again takes ${Math.ceil(exitDelayS / 60)} min`);
     isSending = true;
     await wallet.request({ method: "eth_sendTransaction", params: [{ from, to: hex0x(contract), value, data }] });
   } catch (error) {
-    const { message = String(error), code = 0 } = /** @type {Error & {code?: number}} */ (error);
+    const { message = String(error), code = 0, field } = /** @type {Error & {code?: number, field?: string}} */ (error);
+    if (field === "acceptCode") throw error;
     if (isSending && !DECLINED_CODES.includes(code) && !NOT_SENT.test(message)) return message || "nothing";
     throw refused(`your wallet made no deposit: ${message}`, {
       field: "balance", fix: `use an account with money on chain ${genesis.chainId}`,

@@ -17,15 +17,19 @@ const REGION_FIRST_BYTE = 0x90 + 14; // first byte of a region's genesis documen
  */
 const ownContract = (deployer) => keccak(Uint8Array.of(0xd6, 0x94), deployer, Uint8Array.of(0x80)).slice(12);
 
-/** @param {Uint8Array} sharedContract @param {GenesisFields} genesis @param {Uint8Array} genesisId */
-function regionContract(sharedContract, genesis, genesisId) {
+/** The source's share, the exit's delay, the least stake and the unbonding delay, as words. @param {GenesisFields} genesis */
+export function contractTerms(genesis) {
   const [sourceShareBps, , exitDelayS] = genesis.market.slice(16); // the tail of edgora.wire.market.transactions.MarketParams
   const stake = BigInt(genesis.minStakeGwei) * 10n ** 9n;
-  const numbers = [Number(sourceShareBps), Number(exitDelayS), stake, genesis.unbondDelayS];
+  return [Number(sourceShareBps), Number(exitDelayS), stake, genesis.unbondDelayS].map((number) => bigEndian(number, 32));
+}
+
+/** @param {Uint8Array} sharedContract @param {GenesisFields} genesis @param {Uint8Array} genesisId */
+function regionContract(sharedContract, genesis, genesisId) {
   // A minimal proxy (ERC-1167) of the shared contract, followed by the region's parameters.
   const code = concat(
     unhex("363d3d373d3d3d363d73"), sharedContract, unhex("5af43d82803e903d91602b57fd5bf3"),
-    bigEndian(genesis.consortiumId, 32), genesisId, ...numbers.map((number) => bigEndian(number, 32)),
+    bigEndian(genesis.consortiumId, 32), genesisId, ...contractTerms(genesis),
     domainSeparator("EdgeLedger", genesis.consortiumId, genesisId), keccak(...genesis.validators.map(({ address }) => address)),
   );
   // The init code is PUSH2 with the length, then instructions that return the code that follows them.

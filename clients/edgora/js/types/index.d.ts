@@ -331,8 +331,11 @@ export interface UE {
    */
   close(): Promise<string[]>;
   balance(): Promise<Balance>;
-  /** Deposit from a wallet, else from the development chain's faucet, and wait until the ledger knows it. */
-  deposit(wei?: bigint, wallet?: BrowserWallet): Promise<Balance>;
+  /**
+   * Deposit from a wallet, else from the development chain's faucet, and wait until the ledger knows it. A wallet pays
+   * only into the contract's code of this or an earlier release, or into code whose hash is `acceptCode`.
+   */
+  deposit(wei?: bigint, wallet?: BrowserWallet, options?: { acceptCode?: string }): Promise<Balance>;
   /** Return the deposit on the chain, and the time of its pending exit, if any. */
   standing(): Promise<ExitStatus>;
   /**

@@ -251,6 +251,7 @@ class SimulatedPlatform:
             public_url=url,
             network_url=url,
             contract_code_hash=CODE.hex(),
+            accept_code=CODE.hex(),
             advert=self.adverts[index],
             **{"measured_speed": self._core_speed, "compiled_dir": self.folder / "compiled", **self.settings},
         )

@@ -214,6 +214,8 @@ class NodeSettings(BaseSettings):
     """Keccak hash of the market contract's runtime code, from the deployment file. The node refuses to start if the
     code on the chain differs.
     """
+    accept_code: Annotated[str, Field(pattern="^((0x)?[0-9a-fA-F]{64})?$")] = ""
+    """Hash of a contract's code that the node may pay its stake into, although no release up to its own builds it."""
     contract_block: Annotated[int, Field(ge=0)] = 0
     """Block in which the contract was deployed, from the deployment file. The node reads the chain from this block."""
     endorsement: Annotated[str, Field(pattern="^([0-9a-f]{130})?$")] = ""

@@ -213,7 +213,7 @@ class Contract:
 
 async def test_a_node_registers_when_its_turn_by_genesis_has_come() -> None:
     contract = Contract()
-    duty = Registration(member(1), contract, b"old", b"\7" * 32)
+    duty = Registration(member(1), contract, b"old", b"\7" * 32, "07" * 32)
     assert not await duty._try()
     assert "waits for server 0" in duty.says
     contract.servers[b"first"] = 0
@@ -230,7 +230,7 @@ async def test_a_contract_that_keeps_our_id_is_not_waited_for() -> None:
     contract = Contract()
     contract.given = 1
     contract.servers = {b"an outsider": 4, b"another": 5}
-    duty = Registration(member(1), contract, b"old", b"\7" * 32)
+    duty = Registration(member(1), contract, b"old", b"\7" * 32, "07" * 32)
     assert not await duty._try()
     assert await duty._try()
     assert duty.says == "registered as server 1"
@@ -238,7 +238,7 @@ async def test_a_contract_that_keeps_our_id_is_not_waited_for() -> None:
 
 async def test_what_is_not_our_deployment_stops_the_node() -> None:
     contract = Contract()
-    duty = Registration(member(1), contract, b"old", b"\7" * 32)
+    duty = Registration(member(1), contract, b"old", b"\7" * 32, "07" * 32)
     contract.code = None
     assert not await duty._try()
     contract.code = b"\1" * 32

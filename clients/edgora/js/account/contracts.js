@@ -1,0 +1,17 @@
+// The contracts of this build and of earlier releases. `python -m edgora.contracts.build` writes this file.
+// `hash` is that of the code with zeros in place of its immutables, whose byte offsets follow.
+
+/** @type {{hash: string, immutables: Record<string, number[]>}[]} */
+export const SETTLEMENTS = [
+  {"hash": "0x6b8e449d4e957b7f1295a29ee96a8150e4fe3d13f17ef66c84b19a29b7cb385c", "immutables": {"CONSORTIUM_ID": [2128], "EXIT_DELAY": [2239, 10443], "FOUNDERS": [7248], "GENESIS": [2163, 8599], "LAMBDA_BPS": [2201, 12756, 13112], "LEDGER_DOMAIN": [6748, 9605], "MIN_STAKE": [2277, 7178], "UNBOND_DELAY": [2315, 2474, 3903, 4418, 5028, 9244, 10669], "_CHAIN_ID": [8394], "_DOMAIN": [8432]}},
+  {"hash": "0xc06b6d42cfa9530ece345f0ab96ac1bc453370f4e8147796f31610edfc96a868", "immutables": {"CONSORTIUM_ID": [2042], "EXIT_DELAY": [2153, 7993], "GENESIS": [2077, 7368], "LAMBDA_BPS": [2115, 11032, 11388], "LEDGER_DOMAIN": [5602, 8530], "MIN_STAKE": [2191, 3476, 6013], "UNBOND_DELAY": [2229, 2432], "_CHAIN_ID": [7163], "_DOMAIN": [7201]}},
+  {"hash": "0x3832690d896345a2b19ffd01d29ffe60c6bcca4d2e681c64420b572eeb19c4f6", "immutables": {"CONSORTIUM_ID": [2050], "EXIT_DELAY": [2161, 8052], "FOUNDERS": [5927], "GENESIS": [2085, 7292], "LAMBDA_BPS": [2123, 10957, 11313], "LEDGER_DOMAIN": [5449, 8589], "MIN_STAKE": [2199, 5860], "UNBOND_DELAY": [2237, 2440], "_CHAIN_ID": [7087], "_DOMAIN": [7125]}},
+  {"hash": "0xa8e4e1f7b1915af7ce99da30d181f1fbdf7e453111ffa5aafcc02030cd9a8471", "immutables": {"CONSORTIUM_ID": [2007], "EXIT_DELAY": [2118, 7884], "FOUNDERS": [5850], "GENESIS": [2042, 7215], "LAMBDA_BPS": [2080, 10789, 11145], "LEDGER_DOMAIN": [5372, 8421], "MIN_STAKE": [2156, 5783], "UNBOND_DELAY": [2194, 2397], "_CHAIN_ID": [7010], "_DOMAIN": [7048]}},
+];
+
+/** @type {{hash: string, immutables: Record<string, number[]>}[]} */
+export const SHARED_CONTRACTS = [
+  {"hash": "0x709a7d45f904bb09914b30b9e0ed4227f09076c2c60539a21fa577352b794f68", "immutables": {}},
+  {"hash": "0x23142e98a58ea98b4694b61f79a8059911527c4c286ae2d2dc27c1f11a8a0bdb", "immutables": {}},
+  {"hash": "0xd80da98998df69af8cd5637b370ac495c6a20a666f6dc3976f23e19e9aea2f4e", "immutables": {}},
+];

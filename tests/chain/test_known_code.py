@@ -1,0 +1,295 @@
+"""Money goes only into known code, and comes out of any. No node runs here."""
+
+import asyncio
+import json
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import closing
+from functools import cache
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import Mock
+
+import msgspec
+import pytest
+from typer.testing import CliRunner
+
+from chain.unreliable import Direct
+from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.cli import app
+from edgora.cli.operate.staking import ensure_registered
+from edgora.client import Untrusted
+from edgora.client.tools import Pins
+from edgora.contracts import expected_code, regions, released, settlement
+from edgora.contracts.javascript import TABLE, table_text
+from edgora.contracts.known import check_code
+from edgora.deploy.scenario import load
+from edgora.deploy.setup.chain import deploy, fund
+from edgora.deploy.setup.run_folder import Endpoint, NodeKeys, Setup, generate_setup, write_genesis, write_home
+from edgora.node.chain.registration import Registration
+from edgora.wire.chain.region import region_code
+from edgora.wire.consortium.genesis import Genesis, RegionGenesis
+from edgora.wire.encoding.codec import encode
+from edgora.wire.encoding.hashing import keccak
+from edgora.wire.errors import Refused
+from support.platforms.embedded import wallet
+
+ETHER = 10**18
+NOWHERE = Endpoint("http://127.0.0.1:1", "http://127.0.0.1:1")
+Codes = dict[bytes, bytes]
+"""A chain's code by address."""
+
+
+@cache
+def founded(*settings: str) -> Setup:
+    return generate_setup(load(None, list(settings)), [NOWHERE] * 4, 1)
+
+
+def as_region(genesis: Genesis, shared: bytes) -> RegionGenesis:
+    return RegionGenesis(**msgspec.structs.asdict(genesis), regions=shared)
+
+
+def verdicts() -> Iterator[tuple[Genesis, Codes, bool]]:
+    """Consortia, what a chain has for them, and whether that is known."""
+    own = founded().genesis
+    terms, address = own.contract_parameters, own.market_address
+    for version in (settlement(), *released("Settlement")):
+        code = expected_code(terms, own.chain_id, own.deployer, version)
+        yield own, {address: code}, True
+        yield own, {address: code + b"\0"}, False
+        for offsets in version.immutables.values():  # such as an exit that takes longer than the document says
+            at = offsets[-1] + 30
+            yield own, {address: code[:at] + bytes([code[at] ^ 1]) + code[at + 1 :]}, False
+    yield own, {address: bytes.fromhex("60806000f3")}, False
+    region = as_region(own, b"\5" * 20)
+    clone = {region.market_address: region_code(region.regions, region.contract_parameters)}
+    for version in (regions(), *released("Regions")):
+        yield region, clone | {region.regions: version.runtime}, True
+        yield region, clone | {region.regions: version.runtime + b"\0"}, False
+    yield region, clone | {region.regions: b""}, False
+
+
+def hash_of(codes: Codes) -> str:
+    return f"0x{keccak(b''.join(codes.values())).hex()}"
+
+
+def test_only_releases_with_the_documents_terms_are_known_and_a_hash_accepts_one_code() -> None:
+    for genesis, codes, is_known in verdicts():
+        check_code(genesis, codes.__getitem__, hash_of(codes))
+        for accepted in (None, f"0x{'ab' * 32}"):
+            if is_known:
+                check_code(genesis, codes.__getitem__, accepted)
+            else:
+                with pytest.raises(Refused, match=f"unknown code with hash {hash_of(codes)}"):
+                    check_code(genesis, codes.__getitem__, accepted)
+    with pytest.raises(Refused, match="no code"):
+        check_code(founded().genesis, lambda _: b"", f"0x{keccak(b'').hex()}")
+
+
+JAVASCRIPT = """
+import { readFileSync } from "node:fs";
+import { deposit } from "./account/funding.js";
+import { Trust } from "./keys/trust.js";
+
+async function pays(document, codes, acceptCode) {
+  const trust = new Trust(document, null);
+  let isSent = false;
+  const request = async ({ method, params }) => {
+    isSent ||= method === "eth_sendTransaction";
+    return { eth_requestAccounts: ["0x01"], eth_chainId: trust.genesis.chainId, eth_getCode: codes[params?.[0]] }[method];
+  };
+  const session = { trust, wallet: { address: new Uint8Array(20) }, retryUnavailable: async () => {} };
+  await deposit(session, 1n, () => true, { request }, 0, () => {}, acceptCode).catch((error) => {
+    if (error.field !== "acceptCode") throw error;
+  });
+  return isSent;
+}
+const found = [];
+for (const [document, codes, hash] of JSON.parse(readFileSync(0))) found.push([await pays(document, codes), await pays(document, codes, hash)]);
+console.log(JSON.stringify(found));
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(shutil.which("node") is None, reason="no Node")
+def test_a_browsers_wallet_pays_into_the_same_code() -> None:
+    assert TABLE.read_text() == table_text(), "run python -m edgora.contracts.build"
+    cases = [
+        (
+            f"0x{encode(genesis).hex()}",
+            {f"0x{at.hex()}": f"0x{code.hex()}" for at, code in codes.items()},
+            hash_of(codes),
+        )
+        for genesis, codes, _ in verdicts()
+    ]
+    command = ["node", "--input-type=module", "--eval", JAVASCRIPT]
+    done = subprocess.run(
+        command, input=json.dumps(cases), cwd=TABLE.parents[1], capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr
+    assert json.loads(done.stdout) == [[is_known, True] for *_, is_known in verdicts()]
+
+
+def edgora(*words: str, code: int = 0) -> Any:
+    done = CliRunner().invoke(app, [*words, "--json"], catch_exceptions=False)
+    assert done.exit_code == code, done.output
+    return json.loads(done.stdout)
+
+
+class Edited:
+    """A consortium whose contract works, but has a byte more than any release's. A user has a deposit in it."""
+
+    def __init__(self, anvil: Direct, url: str, setup: Setup) -> None:
+        self.anvil, self.url, self.setup, self.genesis, self.user = anvil, url, setup, setup.genesis, wallet()
+        self.address = f"0x{self.genesis.market_address.hex()}"
+        self.run(lambda chain: fund(chain, [(setup.deployer.address, 10 * ETHER), (self.user.address, ETHER)]))
+        self.run(lambda chain: deploy(chain, setup.deployer, setup.genesis))
+        self.run(lambda chain: chain.deposit_for(setup.deployer, self.user.address, ETHER // 2))
+
+    def edit(self) -> None:
+        is_region = isinstance(self.genesis, RegionGenesis)
+        place = f"0x{self.genesis.regions.hex()}" if is_region else self.address
+        self.anvil("anvil_setCode", place, self.anvil("eth_getCode", place, "latest") + "00")
+
+    def run(self, step: Any) -> Any:
+        async def connected() -> Any:
+            chain = RpcChain(self.url, self.genesis.market_address)
+            try:
+                return await step(chain)
+            finally:
+                await chain.close()
+
+        return asyncio.run(connected())
+
+    def code_hash(self, genesis: Genesis | None = None) -> str:
+        return f"0x{self.run(lambda chain: chain.code_hash((genesis or self.genesis).market_address)).hex()}"
+
+    def held_wei(self) -> int:
+        return int(self.anvil("eth_getBalance", self.address, "latest"), 16)
+
+    def wait(self, seconds: int) -> None:
+        self.anvil("evm_increaseTime", seconds)
+        self.anvil("evm_mine")
+
+
+@pytest.fixture
+def edited(
+    request: pytest.FixtureRequest, anvil_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Edited]:
+    monkeypatch.setenv("EDGORA_HOME", str(tmp_path))
+    monkeypatch.setenv("ETH_RPC_URL", anvil_url)
+    monkeypatch.setattr("edgora.cli.use.wallet.open_client", lambda *_: pytest.fail("a node was asked"))
+    with closing(Direct(anvil_url)) as anvil:
+        before = anvil("evm_snapshot")
+        try:
+            consortium = Edited(anvil, anvil_url, founded(*getattr(request, "param", ())))
+            consortium.user.save(tmp_path / "ue.key")
+            consortium.edit()
+            yield consortium
+        finally:
+            anvil("evm_revert", before)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("edited", [(), ("chain.regions=new",)], ids=["own", "region"], indirect=True)
+def test_deposit_and_locks_leave_unknown_code_with_only_key_chain_and_address(edited: Edited) -> None:
+    def told(*words: str, code: int = 0) -> Any:
+        return edgora("wallet", *words, "--contract", edited.address, code=code)
+
+    now_s, delay_s = edited.run(RpcChain.time_s), edited.genesis.market.exit_delay_s
+    for number, seconds in ((1, 600), (2, 600), (3, 2 * delay_s)):
+        edited.run(lambda chain: chain.open(edited.user.signing, bytes([number]) * 32, now_s + seconds, number))  # noqa: B023
+    assert told("balance")["deposit_wei"] == str(ETHER // 2)
+    told("exit", "--yes")
+    for verb in ("withdraw", "refund"):
+        assert "is locked for another" in told(verb, "--yes", code=2)["error"]["detail"]
+    edited.wait(delay_s)
+    assert told("withdraw", "--yes")["gained_wei"] == str(ETHER // 2)
+    assert told("refund", "01" * 32, "--yes")["gained_wei"] == "1"
+    found = told("refund", "--yes")
+    assert (found["tasks"], len(found["locked_until_s"])) == ([f"0x{'02' * 32}"], 1)
+    edited.wait(delay_s + 1)
+    told("refund", "--yes")
+    assert edited.held_wei() == 0
+    assert "has no lock" in told("refund", code=2)["error"]["detail"]
+
+
+def test_a_saved_document_needs_no_node_and_a_forgotten_pin_names_its_contract(edited: Edited) -> None:
+    genesis_id = f"0x{edited.genesis.id.hex()}"
+    Pins().pin(NOWHERE.public_url, genesis_id)
+    Pins().save_genesis(edited.genesis)
+    assert f"edgora wallet exit --contract {edited.address}" in " ".join(
+        CliRunner().invoke(app, ["pins", "forget", "--all"]).stdout.split()
+    )
+    assert edgora("wallet", "exit", "--yes", "--genesis-id", genesis_id)["exit_at_s"]
+
+
+def test_a_new_consortium_at_the_pinned_url_blocks_no_exit(edited: Edited, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("edgora.cli.use.wallet.open_client", Mock(side_effect=Untrusted("another genesis id")))
+    leave = ("wallet", "exit", "--yes", "--node", NOWHERE.public_url)
+    assert "--contract" in json.loads(CliRunner().invoke(app, [*leave, "--json"]).stdout)["error"]["fix"]
+    Pins().pin(NOWHERE.public_url, f"0x{edited.genesis.id.hex()}")
+    Pins().save_genesis(edited.genesis)
+    assert edgora(*leave)["exit_at_s"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("edited", [("chain.regions=new",)], indirect=True)
+def test_a_deposit_moves_into_unknown_code_only_by_its_hash(edited: Edited, monkeypatch: pytest.MonkeyPatch) -> None:
+    there = msgspec.structs.replace(edited.genesis, consortium_id=edited.genesis.consortium_id + 1)
+    edited.run(lambda chain: chain.create_region(edited.setup.deployer, there.regions, there.contract_parameters))
+    monkeypatch.setattr("edgora.cli.use.wallet._fetch_genesis", lambda *_: there)
+    move = ("wallet", "exit", "--yes", "--contract", edited.address, "--into", NOWHERE.public_url)
+    assert edited.code_hash(there) in edgora(*move, code=2)["error"]["detail"]
+    assert edgora(*move, "--accept-code", edited.code_hash(there))["exit_at_s"]
+
+
+@pytest.mark.slow
+def test_a_stake_enters_unknown_code_only_by_its_hash_and_leaves_without(edited: Edited, tmp_path: Path) -> None:
+    def server(*words: str, code: int = 0) -> Any:
+        return edgora("server", *words, "--home", str(tmp_path / "node"), "--folder", str(tmp_path), "--yes", code=code)
+
+    keys, before = NodeKeys.generate(), edited.held_wei()
+    write_home(tmp_path / "node", keys, NOWHERE)
+    write_genesis(tmp_path, edited.setup.scenario, edited.genesis)
+    edited.run(lambda chain: fund(chain, [(keys.signing.address, 10 * ETHER)]))
+    assert server("register", code=2)["error"]["field"] == "accept_code"
+    assert edited.held_wei() == before
+    server("register", "--accept-code", edited.code_hash())
+    assert edited.held_wei() > before
+    assert "has no earnings" in server("withdraw", code=2)["error"]["detail"]
+    server("unbond")
+    edited.wait(edited.genesis.unbond_delay_s)
+    server("stake")
+    assert edited.held_wei() == before
+
+
+def test_a_joining_sellers_wallet_sends_nothing_for_unknown_code(edited: Edited, tmp_path: Path) -> None:
+    def join(accept_code: str | None) -> int:
+        arguments = tmp_path / "seller", edited.genesis, tmp_path / "ue.key", edited.url, lambda: asyncio.sleep(0)
+        return ensure_registered(*arguments, yes=True, accept_code=accept_code)
+
+    write_home(tmp_path / "seller", NodeKeys.generate(), NOWHERE)
+    with pytest.raises(Refused, match="unknown code"):
+        join(None)
+    assert edited.run(lambda chain: chain.balance(edited.user.address)) == ETHER
+    assert join(edited.code_hash()) == 4
+
+
+def test_a_node_takes_no_deployment_file_for_an_acceptance(edited: Edited) -> None:
+    signer, code_hash = edited.setup.nodes[0].signing, edited.code_hash()
+    member = SimpleNamespace(
+        index=0, genesis=edited.genesis, signer=signer, market=SimpleNamespace(server=lambda _: None)
+    )
+
+    async def register(chain: RpcChain) -> None:
+        await fund(chain, [(signer.address, 10 * ETHER)])
+        for accepted, number in (("", None), (code_hash, 0)):
+            duty = Registration(member, chain, bytes(32), bytes.fromhex(code_hash[2:]), accepted)
+            await duty._try()
+            assert await chain.server_of(signer.address) == number
+            assert (code_hash in duty.says) == (number is None)
+
+    edited.run(register)
