@@ -11,8 +11,8 @@ import pytest
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.contracts import gas_table
-from edgora.gas.compare import compare_trades
-from edgora.gas.functions import MEASURED, functions_of
+from edgora.gas.compare import compare_five_users, compare_trades, paper_ether, paper_usd
+from edgora.gas.functions import MEASURED, functions_of, unmeasured
 from edgora.gas.limits import GOALS, PAPER_FUNCTIONS, PAPER_GAS, ratios
 from edgora.gas.measure import BUDGETS, gas_json, measure_on_fresh_anvil
 from edgora.gas.paper_trading import measure_paper_trading
@@ -52,6 +52,18 @@ def test_the_guide_shows_the_papers_functions_beside_ours() -> None:
     guide = (Path(__file__).parents[2] / "docs/gas.md").read_text()
     for name, plain, ours in zip(PAPER_FUNCTIONS, measure_paper_trading(), ("open", "settle_1_lock"), strict=True):
         assert f"| {PAPER_FUNCTIONS[name]:,} | {plain:,} | `{ours}`: {gas_table()[ours]:,} |" in guide
+
+
+def test_the_guide_sets_the_papers_five_users_beside_ours() -> None:
+    guide = (Path(__file__).parents[2] / "docs/gas.md").read_text()
+    found = compare_five_users(gas_table(), (164_612, 60_765))  # test_paper_trading.py measures these
+    rows = [f"| {way} | {gas:,} | {paper_ether(gas):.4f} | {paper_usd(gas):.4f} |" for way, gas in found.items()]
+    assert rows[0].endswith("| 4,075,775 | 0.0815 | 15.8955 |"), "as Table III prints them"
+    assert "\n".join(rows) in guide
+
+
+def test_the_table_has_every_function_that_changes_state() -> None:
+    assert unmeasured()[0] == []
 
 
 SHAPES = {
@@ -105,6 +117,7 @@ def test_trades_of_others_stand_beside_ours() -> None:
     trades = compare_trades(gas_table(), (100_000, 1))
     gas = {(trade.system, trade.way): trade.gas for trade in trades}
     assert gas["BaaS paper", "its two functions written plainly"] == 100_001
+    assert gas["BaaS paper", "one of the five users of Table III"] == 815_155
     assert gas["Edgora", "voucher, a task alone in its batch"] == gas_table()["settle_1"]
     assert [trade.gas for trade in trades] == sorted(gas.values(), reverse=True)
 

@@ -12,6 +12,7 @@ __all__ = ["MEASURED", "functions_of", "unmeasured"]
 MEASURED = frozenset(
     {
         "advanceEpoch(bytes,uint64,uint256,bytes,uint64,bytes,bytes32)",
+        "answerEnd(bytes,uint64,uint256,bytes)",
         "begin(bytes,uint256,bytes32,uint256,uint256,uint256,uint256)",
         "depositFor(address)",
         "finishExit(address)",
@@ -19,13 +20,18 @@ MEASURED = frozenset(
         "open(bytes32,uint40)",
         "refund(address,bytes32)",
         "register(address,bytes32)",
+        "requestEnd(uint16)",
         "requestExit()",
         "requestExitFor(address,uint40,bytes)",
         "requestMove(address)",
+        "requestMoveFor(address,address,uint40,bytes)",
+        "setMeta(uint16,bytes32)",
         "settle(uint64,bytes32,bytes,(uint64,uint64,uint32,uint32,uint64,bytes32,bytes,bytes32[],bytes))",
         "slash(uint8,uint64,uint64,uint64,bytes32,bytes,bytes32,bytes)",
+        "unbond(uint16)",
         "verifyTask(uint64,bytes32,bytes32,(uint64,uint64,uint32,uint32,uint64,bytes32,bytes,bytes32[],bytes),bytes32,uint256,uint256,bytes32[])",
         "withdraw(uint16,address)",
+        "withdrawStake(uint16)",
     }
 )
 """The functions that the table's rows call. `found` runs only within `begin`."""

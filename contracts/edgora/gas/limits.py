@@ -19,11 +19,13 @@ BUDGETS: Mapping[str, int] = {
     "request_exit_for": 35_500,
     "finish_exit": 37_000,
     "settle_1": 83_000,
+    "settle_5x5": 145_000,
     "settle_10x10": 203_000,
     "settle_100x100": 1_220_000,
     "settle_100x10": 245_000,
     "settle_1000x10": 665_000,
     "settle_1_lock": 74_000,
+    "settle_5_locks": 98_000,
     "settle_10_locks": 126_000,
     "settle_100_locks": 615_000,
     "more_13_validators": 28_500,
@@ -33,10 +35,18 @@ BUDGETS: Mapping[str, int] = {
     "advance_epoch_4": 137_000,
     "advance_epoch_13": 280_000,
     "slash": 58_000,
+    "set_meta": 32_000,
+    "unbond_seller": 40_000,
+    "withdraw_stake": 47_500,
+    "unbond_validator": 67_500,
+    "request_end": 63_000,
+    "answer_end": 57_000,
+    "order_end": 75_000,
     "share": 3_400_000,
     "begin": 220_000,
     "region_settle_1": 87_000,
     "region_settle_1000x10": 673_000,
+    "request_move_for": 67_500,
     "request_move": 60_000,
     "finish_move": 70_000,
 }
@@ -68,7 +78,7 @@ GOALS: Mapping[str, int] = {
 
 PAPER_FUNCTIONS: Mapping[str, int] = {"CreationTrade": 170_948, "Trading": 3_904_827}
 PAPER_GAS = sum(PAPER_FUNCTIONS.values())
-"""The gas of one trade as the BaaS paper reports it: CreationTrade + Trading."""
+"""The total of the BaaS paper's Table III: CreationTrade + Trading. The paper divides it among five users."""
 
 
 def ratios(table: Mapping[str, int]) -> dict[str, tuple[float, float]]:

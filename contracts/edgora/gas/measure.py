@@ -23,6 +23,7 @@ from edgora.adapters.chain.chain_region import ensure_region
 from edgora.adapters.chain.contract_abi import interface
 from edgora.crypto.sign import SigningKey
 from edgora.gas.limits import BUDGETS
+from edgora.gas.stakes import measure_stakes
 from edgora.gas.testbed import (
     BLOCK_RECEIPTS,
     EXIT_DELAY_S,
@@ -32,6 +33,7 @@ from edgora.gas.testbed import (
     contract_parameters,
     open_testbed,
 )
+from edgora.wire.chain.region import Move
 from edgora.wire.chain.settlement import (
     Batch,
     Exit,
@@ -94,11 +96,13 @@ class _Case(NamedTuple):
 _SINGLE_TASK = _Case("settle_1", tasks=1, ues=1)
 _CASES = (
     _SINGLE_TASK,
+    _Case("settle_5x5", tasks=5, ues=5),
     _Case("settle_10x10", tasks=10, ues=10),
     _Case("settle_100x100", tasks=100, ues=100),
     _Case("settle_100x10", tasks=100, ues=10),
     _Case("settle_1000x10", tasks=1_000, ues=10),
     _Case("settle_1_lock", locks=1),
+    _Case("settle_5_locks", locks=5),
     _Case("settle_10_locks", locks=10),
     _Case("settle_100_locks", locks=100),
     _Case("settle_100_locks_with_remainders", locks=100, remainder=10**15),
@@ -235,6 +239,13 @@ async def _measure_region(testbed: Testbed) -> None:
             chain, testbed.relayer, shared_contract, contract_parameters(testbed.quorum.keys, keccak(b"gas neighbour"))
         )
         ue = await _funded_ue(testbed, 0)
+        async with testbed.revert_afterwards():
+            signature = ue.sign(Move(0, _VALID_UNTIL_S, neighbour.market).digest(testbed.market_domain))
+            await testbed.advance_time()
+            relayed = await chain.request_move_for(
+                testbed.relayer, ue.address, neighbour.market, _VALID_UNTIL_S, signature
+            )
+            await testbed.record_gas("request_move_for", relayed)
         await testbed.advance_time()
         await testbed.record_gas("request_move", await chain.transact(ue, "requestMove", neighbour.market))
         await testbed.advance_time(EXIT_DELAY_S)
@@ -289,6 +300,7 @@ async def measure_gas(anvil_url: str, profile: dict[str, dict[str, int]] | None 
         table["check_4"] = await _measure_check(testbed)
         await _measure_epoch(testbed, "advance_epoch_4")
         await _measure_slash(testbed)
+        await measure_stakes(testbed)
     async with open_testbed(anvil_url, validators=4, region=True) as testbed:
         table |= testbed.table  # the setup has measured "share", the deployment of the shared contract
         testbed.table, testbed.profile = table, profile

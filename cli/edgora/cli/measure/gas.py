@@ -101,6 +101,7 @@ def gas(
     before = gas_table()
     if save:
         (ARTIFACTS.parent / "gas.json").write_text(gas_json(gas_used), "utf-8")
+    notes.append("to set these beside the BaaS paper's figures and other markets': `edgora gas --compare`")
     table, meanings = gas_used | own_gas, {**MEANINGS, **signatures}
     if stale or gas_used != before:
         return CommandResult(table, *_difference_lines(before, table, meanings), *notes)
@@ -127,7 +128,7 @@ def _difference_lines(before: Mapping[str, int], after: Mapping[str, int], meani
 
 
 def _comparison_result(gas_used: Mapping[str, int], url: str) -> CommandResult:
-    from edgora.gas.compare import compare_trades
+    from edgora.gas.compare import PAPER_USERS, compare_five_users, compare_trades, paper_ether, paper_usd
     from edgora.gas.limits import PAPER_FUNCTIONS
     from edgora.gas.paper_trading import measure_paper_trading
 
@@ -138,10 +139,16 @@ def _comparison_result(gas_used: Mapping[str, int], url: str) -> CommandResult:
         (name, f"{PAPER_FUNCTIONS[name]:,}", f"{measured:,}", ours, f"{gas_used[ours]:,}")
         for name, measured, ours in zip(PAPER_FUNCTIONS, plain, ("open", "settle_1_lock"), strict=True)
     ]
+    five_users = [
+        (way, f"{gas:,}", f"{paper_ether(gas):.4f}", f"{paper_usd(gas):.4f}", f"{paper_usd(gas) / PAPER_USERS:.4f}")
+        for way, gas in compare_five_users(gas_used, plain).items()
+    ]
     return CommandResult(
         [trade._asdict() for trade in trades],
         build_table("gas of one trade", "system | trade | gas | source", rows),
         build_table("the BaaS paper's functions", "function | in the paper | written plainly | ours | gas", functions),
+        build_table("five users, one task each", "how they pay | gas | ether | USD | USD a user", five_users),
+        "at the paper's prices: 20 gwei for a unit of gas, and 195 USD for an ether",
     )
 
 
