@@ -3,15 +3,18 @@
 import asyncio
 from collections.abc import Iterable
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from api.lying_quorum import DEPOSIT, LyingQuorum
 from api.test_cheated_users import ORDER
 from api.world import Platform
-from chain.evm_world import RICH
+from chain.evm_world import RICH, ROWS, refusal_of
 from edgora import Budget, Program, Refused, Untrusted
+from edgora.deploy.scenario import load
 from edgora.lab.platform_sim.echo_runner import WASM
+from edgora.wire.chain.settlement import BURN, Payload, Penalty
 from edgora.wire.errors import OverBudget, RuleRefused
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -101,6 +104,29 @@ async def test_a_quorum_stops_no_exit_and_gets_nothing_after_it(platform: Platfo
     assert chain.balance(user.address) == DEPOSIT - taken
     chain.send(RICH, "depositFor", user.address, wei=DEPOSIT)
     assert quorum.take_all() == 0, "the vouchers have expired"
+
+
+async def test_a_quorum_moves_no_earnings(platform: Platform) -> None:
+    quorum = await lying(platform)
+    await quorum.client().compute(ORDER)
+    chain, earned = quorum.chain, quorum.take_all()
+    for row in ROWS:
+        others = [key for number, key in enumerate(chain.quorum.keys) if number != row.id]
+        assert all(refusal_of(partial(chain.send, key, "withdraw", row.id, key.address)) for key in others)
+        chain.settle(Payload(ROWS, penalties=(Penalty(row.id, BURN, 2**95),)))
+    for row in ROWS:
+        chain.send(chain.quorum.keys[row.id], "withdraw", row.id, b"payee".ljust(20))
+    assert chain.balance(b"payee".ljust(20)) == earned > 0
+
+
+@pytest.mark.slow
+async def test_a_quorum_gets_no_more_for_gas_than_the_quote_shows() -> None:
+    async with Platform(params=load(None, ["market.gas_price=1000000000"]).market_params()) as platform:
+        quorum = await lying(platform, ["VOUCHER_SHORT"])
+        quote = await (user := quorum.client()).quote(ORDER)
+        with pytest.raises(Untrusted):
+            await user.submit(ORDER, quote, patience_ms=2_000)
+        assert max(quorum.highest_costs.values()) < quorum.take_all() == quote.maximum
 
 
 @pytest.mark.parametrize("is_late", [False, True])

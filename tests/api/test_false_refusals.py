@@ -1,0 +1,44 @@
+"""A node passes a task on to the ledger, yet tells its user that it was refused."""
+
+import httpx2
+import msgspec
+import pytest
+
+from api.test_cheated_users import ORDER
+from api.world import Platform
+from edgora.wire.errors import RuleRefused
+from edgora.wire.market.events import TaskOpened
+from edgora.wire.problems import problem_from_error
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+
+class FalseRefusals(httpx2.AsyncBaseTransport):
+    """The node at `url` asks for a new offer, and then says twice that its sequence number is used."""
+
+    def __init__(self, url: str) -> None:
+        self.url, self.rules = url, iter(())
+
+    def __call__(self, link: httpx2.AsyncBaseTransport) -> "FalseRefusals":
+        self.link = link
+        return self
+
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        response = await self.link.handle_async_request(request)
+        is_task = request.method == "POST" and str(request.url).startswith(f"{self.url}/v1/tasks?")
+        if not is_task or (rule := next(self.rules, None)) is None:
+            return response
+        await response.aread()
+        problem = problem_from_error(RuleRefused("refused", rule=rule))
+        return httpx2.Response(problem.status, content=msgspec.json.encode(problem))
+
+
+async def test_a_false_refusal_buys_no_second_task_if_an_honest_node_is_named_too(platform: Platform) -> None:
+    user = platform.user(wrap=(liar := FalseRefusals(platform.urls[0])))
+    del user.session.nodes[2:]
+    for ticket in [await user.submit(ORDER) for _ in range(3)]:  # their vouchers leave room for two tasks
+        await user.finish(ticket.task)
+    before = len(platform.events(TaskOpened))
+    liar.rules = iter(["PRICE_TOO_LOW", "DUPLICATE", "DUPLICATE"])
+    await user.submit(ORDER)
+    assert len(platform.events(TaskOpened)) - before == 1
