@@ -1,5 +1,6 @@
 """Consortia that share a contract: whose money is whose, who may begin a region, and how a UE moves (contracts.md 15)."""
 
+from functools import partial
 from typing import Any
 
 import pytest
@@ -133,11 +134,9 @@ def test_no_amount_of_gas_turns_a_move_into_an_exit(world: World, neighbour: Wor
     ue = world.ue("ue")
     world.send(ue, "requestMove", neighbour.market)
     world.pass_time(EXIT_DELAY_S)
-    next(
-        gas
-        for gas in range(22_000, 200_000, 250)
-        if not refusal_of(lambda: world.send(RICH, "finishExit", ue.address, gas=gas))
-    )  # noqa: B023
+    for gas in range(22_000, 200_000, 250):
+        if not refusal_of(partial(world.send, RICH, "finishExit", ue.address, gas=gas)):
+            break
     assert (world.balance(ue.address), neighbour.view("account", ue.address)[0]) == (0, 10**18)
 
 

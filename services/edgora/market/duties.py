@@ -14,8 +14,7 @@ from edgora.market.audits.channels import is_abandoned
 from edgora.market.machine import BatchView, Market
 from edgora.market.model import rules
 from edgora.market.model.records import ENDED_UNPAID, LAST_DRAW, Lock, Task
-from edgora.market.payments import fine_limits
-from edgora.market.tasks import debts
+from edgora.market.tasks import debts, fine_limits
 from edgora.market.tasks.checks import AUDIT_EXTRA_MS, AUDIT_RUN_FACTOR, tasks_awaiting_draw
 from edgora.wire.encoding.codec import to_u128
 from edgora.wire.market import times

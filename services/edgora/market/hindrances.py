@@ -4,9 +4,9 @@ from copy import copy
 
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Server
-from edgora.market.payments.ending import ends_ms
-from edgora.market.payments.fine_limits import pause_ends_ms
 from edgora.market.tasks.absence import is_unreached
+from edgora.market.tasks.ending import ends_ms
+from edgora.market.tasks.fine_limits import pause_ends_ms
 from edgora.market.tasks.permits import why_barred
 from edgora.market.tasks.standing import why_last
 from edgora.wire.market.terms import TOKEN_CAPACITY

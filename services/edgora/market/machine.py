@@ -22,12 +22,13 @@ from edgora.market.mining import grants, rewards, work_rounds
 from edgora.market.model.execution import FORGIVE_MS, Execution
 from edgora.market.model.records import Conviction, Server, Task
 from edgora.market.model.rules import Refusal, require
-from edgora.market.payments import facts, fine_limits, settlement, stakes
+from edgora.market.payments import facts, settlement, stakes
 from edgora.market.queries import BatchView, MarketView, RoundView
 from edgora.market.tasks import (
     absence,
     checks,
     debts,
+    fine_limits,
     full_table,
     lifecycle,
     packs,

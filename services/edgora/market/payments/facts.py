@@ -16,8 +16,8 @@ from edgora.market.model.costs import MAX_WEI
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import ENDED_UNPAID, Account, Attestation, FactRecord, HeadSeen, Lock, Server
 from edgora.market.model.rules import Refusal, require
-from edgora.market.payments import ending
 from edgora.market.payments.settlement import close_batch
+from edgora.market.tasks import ending
 from edgora.market.tasks.lifecycle import mark_refunded
 from edgora.wire.chain.facts import EndScheduled
 from edgora.wire.chain.settlement import lock_key

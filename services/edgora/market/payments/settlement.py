@@ -26,8 +26,8 @@ from edgora.market.model.costs import is_paid_by_lock
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import BatchRecord, Entry, Settler, Task
 from edgora.market.model.rules import Refusal
-from edgora.market.payments import ending, withdrawal
-from edgora.market.tasks import audit_pay, lifecycle
+from edgora.market.payments import withdrawal
+from edgora.market.tasks import audit_pay, ending, lifecycle
 from edgora.wire.chain.settlement import (
     BURN,
     MAX_LINES,

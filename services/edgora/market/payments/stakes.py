@@ -11,9 +11,8 @@ from edgora.market.model.costs import MAX_WEI, max_fuel_cost, penalty_shares, pr
 from edgora.market.model.execution import U48_MAX, Execution
 from edgora.market.model.records import Server, Task
 from edgora.market.model.rules import BASIS_POINTS, require
-from edgora.market.payments import fine_limits
-from edgora.market.payments.fine_limits import STAKE_DIVISOR
-from edgora.market.tasks import debts, lifecycle
+from edgora.market.tasks import debts, fine_limits, lifecycle
+from edgora.market.tasks.fine_limits import STAKE_DIVISOR
 from edgora.wire.encoding.codec import from_u96, to_u96
 from edgora.wire.market import events
 from edgora.wire.market.terms import RaiseCredit

@@ -21,8 +21,7 @@ from edgora.market.model.costs import MAX_WEI, auditable, gwei_down, gwei_up, is
 from edgora.market.model.execution import U48_MAX, Execution
 from edgora.market.model.records import Auditor, Server, Task
 from edgora.market.model.rules import Refusal, ceil_div, require, run_ms
-from edgora.market.payments import ending
-from edgora.market.tasks import full_table
+from edgora.market.tasks import ending, full_table
 from edgora.market.tasks.permits import may_sell
 from edgora.wire.chain.settlement import Voucher, lock_key
 from edgora.wire.encoding.codec import from_u96

@@ -22,8 +22,7 @@ from edgora.market.model.execution import FORGIVE_MS, U48_MAX, Execution
 from edgora.market.model.records import DisputeRecord, Entry, LongTask, RunRecord, Server, Task, with_run
 from edgora.market.model.rules import pair_ok, room_of
 from edgora.market.model.work_records import LatencySample
-from edgora.market.payments import fine_limits
-from edgora.market.tasks import audit_pay, standing
+from edgora.market.tasks import audit_pay, fine_limits, standing
 from edgora.wire.chain.settlement import MAX_PENALTIES, lock_key
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.market import events, times

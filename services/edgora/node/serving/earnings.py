@@ -8,10 +8,10 @@ from collections.abc import Sequence
 
 from edgora.market.hindrances import why_last_now
 from edgora.market.model.records import Server
-from edgora.market.payments.fine_limits import pause_ends_ms
 from edgora.market.reasons import reason_sentence
 from edgora.market.tasks import debts
 from edgora.market.tasks.absence import is_unreached
+from edgora.market.tasks.fine_limits import pause_ends_ms
 from edgora.market.tasks.permits import why_barred
 from edgora.node.chain.gas_meter import GasMeter
 from edgora.node.chain.gas_money import GasMoney
