@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -18,6 +19,7 @@ from edgora.client.keys.home import Pins
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.chain import deploy, fitted_to_ganache, fund
 from edgora.deploy.setup.run_folder import Endpoint, Setup, generate_setup
+from edgora.wire.errors import Refused
 from support.platforms.embedded import wallet
 
 ETHER = 10**18
@@ -75,3 +77,17 @@ def test_a_user_leaves_though_all_servers_are_gone(url: str, tmp_path: Path, mon
     gas = int(left["fee_wei"]) + int(paid["fee_wei"])
     assert paid["gained_wei"] == str(ETHER // 2)
     assert int(paid["after_wei"]) == ETHER + ETHER // 2 - gas
+
+
+@pytest.mark.parametrize("url", ["anvil"], indirect=True)
+def test_a_node_that_refuses_blocks_no_exit(url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("EDGORA_HOME", str(tmp_path))
+    monkeypatch.setattr("edgora.cli.use.wallet.open_client", Mock(side_effect=Refused("not for you", field="key")))
+    node, keys = f"http://127.0.0.1:{free_port()}", wallet()
+    keys.save(tmp_path / "ue.key")
+    setup = generate_setup(load(None, []), [Endpoint(node, node)] * 4, 1)
+    asyncio.run(begin(url, setup, keys.address))
+    Pins().pin(node, f"0x{setup.genesis.id.hex()}")
+    Pins().save_genesis(setup.genesis)
+    done = CliRunner().invoke(app, ["wallet", "exit", "--node", node, "--rpc", url, "--yes", "--json"])
+    assert msgspec.json.decode(done.stdout)["exit_at_s"]

@@ -36,7 +36,7 @@ def consortium_end(
         contract, chain = server.contract, server.contract.chain
         before = _ending(server)
         validators = contract.run(chain.validators())
-        is_signer = key is None or server.record.owner == server.record.signer
+        is_signer = contract.address == server.record.signer
         needed, is_vote = quorum(len(validators)), is_signer and server.record.signer in validators
         if is_vote:
             print_wrapped(progress, f"a vote counts for 30 days and cannot be taken back; {needed} end the consortium")
@@ -47,7 +47,7 @@ def consortium_end(
             raise _explained(server, before, refused) from None
         end = _ending(server)
         is_decided = bool(end.ends_at_s) and end.notice_at_s <= contract.run(chain.time_s())
-        lines = [_decision(end)] if is_decided else [f"{end.votes} of the {needed} votes that end it at once"]
+        lines = [_decision(end)] if is_decided else [f"{end.votes} of the {needed} votes that begin the notice"]
         if end.ends_at_s and not is_decided:
             lines.append(_request(end))
         return contract.payment_result(

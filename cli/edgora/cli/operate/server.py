@@ -115,6 +115,7 @@ def server_register(
 
     An unregistered node does this itself when it starts, and becomes its own owner.
     """
+    from edgora.cli.operate.staking import warn_if_endless
     from edgora.node.host.process import read_signing_key
 
     genesis = _load_genesis(home, folder)
@@ -123,6 +124,7 @@ def server_register(
     owner_address = signer.address if owner is None else parse_address(owner, "owner")
     stake_wei = genesis.min_stake_gwei * 10**9
     with open_contract(rpc, genesis, signer, accept_code) as contract:
+        warn_if_endless(contract)
         try:
             payment = contract.transact(
                 "register with a stake", "register", owner_address, meta_hash, wei=stake_wei, yes=yes
@@ -176,6 +178,8 @@ def server_earnings(home: HomeOption, folder: FolderOption = None, rpc: RpcUrl =
         amounts = (("earnings", earned.balance), ("stake", record.stake), ("coins of the node's key, for gas", coins))
         summary = f"of {earned.tasks} tasks; owner 0x{record.owner.hex()}"
         service_status = f"unbonding until {format_time(record.unbond_at_s)}" if record.unbond_at_s else "in service"
+        if record.unbond_at_s and record.signer in contract.run(contract.chain.validators()):
+            service_status = "unbonding, but locked while it is a validator"
         end = contract.run(contract.chain.ending())
         if end is not None and end.ends_at_s:
             is_open = contract.run(contract.chain.time_s()) < end.notice_at_s
@@ -279,7 +283,8 @@ def _validator_caveat(server: RegisteredServer) -> str:
             "Keep its node running until it is replaced"
         )
     return (
-        f"{locked} and the delay has passed again, or until the consortium has ended. Keep its node running until then"
+        f"{locked} and the delay has passed again, or until the consortium has ended. "
+        "Keep its node running until then. If all validators stop, run `edgora consortium end`"
     )
 
 
@@ -323,7 +328,7 @@ def _raise_stake_error(server: RegisteredServer, refused: RuleRefused) -> NoRetu
             raise Conflict(
                 f"server {number} is a validator, so its stake is locked",
                 field="server",
-                fix=f"have a quorum run `edgora consortium remove {number}` or `rotate`, and try again in the next epoch"
+                fix=f"have a quorum run `edgora consortium remove {number}` or `rotate`, and try again after that"
                 + ("" if end is None else ". If no quorum is left, or all want to stop, run `edgora consortium end`"),
             ) from None
         case "ConsortiumStakeLocked":

@@ -28,7 +28,7 @@ from edgora.wire.chain.coins import format_ether
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["ensure_registered"]
+__all__ = ["ensure_registered", "warn_if_endless"]
 
 _AMPLE_GAS = 2_000_000
 """Enough to register under the dearest rules, while offering twice the price of gas."""
@@ -57,6 +57,7 @@ def ensure_registered(
             contract.run(chain.wait_for_pending(signer.address))
             if contract.run(chain.server_of(signer.address)) is None:
                 contract.check_code(genesis)  # before the wallet sends the stake to the seller's key
+                warn_if_endless(contract)
                 owner = signer if key_file is None else read_key(key_file)
                 contract.run(retry_until_available(check_entry))
                 if key_file is not None:
@@ -79,6 +80,16 @@ def ensure_registered(
             raise
         # A seller that has run may owe inputs to auditors, so it must start even while the chain is away.
         return int(tomllib.loads(read_text(home / "consensus.toml", "home"))["index"])
+
+
+def warn_if_endless(contract: ContractSession) -> None:
+    """Tell somebody who is about to stake what an earlier release's contract can do to a stake."""
+    if contract.run(contract.chain.ending()) is None:
+        print_wrapped(
+            progress,
+            "warning: this contract is of release 0.7.0 or earlier. It cannot end, so the last four validators never get "
+            "their stakes back, and a lying quorum can fine nearly all of any stake at once",
+        )
 
 
 async def _number_of(contract: ContractSession, signer: SigningKey) -> int:

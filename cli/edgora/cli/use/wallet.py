@@ -27,12 +27,12 @@ from edgora.cli.use.payments import (
 )
 from edgora.cli.use.refunds import refund_locks
 from edgora.cli.use.ue_client import open_client, open_wallet
-from edgora.client import Client, Untrusted
+from edgora.client import Client
 from edgora.client.tools import Pins, edgora_home, export_wallet, import_wallet, other_region_address
 from edgora.wire import rest
 from edgora.wire.chain.coins import format_ether, parse_address, parse_wei
 from edgora.wire.consortium.genesis import Genesis
-from edgora.wire.errors import Conflict, EdgoraError, NotANode, NotFound, Refused, RuleRefused, Unavailable, WireError
+from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, Unavailable
 
 __all__ = ["app_commands"]
 
@@ -48,8 +48,6 @@ _ByNode = Annotated[
 _ContractAddress = Annotated[
     str | None, typer.Option("--contract", metavar="ADDRESS", help="The contract's address. With it, no node is asked.")
 ]
-_NODE_FAILURES = (Unavailable, Untrusted, NotANode, NotFound, WireError)
-"""What a URL gives whose node is gone, belongs to another consortium, or has made way for another program."""
 
 
 @contextmanager
@@ -73,14 +71,15 @@ def _open_contract_for_exit(
             yield session
         return
     genesis = None if genesis_id is None else Pins().saved_genesis(genesis_id)
-    wallet = None
-    if genesis is None:
+    if genesis is not None:
+        wallet = open_wallet(key)[0]
+    else:
         try:
             with open_client(node, key, genesis_id) as client:
                 genesis, wallet = _genesis_of(client), client.wallet
-        except _NODE_FAILURES as error:
-            genesis = _saved_instead(error, node, genesis_id)
-    with open_contract(rpc, genesis, (wallet or open_wallet(key)[0]).signing, accept_code) as session:
+        except EdgoraError as error:  # also a refusal, since a node chooses its answer
+            wallet, genesis = open_wallet(key)[0], _saved_instead(error, node, genesis_id)
+    with open_contract(rpc, genesis, wallet.signing, accept_code) as session:
         yield session
 
 
@@ -195,8 +194,8 @@ def wallet_balance(
             try:
                 with open_client(node, key, genesis_id) as client:
                     genesis, wallet, ledger_account = _genesis_of(client), client.wallet, client.account()
-            except _NODE_FAILURES as error:
-                genesis, wallet = _saved_instead(error, node, genesis_id), open_wallet(key)[0]
+            except EdgoraError as error:  # also a refusal, since a node chooses its answer
+                wallet, genesis = open_wallet(key)[0], _saved_instead(error, node, genesis_id)
             contract = stack.enter_context(open_contract(rpc, genesis, wallet.signing))
         address = contract.address
         coins = contract.run(contract.chain.balance(address))
