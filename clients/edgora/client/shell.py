@@ -179,7 +179,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         seconds: The most processor time of a task.
         memory: The most memory of a task, in bytes or as "1GB".
         max_cost: The most to pay for one operation, in wei or as "0.001 ether". A map or an executor is one.
-            Against a lying quorum it bounds each task and not their sum, as a `Budget` does.
+            Against a lying quorum it bounds each task's highest cost and not their sum, as a `Budget` does.
         max_price: The highest price to offer, in gwei per Mfuel, or "lowest" for that of the cheapest server.
         price: The price to offer, unless an operation names its own.
         verify: Whether to deliver a result only after f + 1 servers computed the same. Each of them is paid.
