@@ -1,15 +1,19 @@
 """Operators see how many more failures their consortium can take, and who runs out of gas."""
 
+import dataclasses
 import json
 from collections.abc import Iterator
 from typing import Any
 from unittest import mock
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from edgora.cli import app
+from edgora.wire import rest
+from edgora.wire.ledger.blocks import quorum
 from virtual import Virtual
 
 
@@ -96,3 +100,25 @@ def test_a_validator_that_is_short_of_gas_says_what_to_send(platform: Virtual) -
     chain.balances[address] += 29 * 10**15
     platform.sleep(61)
     assert "edgora_gas_trouble 0.0" in platform.get("/metrics").text
+
+
+@pytest.mark.parametrize(
+    ("size", "cuts", "spare"),
+    [(4, [], 1), (4, [(0, 1)], 0), (4, [(0, 1), (2, 3)], 0), (7, [(0, 1), (0, 2)], 1), (7, [(0, 1), (2, 3)], 0)],
+)
+def test_broken_links_count_and_are_named(platform: Virtual, size: int, cuts: list, spare: int) -> None:
+    """Only the first of each pair says so."""
+    sound = msgspec.convert(platform.get("/v1/status").json(), rest.Status)
+    heard = dataclasses.replace(sound.voters[1], connected=True, last_heard_ms=100)
+    statuses = {
+        server: dataclasses.replace(
+            sound,
+            server=server,
+            quorum=quorum(size),
+            voters=[dataclasses.replace(heard, index=n, connected=(server, n) not in cuts) for n in range(size)],
+        )
+        for server in range(size)
+    }
+    found = rest.tolerance_of(statuses, statuses[size - 1])
+    assert found.spare == spare
+    assert all(f"between validators {one} and {other} is broken" in found.sentence for one, other in cuts)
