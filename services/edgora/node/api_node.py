@@ -256,6 +256,7 @@ class ApiNode:
             member, settings.limits, consensus, data, chain, self._runs, self.duties, self._shedder, rates.txs, earnings
         )
         self._health, self._streams, self._roll_call = services.health, services.streams, services.roll_call
+        self._uploads = services.uploads
         self._create_app = partial(
             create_app,
             member,
@@ -360,6 +361,7 @@ class ApiNode:
 
     async def drain(self) -> Owed:
         """Finish or hand over what this server owes, and return what is left. Keep serving `app` meanwhile."""
+        self._uploads.is_stopping = True
         return await self._drain.run()
 
     def end_streams(self) -> None:

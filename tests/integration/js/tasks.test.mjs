@@ -80,6 +80,17 @@ test("a task waits while the ledger's payments are behind", async () => {
   }
 });
 
+test("a task that grows too old while payments are behind names them", async () => {
+  const behind = { code: "refused", rule: "SETTLEMENT_BEHIND", detail: "the oldest finished task has waited" };
+  const { url, close } = await lyingNode(/nothing/, undefined, [{ code: "refused", rule: "EXPIRED", detail: "too late" }, behind]);
+  try {
+    const ue = await connect(url, { key, urls: { 0: url }, onlyGivenNodes: true });
+    await assert.rejects(ue.compute("sobel", pixels), /grew too old while it waited: the oldest finished task/);
+  } finally {
+    close();
+  }
+});
+
 test("a forged result is refused, and an honest node's is taken instead", async () => {
   const lying = await lyingNode(/\/delivery/, forgeResult);
   try {

@@ -88,6 +88,7 @@ _CLOCK_RULES = frozenset(("DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "VOUCHER_TOO_
 """Refusals of a time. A node's clock can be wrong although it agrees with ours, as when both are on one host."""
 _TRANSIENT_RULES = frozenset(("LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT", "SETTLEMENT_BEHIND"))
 """Refusals that may pass: the transaction was signed from stale account data, or a node or the chain is behind."""
+_CHAIN_RULES = frozenset(("CHAIN_NOT_SEEN", "SETTLEMENT_BEHIND"))
 _RETRY_PAUSE_MS = 250
 _SETTLEMENT_PAUSE_MS = 2_000
 """The pause while the ledger takes no tasks because payments are behind. Each try is a transaction."""
@@ -180,15 +181,17 @@ def _submit(
         caps.count_lock()
         lock_lag_ms = yield from lock_funds(session, order, unsigned)
         retry_until_ms += lock_lag_ms
+    waited_for: RuleRefused | None = None
     for attempt in count():
         seq = next_seq(funds, order.lane) if earlier is None else earlier.submission.seq
         ticket = yield from _sign_task(session, order, unsigned, remark, funds, seq, caps)
         try:  # ask the source first: it has just answered, and it knows the account state that was used
             yield from post_submission(session, ticket.task, ticket.body, patience_ms, unsigned.source_url)
         except RuleRefused as error:
-            refusal = error
+            refusal = _with_cause(error, waited_for)
         else:
             return ticket
+        waited_for = refusal if refusal.rule in _CHAIN_RULES else None
         was_delayed = session.link.outages != outages or waited_before_ms < caps.waited_ms < patience_ms
         if was_delayed and refusal.rule in _AGED_OFFER_RULES:
             with suppress(NotFound):  # it may have arrived before the outage, and only its answer was lost
@@ -221,6 +224,14 @@ def _submit(
             yield Pause(_RETRY_PAUSE_MS)
         funds = yield from account(session)
     raise AssertionError("the loop returns or raises")
+
+
+def _with_cause(refusal: RuleRefused, waited_for: EdgoraError | None) -> RuleRefused:
+    """If an offer has grown too old during a wait, name what it waited for. A later deadline would not have helped."""
+    if waited_for is None or refusal.rule not in _AGED_OFFER_RULES:
+        return refusal
+    detail = f"the task grew too old while it waited: {waited_for.detail}"
+    return RuleRefused(detail, rule=refusal.rule, fix="send it again when that has passed; `edgora status` tells")
 
 
 def _is_retryable(refusal: RuleRefused, attempt: int, until_ms: int) -> Flow[bool]:
@@ -293,20 +304,25 @@ def post_submission(
     While the outcome is unknown, the same bytes are sent again, because a new offer could make the task run twice.
     `first_node` is the node to ask first.
     """
+    waited_for: Unavailable | None = None
 
     def post() -> Flow[Sequence[tuple[str, rest.TaskAccepted]]]:
+        nonlocal waited_for
         request = Http("POST", _SUBMIT_PATH, body, timeout_ms=2 * _EXECUTE_WAIT_MS)
         accept = partial(decode_reply, kind=rest.TaskAccepted)
         try:
             return (yield from ask_several(session, request, accept, first_node=first_node, single_pass=True))
         except Conflict as conflict:  # another process with our key was faster; retry until its transaction is executed
             raise Unavailable(conflict.detail, field=conflict.field) from None
+        except Unavailable as error:
+            waited_for = error
+            raise
 
     try:
         ((_, accepted),) = yield from retry_unavailable(session, post, patience_ms)
     except RuleRefused as refusal:
         if refusal.rule != "OFFER_SEEN":
-            raise
+            raise _with_cause(refusal, waited_for) from None
         yield WriteJournal(task, "accepted", {})
         yield Tell("ordered", "on the ledger by an earlier signature, whose answer was lost")
         return

@@ -56,6 +56,7 @@ const CLOCK_RULES = ["DEADLINE_TOO_FAR", "DEADLINE_TOO_SOON", "VOUCHER_TOO_EARLY
 const AGED_OFFER_RULES = ["DEADLINE_TOO_SOON", "EXPIRED", "VOUCHER_TOO_EARLY"];
 // Rules that refuse a submission signed from outdated account data, or sent while a node or the chain is behind.
 const TRANSIENT_RULES = ["LOCK_UNKNOWN", "CHAIN_NOT_SEEN", "UNKNOWN_SENDER", "VOUCHER_SHORT", "SETTLEMENT_BEHIND"];
+const CHAIN_RULES = ["CHAIN_NOT_SEEN", "SETTLEMENT_BEHIND"];
 const SETTLEMENT_PAUSE_MS = 2_000; // between tries while payments are behind; each try is a transaction
 
 /**
@@ -139,12 +140,16 @@ export async function postUntilAccepted(session, record, save, report, maxWaitMs
   const deadline = session.waitClockMs() + maxWaitMs;
   const signedCap = BigInt(JSON.parse(record.submission).voucher?.cap ?? 0); // perhaps before the page was reloaded
   if (signedCap > session.maxOwedWei) session.maxOwedWei = signedCap;
+  /** @type {unknown} */
+  let waitedFor = null;
   for (let attempt = 0; ; attempt += 1) {
     try {
       await postSubmission(session, record, report, maxWaitMs, firstNode);
       break;
-    } catch (error) {
+    } catch (refusal) {
+      const error = withCause(refusal, waitedFor);
       const rule = error instanceof EdgoraError ? (error.rule ?? "") : "";
+      waitedFor = CHAIN_RULES.includes(rule) ? refusal : null;
       const hasLostRace = rule === "VOUCHER_SHORT" || isSeqConflict(error);
       const { caps } = record;
       if (rule === "DUPLICATE" && record.earlier) {
@@ -182,6 +187,18 @@ export async function postUntilAccepted(session, record, save, report, maxWaitMs
 }
 
 /**
+ * If an offer has grown too old during a wait, name what it waited for. A later deadline would not have helped.
+ * @param {unknown} refusal
+ * @param {unknown} waitedFor
+ * @returns {unknown}
+ */
+function withCause(refusal, waitedFor) {
+  if (!(refusal instanceof EdgoraError && waitedFor instanceof EdgoraError && AGED_OFFER_RULES.includes(refusal.rule ?? ""))) return refusal;
+  const fix = "send it again when that has passed; `edgora status` tells";
+  return new EdgoraError(refusal.code, `the task grew too old while it waited: ${waitedFor.detail}`, { rule: refusal.rule, fix });
+}
+
+/**
  * Send the stored submission byte for byte, with retries. The ledger executes it at most once.
  * @param {Session} session
  * @param {TaskRecord} record
@@ -190,10 +207,13 @@ export async function postUntilAccepted(session, record, save, report, maxWaitMs
  * @param {string} [firstNode]
  */
 async function postSubmission(session, { task, submission: body }, report, maxWaitMs, firstNode) {
+  /** @type {unknown} */
+  let waitedFor = null;
   const send = () => session.askSeveral("POST", `/v1/tasks?timeout_ms=${EXECUTE_WAIT_MS}`, (text) => {
     const { height, task: state } = JSON.parse(text);
     return { height, why: String(state.why) };
   }, { body, firstNode, timeoutMs: 2 * EXECUTE_WAIT_MS, singlePass: true }).catch((error) => {
+    if (error.code === "unknown" || error.code === "unavailable") waitedFor = error;
     throw error.code === "conflict" ? unavailable(error.detail, error) : error; // another process with our key was faster
   });
   try {
@@ -201,7 +221,7 @@ async function postSubmission(session, { task, submission: body }, report, maxWa
     session.recordAccepted();
     report("ordered", `on the ledger at height ${height}: ${why}`, { task });
   } catch (error) {
-    if (!(error instanceof EdgoraError) || error.rule !== "OFFER_SEEN") throw error;
+    if (!(error instanceof EdgoraError) || error.rule !== "OFFER_SEEN") throw withCause(error, waitedFor);
     report("ordered", "on the ledger by an earlier signature, whose answer was lost", { task });
   }
 }

@@ -23,7 +23,7 @@ from edgora.ports.blobs import StorageArea
 from edgora.ports.tracing import Stage
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
-from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
+from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge, Unavailable
 from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_INPUT, Offer, Stored
 from edgora.wire.tasks.module import module_digest
 
@@ -132,6 +132,8 @@ class Uploads:
 
     def __init__(self, member: Member, bulk: Bulk, keys: ContentKeys, shedder: LoadShedder) -> None:
         self._member, self._bulk, self._keys, self._shedder = member, bulk, keys, shedder
+        self.is_stopping = False
+        """Whether the node is about to exit. A task whose source has gone waits, so it then becomes the source of none."""
 
     async def put(
         self, digest: str, upload: rest.InputUpload, owner_of: Callable[[bytes], Owner], snippets: str = ""
@@ -151,6 +153,8 @@ class Uploads:
         start_ms = member.clock.now_ms()
         record = await self._completed(digest, upload, snippets) if snippets else validate_input(member, digest, upload)
         offer, module = record.offer, record.offer.module_digest
+        if self.is_stopping and offer.source == member.index:
+            raise Unavailable("this server is stopping", field="offer.source", fix="upload the input to another one")
         if not offer.runtime_kind.has_module:
             if module != module_digest(b""):
                 detail = f"the runtime {offer.runtime} takes no module"

@@ -114,3 +114,17 @@ def test_a_submission_waits_while_payments_are_behind(patience_ms: int) -> None:
     seen = play(submit(Session(list(NODES), WALLET), SPIN, patience_ms=patience_ms), ledger, 1_000)
     assert [rule for _, rule in ledger.executed.values()] == ["SETTLEMENT_BEHIND", ""][: 2 if patience_ms else 1]
     assert (seen.error is None) == any("caught up" in sentence for sentence in seen.told) == bool(patience_ms)
+
+
+def test_a_submission_that_grows_too_old_while_payments_are_behind_names_them() -> None:
+    class Behind(Ledger):
+        @property
+        def refuses(self) -> str:
+            return "DEADLINE_TOO_SOON" if self.executed else "SETTLEMENT_BEHIND"
+
+        @refuses.setter
+        def refuses(self, _: str) -> None:
+            pass
+
+    seen = play(submit(Session(list(NODES), WALLET), SPIN), Behind(), 1_000)
+    assert (seen.error.rule, seen.error.detail.startswith("the task grew too old")) == ("DEADLINE_TOO_SOON", True)
