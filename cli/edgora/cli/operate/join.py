@@ -68,7 +68,7 @@ def node_join(
     from edgora.cli.operate.staking import ensure_registered
     from edgora.deploy.launch.supervise import LaunchConfig, node_children, run_children
     from edgora.deploy.setup.addresses import default_link_address, default_listen_addresses
-    from edgora.deploy.setup.joining import check_answer, check_entry, save_answer, saved_endorsement
+    from edgora.deploy.setup.joining import check_answer, save_answer, saved_endorsement
     from edgora.node.host.settings import read_settings, stated_settings
 
     node = base_url(node)
@@ -89,7 +89,7 @@ def node_join(
         genesis,
         key,
         rpc,
-        partial(check_entry, answer),
+        partial(_check_before_paying, answer, endpoint.network_url),
         yes=yes,
         approved_wallets=answer.approved_wallets,
         accept_code=accept_code,
@@ -117,6 +117,14 @@ def node_join(
         f"node {index}: {endpoint.network_url}", {"node": index, "url": endpoint.network_url}, as_json=as_json
     )
     raise typer.Exit(asyncio.run(run_children(children)))
+
+
+async def _check_before_paying(answer: "rest.Joining", url: str) -> None:
+    from edgora.deploy.setup.joining import check_entry, private_url_warning
+
+    await check_entry(answer)
+    if warning := await asyncio.to_thread(private_url_warning, url, answer):
+        print_wrapped(progress, warning)
 
 
 def _ask(node: str, home: Path) -> "rest.Joining":

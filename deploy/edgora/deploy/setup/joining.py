@@ -6,6 +6,7 @@
 """
 
 import asyncio
+import ipaddress
 import socket
 from contextlib import suppress
 from pathlib import Path
@@ -41,6 +42,7 @@ __all__ = [
     "check_answer",
     "check_entry",
     "default_url",
+    "private_url_warning",
     "save_answer",
     "save_endorsement",
     "saved_answer",
@@ -94,6 +96,30 @@ async def check_entry(answer: rest.Joining) -> None:
         closed = ", ".join(address for address, reached in zip(addresses, is_open, strict=True) if not reached)
         fix = "have their operators open those ports to this machine. No stake was paid"
         raise Unavailable(f"this machine does not reach the validators at {closed}", field="node", fix=fix)
+
+
+def private_url_warning(url: str, answer: rest.Joining) -> str:
+    """Return a warning if `url` has only private addresses, in ranges where no validator is; otherwise ""."""
+    own = _addresses_of(urlsplit(url).hostname or "")
+    if not own or any(address.is_global for address in own):
+        return ""
+    endpoints = [listed.endpoint for listed in answer.members if listed.server in answer.validators][:MAX_SERVERS]
+    theirs = [address for at in endpoints for address in _addresses_of(LinkEndpoint.parse(at, "node").host)]
+    ranges = {(address.version, address.packed[0]) for address in own}  # the first byte tells the private ranges apart
+    if not theirs or any(
+        not address.is_global and (address.version, address.packed[0]) in ranges for address in theirs
+    ):
+        return ""
+    return (
+        f"warning: {url} is a private address, and the validators are in another network. Unless they can reach it, "
+        "this seller gets no tasks. Behind NAT, forward a public port and name it with --url (docs/selling.md)"
+    )
+
+
+def _addresses_of(host: str) -> list[ipaddress.IPv4Address | ipaddress.IPv6Address]:
+    with suppress(OSError, UnicodeError):
+        return [ipaddress.ip_address(found[4][0]) for found in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
+    return []
 
 
 async def _is_open(address: str) -> bool:

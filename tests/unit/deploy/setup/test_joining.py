@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from edgora.adapters.net.loopback import free_port
 from edgora.crypto.links import LinkKey
 from edgora.deploy.launch.supervise import LaunchConfig, node_children
-from edgora.deploy.setup.joining import check_answer, check_entry, save_answer, saved_answer
+from edgora.deploy.setup.joining import check_answer, check_entry, private_url_warning, save_answer, saved_answer
 from edgora.deploy.setup.run_folder import Endpoint, NodeKeys, write_home
 from edgora.node.consensus_app import read_config
 from edgora.wire import rest
@@ -92,3 +92,23 @@ def test_another_consortium_than_the_named_or_the_joined_one_is_refused(tmp_path
     save_answer(answer(), GENESIS, tmp_path)
     with pytest.raises(Refused, match=f"{tmp_path} to 0x{GENESIS.id.hex()}"):
         check_answer(other, tmp_path, None)
+
+
+@pytest.mark.parametrize(
+    ("own", "theirs", "warns"),
+    [
+        ("192.168.1.50", "8.8.8.8", True),
+        ("192.168.1.50", "192.0.43.8", True),
+        ("192.168.1.50", "10.0.0.1", True),
+        ("100.64.0.9", "8.8.8.8", True),
+        ("127.0.0.1", "10.0.0.1", True),
+        ("[fd00::1]", "[2606:4700::1]", True),
+        ("10.244.1.7", "10.96.0.1", False),
+        ("127.0.0.1", "127.0.0.1", False),
+        ("8.8.4.4", "10.0.0.1", False),
+    ],
+)
+def test_a_private_url_is_warned_of_if_the_validators_are_elsewhere(own, theirs, warns):
+    """Nothing is sent to these addresses."""
+    members = [dataclasses.replace(member, endpoint=f"{theirs}:7000") for member in MEMBERS]
+    assert ("Behind NAT" in private_url_warning(f"http://{own}:8100", answer(members=members))) is warns
