@@ -72,6 +72,17 @@ async def test_it_sells_again_once_it_can_or_must(change):
 
 
 @pytest.mark.slow
+async def test_a_peer_that_turns_slow_cures_no_sick_server():
+    async with Platform() as platform:
+        await slow_worker(platform, CHEAPEST, 20)
+        await platform.call(await platform.funded_user())
+        await platform.until(lambda: platform.withdrawn() == [CHEAPEST], 30)
+        await slow_worker(platform, 1, 8)
+        await asyncio.sleep(150)
+        assert platform.withdrawn() == [CHEAPEST]
+
+
+@pytest.mark.slow
 async def test_a_server_that_has_withdrawn_still_passes_its_users_tasks_on():
     async with Platform() as platform:
         own = await platform.funded_user(nearest=CHEAPEST)

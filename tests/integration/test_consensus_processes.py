@@ -192,6 +192,6 @@ def test_settings_that_cannot_work_are_refused_by_name(
     monkeypatch.setattr(sys, "argv", ["consensus", "--config", str(file)])
     status = consensus.main()
     said = capsys.readouterr().err
-    assert status in (1, 2)
+    assert status == 2, "a service manager must not start it again and again"
     assert why in said
     assert SigningKey.derived("validator 1").secret.hex() not in said

@@ -46,6 +46,8 @@ from edgora.wire.ledger.pbft import MAX_GUEST_MESSAGE, TrafficClass
 __all__ = ["SILENCE_S", "Carrier", "Identity", "LinkLimits", "Links"]
 
 _log = logging.getLogger(__name__)
+_SECOND_INSTANCE = "is a second instance of a validator that is connected already: never run one key twice"
+_WARNING_GAP_S = 60.0
 
 SILENCE_S = 5.0
 """A connection that receives no frame for this long is closed. An idle connection sends a PING every second."""
@@ -114,6 +116,7 @@ class Links:
         self._handshake: Handshake  # `start` sets this and the receiver
         self._receiver: Receiver
         self._started = False
+        self._next_warning_at = 0.0
 
     @property
     def peers(self) -> Sequence[int]:
@@ -408,6 +411,7 @@ class Links:
                 self._followers.add(peer.index)
             await self._read_and_write(peer, connection)
         except Refused as error:
+            self._log_refusal(error.detail)
             return error.detail
         except (OSError, EOFError):
             return "" if connected else _HANGS_UP
@@ -417,6 +421,12 @@ class Links:
         finally:
             stream.close()
         return ""
+
+    def _log_refusal(self, reason: str) -> None:
+        """Warn of a second instance, on the side that refuses it and on its own. It dials again every few seconds."""
+        if _SECOND_INSTANCE in reason and self._now() >= self._next_warning_at:
+            self._next_warning_at = self._now() + _WARNING_GAP_S
+            _log.warning("a link is refused; if this repeats, one key runs on two hosts", extra={"detail": reason})
 
     async def _read_and_write(self, peer: Peer, connection: Connection) -> None:
         connection.wake_writer.set()
@@ -510,7 +520,7 @@ class Links:
         if self._now() < peer.banned_until:
             objection = peer.failure_reason
         elif peer.connections and peer.boot_nonce != hello.boot_nonce:
-            objection = "is a second instance of a validator that is connected already: never run one key twice"
+            objection = _SECOND_INSTANCE
         elif peer.is_follower and self._receiver.registration(peer.index) is None:
             objection = "has left the consortium"
         elif peer.is_follower and len(self._followers - {peer.index}) >= self._limits.followers:

@@ -30,12 +30,12 @@ from edgora.node.consensus.driver import Driver
 from edgora.node.consensus.local_consensus import LocalConsensus
 from edgora.node.consensus.relay import Relay
 from edgora.ports.clock import Clock
-from edgora.ports.store import HISTORY_BYTES
+from edgora.ports.store import HISTORY_BYTES, Unrepairable
 from edgora.ports.transport import Registration, Transport
 from edgora.timeouts import shielded
 from edgora.wire.consortium.genesis import Genesis, GenesisValidator
 from edgora.wire.encoding.codec import encode
-from edgora.wire.errors import Broken, Refused, Unavailable
+from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.ledger.application import Application
 
 __all__ = ["ConsensusNode", "ledger_config"]
@@ -121,10 +121,7 @@ class ConsensusNode:
             log_is_complete = is_log_complete(self._data_dir)  # True once this validator may vote from this directory
             required_log_missing = self._require_log and not log_is_complete
             if not log.records and (required_log_missing or snapshot is not None or self.store.height() > 0):
-                raise Broken(
-                    f"{self._data_dir} has no log, but this validator has voted before",
-                    fix="a validator that lost its log must not vote: start it in an empty directory, as an observer",
-                )
+                raise Unrepairable(self._data_dir / "wal", "it has no log, but this validator has voted before")
             driver = Driver(
                 Replica(self._config, self._signer, self._application),
                 clock=self._clock,

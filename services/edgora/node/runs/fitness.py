@@ -23,6 +23,8 @@ __all__ = ["Fitness"]
 _log = logging.getLogger("edgora.duty.fitness")
 _SLOW_MS: Mapping[TestedPart, int] = {"processor": 2_500, "disk": 1_000, "blocks": 2_000}
 _FAR_QUICKER = 4
+_RECOVERY = 2
+"""A sick part that is still slow is compared again only once it is so many times quicker than it was."""
 _CONFIRMING_S = 2.0
 """A finding counts only if it is made again this much later."""
 _REST_S = 10.0
@@ -39,6 +41,8 @@ class Fitness:
         self.says = "nothing is slow"
         self._doubts = {part: asyncio.Event() for part in _SLOW_MS}
         self._findings = dict.fromkeys(_SLOW_MS, "")
+        self._sick_ms = dict.fromkeys(_SLOW_MS, 0)
+        """Each part's time when it was last found far slower than a quorum."""
 
     def doubt(self, part: TestedPart) -> None:
         self._doubts[part].set()
@@ -80,11 +84,16 @@ class Fitness:
 
     async def _examine(self, part: TestedPart) -> str:
         """Return what ails the part, or "". The others are troubled only if a first test is slow."""
-        if await self._own_ms(part) < _SLOW_MS[part]:
+        first_ms = await self._own_ms(part)
+        if first_ms < _SLOW_MS[part]:
             return ""
+        if self._findings[part] and _RECOVERY * first_ms > self._sick_ms[part]:  # a peer that is busy cures nothing
+            return self._describe(part, first_ms)
         own_ms, bars_ms = await asyncio.gather(self._own_ms(part), self._bars_ms(part))
         _log.info("host compared", extra={"part": part, "took_ms": own_ms, "sick_above_ms": bars_ms})
         is_sick = sum(own_ms > bar_ms for bar_ms in bars_ms) >= self._member.market.execution.q
+        if is_sick:
+            self._sick_ms[part] = own_ms
         return self._describe(part, own_ms) if is_sick else ""
 
     async def _own_ms(self, part: TestedPart) -> int:

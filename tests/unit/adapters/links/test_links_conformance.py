@@ -272,12 +272,14 @@ async def test_a_link_comes_back_after_a_failure_that_nobody_foresaw(world: Worl
     await ear.until(lambda: ear.heard[-1:] != [] and ear.heard[-1][2] == b"there")
 
 
-async def test_a_second_instance_of_one_identity_is_refused(world: World) -> None:
+async def test_a_second_instance_of_one_identity_is_refused(world: World, caplog: pytest.LogCaptureFixture) -> None:
     """ledger.md 21.15: the same key on two machines."""
     a, ear_a, b, _ = await world.pair()
     twin, _ = await world.start(1, nonce=2) if world.wires.kind == "memory" else await dial_only(world, 1, 2)
     await eventually(lambda: "second instance" in next(v.refused for v in twin.links() if v.peer == 0))
     assert not next(v.connected for v in twin.links() if v.peer == 0)
+    sides = [record.detail.startswith("it refuses us") for record in caplog.records if "two hosts" in record.message]
+    assert sorted(sides) == [False, True], "each side warns once"
     b.send(0, TrafficClass.CONSENSUS, b"the first one still speaks")
     await ear_a.until(lambda: (1, TrafficClass.CONSENSUS, b"the first one still speaks") in ear_a.heard)
     assert up(a, 1)
