@@ -59,6 +59,8 @@ def test_a_consortium_ends_with_every_wei_back_at_its_owner(tmp_path: Path, monk
         votes = [as_operator(number, "consortium", "end") for number in (3, 0, 1)]
         assert [(vote["votes"], vote["decided"]) for vote in votes] == [(1, False), (2, False), (3, True)]
         platform.until(lambda: end_on_ledger().ends_at_s == votes[-1]["ends_at_s"])
+        declined = CliRunner().invoke(app, ["wallet", "deposit", "1gwei", "--node", platform.urls[0]], input="n\n")
+        assert "this consortium ends at" in " ".join(declined.output.split())
         with platform.client(user) as edge:
             cost = int(edge.finish(edge.compute(spin()).task).amount)
         assert "is locked for another" in as_operator(0, "server", "stake", code=2)["error"]["detail"]

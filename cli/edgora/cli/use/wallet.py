@@ -5,7 +5,7 @@ with. Taking a deposit back has two steps: `exit` requests it, and `withdraw` pa
 """
 
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import Annotated
@@ -108,6 +108,13 @@ def _print_terms(genesis: Genesis) -> None:
     )
 
 
+def _warn_of_end(contract: ContractSession) -> None:
+    with suppress(EdgoraError):  # accepted code may answer anything
+        end = contract.run(contract.chain.ending())
+        if end is not None and 0 < end.notice_at_s <= contract.run(contract.chain.time_s()):
+            print_wrapped(progress, f"warning: this consortium ends at {format_time(end.ends_at_s)}")
+
+
 def _fetch_genesis(url: str, key: Path | None) -> Genesis:
     """Fetch the genesis document from the node at `url`."""
     with open_client([url], key, genesis_id=None) as client:
@@ -152,6 +159,7 @@ def wallet_deposit(
     ):
         ue = client.wallet.address if to is None else parse_address(to, "for")
         _print_terms(_genesis_of(client))
+        _warn_of_end(contract)
         # `remember`: if this command is interrupted, its next run finds this payment and does not pay again.
         payment = contract.transact(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, remember=True)
         account = contract.run(contract.chain.account(ue))
