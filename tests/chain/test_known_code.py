@@ -4,31 +4,44 @@ import asyncio
 import json
 import shutil
 import subprocess
-from collections.abc import Iterator
-from contextlib import closing
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, closing
 from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
 from typer.testing import CliRunner
+from web3 import HTTPProvider, Web3
 
 from chain.unreliable import Direct
+from edgora.adapters.chain.anvil_chain import start_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.cli import app
 from edgora.cli.operate.staking import ensure_registered
+from edgora.cli.use.payments import open_contract
 from edgora.client import Untrusted
 from edgora.client.tools import Pins
-from edgora.contracts import expected_code, regions, released, settlement
+from edgora.contracts import (
+    constructor_arguments,
+    expected_code,
+    initcode,
+    known_bytecodes,
+    regions,
+    released,
+    settlement,
+)
 from edgora.contracts.javascript import TABLE, table_text
-from edgora.contracts.known import check_code
+from edgora.contracts.known import check_code, check_contract
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.chain import deploy, fund
 from edgora.deploy.setup.run_folder import Endpoint, NodeKeys, Setup, generate_setup, write_genesis, write_home
 from edgora.node.chain.registration import Registration
+from edgora.ports.chain import HistoryExpired
+from edgora.wire.chain.development import marked_for_development, marked_for_sellers
 from edgora.wire.chain.region import region_code
 from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 from edgora.wire.encoding.codec import encode
@@ -77,15 +90,16 @@ def hash_of(codes: Codes) -> str:
 
 def test_only_releases_with_the_documents_terms_are_known_and_a_hash_accepts_one_code() -> None:
     for genesis, codes, is_known in verdicts():
-        check_code(genesis, codes.__getitem__, hash_of(codes))
+        eth = SimpleNamespace(get_code=codes.__getitem__)
+        check_code(genesis, eth, hash_of(codes))
         for accepted in (None, f"0x{'ab' * 32}"):
             if is_known:
-                check_code(genesis, codes.__getitem__, accepted)
+                check_code(genesis, eth, accepted)
             else:
                 with pytest.raises(Refused, match=f"unknown code with hash {hash_of(codes)}"):
-                    check_code(genesis, codes.__getitem__, accepted)
+                    check_code(genesis, eth, accepted)
     with pytest.raises(Refused, match="no code"):
-        check_code(founded().genesis, lambda _: b"", f"0x{keccak(b'').hex()}")
+        check_code(founded().genesis, SimpleNamespace(get_code=lambda _: b""), f"0x{keccak(b'').hex()}")
 
 
 JAVASCRIPT = """
@@ -93,11 +107,14 @@ import { readFileSync } from "node:fs";
 import { deposit } from "./account/funding.js";
 import { Trust } from "./keys/trust.js";
 
-async function pays(document, codes, acceptCode) {
+async function pays(document, codes, creation, acceptCode) {
   const trust = new Trust(document, null);
   let isSent = false;
   const request = async ({ method, params }) => {
     isSent ||= method === "eth_sendTransaction";
+    if (method === "eth_blockNumber") return "0x64";
+    if (method === "eth_getTransactionCount") return Number(params[1]) < 37 ? "0x0" : "0x1";
+    if (method === "eth_getBlockByNumber") return creation && { transactions: Number(params[0]) === 37 ? [creation] : [] };
     return { eth_requestAccounts: ["0x01"], eth_chainId: trust.genesis.chainId, eth_getCode: codes[params?.[0]] }[method];
   };
   const session = { trust, wallet: { address: new Uint8Array(20) }, retryUnavailable: async () => {} };
@@ -107,7 +124,7 @@ async function pays(document, codes, acceptCode) {
   return isSent;
 }
 const found = [];
-for (const [document, codes, hash] of JSON.parse(readFileSync(0))) found.push([await pays(document, codes), await pays(document, codes, hash)]);
+for (const [hash, ...chain] of JSON.parse(readFileSync(0))) found.push([await pays(...chain), await pays(...chain, hash)]);
 console.log(JSON.stringify(found));
 """
 
@@ -116,20 +133,32 @@ console.log(JSON.stringify(found));
 @pytest.mark.skipif(shutil.which("node") is None, reason="no Node")
 def test_a_browsers_wallet_pays_into_the_same_code() -> None:
     assert TABLE.read_text() == table_text(), "run python -m edgora.contracts.build"
+    rows = [(genesis, codes, None, is_known) for genesis, codes, is_known in verdicts()]
+    real = founded("chain.chain_id=1337").genesis
+    on_ganache = msgspec.structs.replace(real, consortium_id=marked_for_development(1))
+    approved = msgspec.structs.replace(real, consortium_id=marked_for_sellers(on_ganache.consortium_id, approved=True))
+    for own in (founded().genesis, real, on_ganache, approved):
+        terms = own.contract_parameters
+        codes = {own.market_address: expected_code(terms, own.chain_id, own.deployer)}
+        rows.append((own, codes, None, own is not real))
+        for data, is_known in ((initcode(terms), True), (initcode(terms) + b"\0", False), (planting(own), False)):
+            creation = {"from": f"0x{own.deployer.hex()}", "nonce": "0x0", "to": None, "input": f"0x{data.hex()}"}
+            rows.append((own, codes, creation, is_known))
     cases = [
         (
+            hash_of(codes),
             f"0x{encode(genesis).hex()}",
             {f"0x{at.hex()}": f"0x{code.hex()}" for at, code in codes.items()},
-            hash_of(codes),
+            creation,
         )
-        for genesis, codes, _ in verdicts()
+        for genesis, codes, creation, _ in rows
     ]
     command = ["node", "--input-type=module", "--eval", JAVASCRIPT]
     done = subprocess.run(
         command, input=json.dumps(cases), cwd=TABLE.parents[1], capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stderr
-    assert json.loads(done.stdout) == [[is_known, True] for *_, is_known in verdicts()]
+    assert json.loads(done.stdout) == [[is_known, True] for *_, is_known in rows]
 
 
 def edgora(*words: str, code: int = 0) -> Any:
@@ -293,3 +322,103 @@ def test_a_node_takes_no_deployment_file_for_an_acceptance(edited: Edited) -> No
             assert (code_hash in duty.says) == (number is None)
 
     edited.run(register)
+
+
+def planting(genesis: Genesis) -> bytes:
+    """Init code that gives server 999 an ether of earnings, and then returns exactly the expected code."""
+    code = expected_code(genesis.contract_parameters, genesis.chain_id, genesis.deployer)
+    [earnings] = (row["slot"] for row in settlement().storage if row.get("name") == "_earned")
+    slot = keccak((999).to_bytes(32) + int(earnings).to_bytes(32))
+    store = b"\x7f" + ETHER.to_bytes(32) + b"\x7f" + slot + b"\x55"
+    copy_and_return = bytes.fromhex(f"61{len(code):04x}8061{len(store) + 11:04x}5f395ff3")
+    return store + copy_and_return + code + constructor_arguments(genesis.contract_parameters)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("chain_id", [31337, 1337], ids=["development", "real"])
+def test_known_code_from_a_constructor_that_planted_earnings_gets_no_money(
+    chain_id: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("EDGORA_HOME", str(tmp_path))
+    setup = founded(f"chain.chain_id={chain_id}")
+    genesis, signer = setup.genesis, setup.nodes[0].signing
+    code_hash = keccak(expected_code(genesis.contract_parameters, chain_id, genesis.deployer))
+    member = SimpleNamespace(index=0, genesis=genesis, signer=signer, market=SimpleNamespace(server=lambda _: None))
+
+    async def plant_and_register(url: str) -> None:
+        async with connected_to(url, genesis) as chain:
+            await fund(chain, [(genesis.deployer, ETHER), (signer.address, 10 * ETHER)])
+            await chain.deploy(setup.deployer, planting(genesis))
+            assert await chain.code_hash(chain.market) == code_hash
+            assert (await chain.earned(999)).balance == ETHER
+            duty = Registration(member, chain, bytes(32), code_hash)
+            await duty._try()
+            assert "unknown constructor" in duty.says
+
+    with start_anvil(arguments=("--chain-id", str(chain_id))) as anvil:
+        asyncio.run(plant_and_register(anvil.url))
+        eth = Web3(HTTPProvider(anvil.url)).eth
+        with pytest.raises(Refused, match="unknown constructor"):
+            check_code(genesis, eth)
+        deposit = ("deposit", "depositFor", signer.address)
+        with open_contract(anvil.url, genesis, signer) as contract, pytest.raises(Refused, match=code_hash.hex()):
+            contract.transact(*deposit, wei=1, yes=True)
+        assert eth.get_balance(genesis.market_address) == 0
+        with open_contract(anvil.url, genesis, signer, code_hash.hex()) as contract:
+            contract.transact(*deposit, wei=1, yes=True)
+        assert eth.get_balance(genesis.market_address) == 1
+
+
+@asynccontextmanager
+async def connected_to(url: str, genesis: Genesis) -> AsyncIterator[RpcChain]:
+    chain = RpcChain(url, genesis.market_address)
+    try:
+        yield chain
+    finally:
+        await chain.close()
+
+
+@pytest.mark.slow
+async def test_an_honest_creation_is_found_without_old_states_and_refused_without_old_blocks() -> None:
+    setup = founded("chain.chain_id=1337")
+    genesis, dropped = setup.genesis, set[str]()
+    with start_anvil(arguments=("--chain-id", "1337")) as anvil:
+        async with connected_to(anvil.url, genesis) as chain:
+            post = chain.provider._post
+
+            async def pruned(method: str, request: bytes) -> tuple[int, bytes]:
+                if method in dropped and b"latest" not in request:
+                    raise HistoryExpired("pruned history unavailable")
+                return await post(method, request)
+
+            chain.provider._post = pruned
+            await fund(chain, [(genesis.deployer, ETHER)])
+            created = (await chain.deploy(setup.deployer, initcode(genesis.contract_parameters))).block_number
+            await chain.rpc("anvil_mine", 3)
+            await chain.deposit_for(setup.deployer, genesis.deployer, 1)
+            await check_contract(genesis, chain)
+            await asyncio.to_thread(check_code, genesis, Web3(HTTPProvider(anvil.url)).eth)
+            dropped.add("eth_getCode")
+            for hint in (0, 1, 10**6):
+                await check_contract(genesis, chain, block_hint=hint)
+            dropped.add("eth_getLogs")
+            await check_contract(genesis, chain, block_hint=created)
+            dropped.add("eth_getBlockByNumber")
+            with pytest.raises(Refused, match="does not show the transaction"):
+                await check_contract(genesis, chain, block_hint=created)
+            await check_contract(genesis, chain, (await chain.code_hash(chain.market)).hex())
+
+
+async def test_a_creation_has_exactly_the_documents_arguments_and_only_play_money_needs_none() -> None:
+    genesis = founded().genesis
+    terms = genesis.contract_parameters
+    chain = AsyncMock()
+    chain.code_hash.return_value = keccak(expected_code(terms, genesis.chain_id, genesis.deployer))
+    for data in (initcode(terms), None):
+        chain.creation_input.return_value = data
+        await check_contract(genesis, chain)
+    for data in (initcode(terms) + b"\0", initcode(terms._replace(validators=terms.validators[::-1])), b""):
+        chain.creation_input.return_value = data  # the validators are in no immutable, so the code is the same
+        with pytest.raises(Refused, match="unknown constructor"):
+            await check_contract(genesis, chain)
+    assert len(known_bytecodes()) == 1 + len(released("Settlement"))

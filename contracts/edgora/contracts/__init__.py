@@ -7,7 +7,7 @@ depends on its parameters. `expected_code` fills in the immutables, and a node c
 This package imports only `wire`, and talks to no chain. A new contract gets an entry in `build` and a loader here.
 
 build       compiles the Solidity sources
-known       checks a contract's code before money is sent to it
+known       checks a contract's code and its creation before money is sent to it
 javascript  writes the table with which the JavaScript client checks that
 sources     tells whether an artifact is stale
 artifacts/  one JSON file for each compiled contract; released.json has the code that earlier releases deployed
@@ -18,7 +18,7 @@ import json
 from collections.abc import Mapping
 from functools import cache
 from importlib.resources import files
-from typing import NamedTuple, cast
+from typing import Any, NamedTuple, cast
 
 from edgora.wire.chain.region import ContractParameters
 from edgora.wire.chain.settlement import market_address
@@ -33,6 +33,7 @@ __all__ = [
     "expected_code",
     "gas_table",
     "initcode",
+    "known_bytecodes",
     "paper_trading",
     "regions",
     "released",
@@ -96,9 +97,20 @@ def paper_trading() -> Artifact:
 
 def released(name: str) -> list[Artifact]:
     """The versions of a contract that earlier releases deployed. They have only what is needed to recognise them."""
-    versions = json.loads(files(__name__).joinpath("artifacts", "released.json").read_text("utf-8"))
     omitted = {"abi": [], "bytecode": "", "storage": []}
-    return [Artifact.from_json(json.dumps(omitted | version)) for version in versions if version["name"] == name]
+    return [Artifact.from_json(json.dumps(omitted | version)) for version in _released_rows(name)]
+
+
+def _released_rows(name: str) -> list[dict[str, Any]]:
+    rows = json.loads(files(__name__).joinpath("artifacts", "released.json").read_text("utf-8"))
+    return [row for row in rows if row["name"] == name]
+
+
+def known_bytecodes() -> list[tuple[int, bytes]]:
+    """The length and hash of Settlement's `bytecode`, which holds its constructor, in this build and each release."""
+    own = settlement().bytecode
+    earlier = ((row["bytecodeLength"], bytes.fromhex(row["bytecodeHash"])) for row in _released_rows("Settlement"))
+    return [(len(own), keccak(own)), *earlier]
 
 
 @cache

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from edgora.contracts import regions, released, settlement
+from edgora.contracts import known_bytecodes, regions, released, settlement
 from edgora.contracts.sources import ROOT
 
 __all__ = ["TABLE", "table_text"]
@@ -15,6 +15,7 @@ _HEAD = """\
 // `hash` is that of the code with zeros in place of its immutables, whose byte offsets follow.
 """
 _TYPE = "/** @type {{hash: string, immutables: Record<string, number[]>}[]} */"
+_BYTECODES = "/** What a transaction that creates a Settlement has before the constructor's arguments. */"
 
 
 def table_text() -> str:
@@ -26,4 +27,5 @@ def table_text() -> str:
             for version in (own, *released(own.name))
         )
         text += f"\n{_TYPE}\nexport const {constant} = [\n" + "".join(f"  {row},\n" for row in rows) + "];\n"
-    return text
+    bytecodes = (json.dumps({"hash": f"0x{digest.hex()}", "length": length}) for length, digest in known_bytecodes())
+    return text + f"\n{_BYTECODES}\nexport const BYTECODES = [\n" + "".join(f"  {row},\n" for row in bytecodes) + "];\n"

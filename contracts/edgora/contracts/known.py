@@ -3,43 +3,120 @@
 The founders choose that code, and every promise about money rests on it. Code is known if it is this installation's
 build or a released one, with exactly the terms of the genesis document. Other code needs the payer's acceptance by
 its hash. Nothing that takes money out may call this.
+
+A constructor can write any storage, such as earnings for the deployer, and still return known code. So the transaction
+that created a consortium's own contract must be known too. A region needs no such check: its address fixes its creation.
 """
 
+from bisect import bisect_left
 from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Protocol
 
-from edgora.contracts import expected_code, regions, released, settlement
+from edgora.contracts import constructor_arguments, expected_code, known_bytecodes, regions, released, settlement
 from edgora.wire.chain.region import region_code, shared_contract_of
 from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
 
-__all__ = ["check_code", "check_code_hash"]
+__all__ = ["check_code", "check_contract"]
+
+_ACCEPT = "give its hash in --accept-code or EDGORA_ACCEPT_CODE"
 
 
-def check_code(genesis: Genesis, get_code: Callable[[bytes], bytes], accept_code: str | None = None) -> None:
-    """Raise Refused unless the consortium's contract has known code, or code whose hash is `accept_code`.
+class _Chain(Protocol):
+    """The part of `ports.chain.Chain` that the check reads."""
 
-    `get_code` returns the code at an address of 20 bytes, as `w3.eth.get_code` of web3.py does.
+    async def code_hash(self, address: bytes) -> bytes | None: ...
+
+    async def creation_input(self, deployer: bytes, block_hint: int = 0) -> bytes | None: ...
+
+
+async def check_contract(genesis: Genesis, chain: _Chain, accept_code: str | None = None, block_hint: int = 0) -> None:
+    """Raise Refused unless the contract's code and creation are known, or the hash of its code is `accept_code`.
+
+    `block_hint` is the block that is said to have created the contract. It needs no trust.
     """
-    code = bytes(get_code(genesis.market_address))
+    code_hash = _check_hash(genesis, await chain.code_hash(genesis.market_address), accept_code)
+    if _needs_creation(genesis, code_hash, accept_code):
+        _check_creation(genesis, code_hash, await chain.creation_input(genesis.deployer, block_hint))
+
+
+def check_code(genesis: Genesis, eth: Any, accept_code: str | None = None, block_hint: int = 0) -> None:
+    """Like `check_contract`, for a program that has its own connection: `eth` is `w3.eth` of a blocking web3.py.
+
+    Without the right `block_hint`, the provider must have the chain's old states.
+    """
+    code = bytes(eth.get_code(genesis.market_address))
     if (shared := shared_contract_of(code)) is not None:
-        code += get_code(shared)
-    check_code_hash(genesis, keccak(code) if code else None, accept_code)
+        code += eth.get_code(shared)
+    code_hash = _check_hash(genesis, keccak(code) if code else None, accept_code)
+    if _needs_creation(genesis, code_hash, accept_code):
+        _check_creation(genesis, code_hash, _creation_input(eth, genesis.deployer, block_hint))
 
 
-def check_code_hash(genesis: Genesis, code_hash: bytes | None, accept_code: str | None = None) -> None:
-    """Like `check_code`, for what `Chain.code_hash` returns. For a region, that covers the shared code too."""
+def _creation_input(eth: Any, deployer: bytes, block_hint: int) -> bytes | None:
+    def in_block(number: int) -> bytes | None:
+        for tx in eth.get_block(number, full_transactions=True)["transactions"]:
+            if int(tx["from"], 16) == int.from_bytes(deployer) and tx["nonce"] == 0 and not tx.get("to"):
+                return bytes(tx["input"])
+        return None
+
+    def first_used() -> int:
+        blocks = range(eth.block_number)
+        return bisect_left(blocks, True, key=lambda number: bool(eth.get_transaction_count(deployer, number)))
+
+    searches: tuple[Callable[[], int], ...] = (lambda: block_hint, first_used)
+    for find in searches:
+        with suppress(Exception):  # providers and versions of web3.py each have their own errors for dropped history
+            if data := in_block(find()):
+                return data
+    return None
+
+
+def _is_accepted(code_hash: bytes, accept_code: str | None) -> bool:
+    return (accept_code or "").lower().removeprefix("0x") == code_hash.hex()
+
+
+def _needs_creation(genesis: Genesis, code_hash: bytes, accept_code: str | None) -> bool:
+    return not isinstance(genesis, RegionGenesis) and not _is_accepted(code_hash, accept_code)
+
+
+def _check_creation(genesis: Genesis, code_hash: bytes, data: bytes | None) -> None:
+    """Raise Refused unless `data`, the input of the creating transaction, is known. None means that none was found."""
+    contract = f"the contract 0x{genesis.market_address.hex()}, whose code has hash 0x{code_hash.hex()}"
+    if data is None:
+        if genesis.is_development:  # its money has no value, and such chains forget old blocks
+            return
+        raise Refused(
+            f"the chain's provider does not show the transaction that created {contract}: "
+            "its constructor cannot be checked, and a dishonest one lets the deployer take your money",
+            field="accept_code",
+            fix=f"use a provider that has that block and its state (an archive node); or if you trust the deployer, {_ACCEPT}",
+        )
+    arguments = constructor_arguments(genesis.contract_parameters)
+    if not any(data[length:] == arguments and keccak(data[:length]) == digest for length, digest in known_bytecodes()):
+        raise Refused(
+            f"an unknown constructor created {contract}: "
+            "no release up to this one deploys it so from the genesis document, so the deployer may take your money",
+            field="accept_code",
+            fix=f"upgrade Edgora; or if you trust the deployer, {_ACCEPT}",
+        )
+
+
+def _check_hash(genesis: Genesis, code_hash: bytes | None, accept_code: str | None) -> bytes:
+    """Return `code_hash` if it is known or accepted, else raise Refused. A region's covers the shared code too."""
     if code_hash is None:
         detail = f"there is no code at the contract's address 0x{genesis.market_address.hex()}"
         raise Refused(detail, field="rpc", fix=f"give the URL of chain {genesis.chain_id}")
-    if (accept_code or "").lower().removeprefix("0x") == code_hash.hex() or code_hash in _known_hashes(genesis):
-        return
+    if _is_accepted(code_hash, accept_code) or code_hash in _known_hashes(genesis):
+        return code_hash
     instead = f"; you accepted {accept_code}" if accept_code else ""
     raise Refused(
         f"the contract 0x{genesis.market_address.hex()} has unknown code with hash 0x{code_hash.hex()}: "
         f"no release up to this one builds it from the genesis document, so it may keep your money{instead}",
         field="accept_code",
-        fix="upgrade Edgora; or if you trust that code, give its hash in --accept-code or EDGORA_ACCEPT_CODE",
+        fix=f"upgrade Edgora; or if you trust that code, {_ACCEPT}",
     )
 
 

@@ -242,6 +242,13 @@ class Chain(Protocol):
         """The block that created the contract at `address`, or another that none of its events is older than."""
         ...
 
+    async def creation_input(self, deployer: bytes, block_hint: int = 0) -> bytes | None:
+        """The input of the deployer's mined transaction with nonce 0 and no recipient; None if none can be found.
+
+        The search begins at `block_hint`, if that is given. A wrong hint only costs time.
+        """
+        ...
+
     async def events(self, from_block: int, to_block: int) -> Sequence[FoundFact]:
         """The contract's facts in this inclusive block range, in chain order. Blocks (`Head` facts) are left out.
 

@@ -98,10 +98,10 @@ class ContractSession:
         return self._runner.run(coroutine)
 
     def check_code(self, genesis: "Genesis") -> None:
-        """Raise Refused unless the contract of this consortium has code that is known or accepted."""
-        from edgora.contracts.known import check_code_hash
+        """Raise Refused unless the contract of this consortium has known code and a known creation, or is accepted."""
+        from edgora.contracts.known import check_contract
 
-        check_code_hash(genesis, self.run(self.chain.code_hash(genesis.market_address)), self._accept_code)
+        self.run(check_contract(genesis, self.chain, self._accept_code))
 
     def transact(
         self, what: str, function: str, *arguments: object, wei: int = 0, yes: bool, remember: bool = False

@@ -15,3 +15,11 @@ export const SHARED_CONTRACTS = [
   {"hash": "0x23142e98a58ea98b4694b61f79a8059911527c4c286ae2d2dc27c1f11a8a0bdb", "immutables": {}},
   {"hash": "0xd80da98998df69af8cd5637b370ac495c6a20a666f6dc3976f23e19e9aea2f4e", "immutables": {}},
 ];
+
+/** What a transaction that creates a Settlement has before the constructor's arguments. */
+export const BYTECODES = [
+  {"hash": "0x888cd8307b7ab00e008e1ed30a8a7562834cfd649cadcc61aca5a5bed935a26e", "length": 14508},
+  {"hash": "0xd8e3de5ff41b1bef2ea7ea64957550eed31b00009312f7deb8cf201f49185f94", "length": 12736},
+  {"hash": "0x093b8dc535578e578513fc90a08362ac7f5269516a1f884dc0fd231359c2aaf1", "length": 12639},
+  {"hash": "0x785cd8771beabf9196c406badbefc49b0488a276d0e29881e723ac67a981c361", "length": 12495},
+];

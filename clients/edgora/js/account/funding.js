@@ -76,8 +76,8 @@ async function findFaucet(session) {
  * @returns {Promise<string | undefined>}
  */
 async function depositFromWallet(session, wei, wallet, report, acceptCode) {
-  const { checkCode, readCode } = await import("./code.js"); // few pages need it
-  const { genesis, contract, sharedContract, exitDelayS } = session.trust;
+  const { checkContract, readCode } = await import("./code.js"); // few pages need it
+  const { genesis, contract, exitDelayS } = session.trust;
   const chainId = `0x${genesis.chainId.toString(16)}`;
   let isSending = false;
   try {
@@ -88,7 +88,7 @@ async function depositFromWallet(session, wei, wallet, report, acceptCode) {
     // Many development chains share one id, and ether that is sent to an address without code is lost.
     const code = await readCode(wallet, contract);
     if (!code.length) throw new Error(`its chain has no contract at ${hex0x(contract)}`);
-    checkCode(session.trust, code, sharedContract ? await readCode(wallet, sharedContract) : new Uint8Array(), acceptCode);
+    await checkContract(session.trust, wallet, code, acceptCode);
     // The ABI pads the address to 32 bytes.
     const data = hex0x(concat(DEPOSIT_FOR_SELECTOR, new Uint8Array(12), session.wallet.address));
     const value = `0x${wei.toString(16)}`;

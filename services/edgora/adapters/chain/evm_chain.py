@@ -25,6 +25,7 @@ from edgora.adapters.chain.transactions import signed_transaction
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import ChainBlock, Mined
 from edgora.timeouts import shielded
+from edgora.wire.chain.settlement import market_address
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.rest.explorer import ContractCall
@@ -128,6 +129,15 @@ class EvmChain(ContractChain):
             return bisect_left(blocks, True, key=lambda number: bool(self._backend.get_code(address, number)))
 
         return await self._in_evm_thread(search)
+
+    async def creation_input(self, deployer: bytes, block_hint: int = 0) -> bytes | None:
+        del block_hint  # every state is kept here
+
+        def read(number: int) -> bytes | None:
+            mined = self._backend.chain.get_canonical_block_by_number(number).transactions
+            return next((tx.data for tx in mined if tx.sender == deployer and tx.nonce == 0 and not tx.to), None)
+
+        return await self._in_evm_thread(read, await self.creation_block(market_address(deployer)))
 
     async def wait_for_pending(self, sender: bytes) -> int:
         while self._miner is not None and any(tx.sender == sender for tx in self._pending):

@@ -4,6 +4,8 @@ Most Ethereum nodes keep the state of the last 128 blocks only, so the search st
 """
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from edgora.adapters.chain.json_rpc import NodeBehind, Unclassified
@@ -13,10 +15,14 @@ from edgora.wire.errors import Refused
 if TYPE_CHECKING:
     from edgora.adapters.chain.provider import Provider
 
-__all__ = ["creation_block", "mined_with_nonce"]
+__all__ = ["NOT_KEPT", "creation_block", "creation_input", "mined_with_nonce"]
 
 _MAX_SCANNED_BLOCKS = 64
 """How many whole blocks are read in search of a transaction, where past states cannot be."""
+_MAX_BLOCKS_BEFORE_EVENT = 256
+"""How many whole blocks are read in search of a contract's creation, back from its first event."""
+NOT_KEPT = (NodeBehind, HistoryExpired, Refused, Unclassified)
+"""The errors for a state or block that is gone. Each client says it in its own words."""
 
 
 async def _first_block(provider: "Provider", head: int, holds: Callable[[int], Awaitable[bool]]) -> int | None:
@@ -26,7 +32,7 @@ async def _first_block(provider: "Provider", head: int, holds: Callable[[int], A
         probe = max(0, at - step) if before < 0 else (before + at) // 2
         try:
             is_true = await provider.ask(lambda: holds(probe), tries=1)  # noqa: B023 - it is called at once
-        except (NodeBehind, HistoryExpired, Refused, Unclassified):  # each client says it in its own words
+        except NOT_KEPT:
             return None
         before, at = (before, probe) if is_true else (probe, at)
         step *= 2
@@ -43,6 +49,25 @@ async def creation_block(provider: "Provider", address: bytes, head: int) -> int
         return len(bytes.fromhex(code[2:])) > 0
 
     return await _first_block(provider, head, exists)
+
+
+async def creation_input(provider: "Provider", deployer: bytes, newest: int) -> bytes | None:
+    """Return the input of the deployer's first transaction, if that is a creation in block `newest` or shortly before."""
+
+    async def read(number: int) -> bytes | None:
+        block = await provider.call("eth_getBlockByNumber", hex(number), True, tries=1)
+        if block is None:
+            raise HistoryExpired(f"the chain's provider has no block {number}")
+        for tx in block["transactions"]:
+            if int(tx["from"], 16) == int.from_bytes(deployer) and int(tx["nonce"], 16) == 0 and not tx.get("to"):
+                return bytes.fromhex(tx["input"][2:])
+        return None
+
+    with suppress(*NOT_KEPT):
+        for number in range(newest, max(-1, newest - _MAX_BLOCKS_BEFORE_EVENT), -1):
+            if (data := await provider.ask(partial(read, number))) is not None:
+                return data
+    return None
 
 
 async def mined_with_nonce(provider: "Provider", sender: bytes, nonce: int) -> bytes | None:

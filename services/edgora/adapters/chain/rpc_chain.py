@@ -24,7 +24,7 @@ from edgora.adapters.chain.tx_sender import MINING_TIMEOUT_S, STUCK_AFTER_S, Pai
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import ChainBlock, FoundFact, HistoryExpired, Mined
 from edgora.wire.chain.development import DEV_CHAINS, DEVELOPMENT_CHAIN_ID, GANACHE_CHAIN_ID
-from edgora.wire.chain.settlement import TX_GAS_CAP
+from edgora.wire.chain.settlement import TX_GAS_CAP, market_address
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, Unavailable, Unknown
 from edgora.wire.rest.explorer import ContractCall
@@ -280,6 +280,15 @@ class RpcChain(ContractChain):
         except HistoryExpired:
             return 0
         return head
+
+    async def creation_input(self, deployer: bytes, block_hint: int = 0) -> bytes | None:
+        if block_hint and (data := await history.creation_input(self.provider, deployer, block_hint)):
+            return data
+        with suppress(*history.NOT_KEPT):
+            # Without old states, this is the block of the first event. The constructor emits none, so it ran earlier.
+            newest = await self.creation_block(market_address(deployer))
+            return await history.creation_input(self.provider, deployer, newest)
+        return None
 
     # ---- primitives of ContractChain
 

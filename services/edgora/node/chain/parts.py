@@ -42,7 +42,9 @@ class ChainParts:
         self.is_development = development
         self.faucet_key = keys.faucet if development else None
         """The key that hands out test money and funds the reward pool, on a development chain."""
-        self.registration = Registration(member, chain, document_hash, settings.code_hash, settings.accept_code)
+        self.registration = Registration(
+            member, chain, document_hash, settings.code_hash, settings.accept_code, settings.contract_block
+        )
         self.facts = ChainFacts(member, chain, journal, settings.confirmations, settings.contract_block)
         member.follower.listen(self.facts.observe_block)
         self.review = ChainReview(member, chain, journal, self.facts, settings.contract_block)

@@ -3,7 +3,7 @@
 The contract reserves id i for validator i of the genesis document. Any other server gets the next free id. A contract
 of the first release assigns ids in the order of registration, so with that contract a server waits for its turn. If the
 contract has unexpected code, or another id for our signer, it belongs to another deployment and the node stops.
-The deployment file comes from whoever deployed, so a stake also needs code that is known or accepted.
+The deployment file comes from whoever deployed, so a stake also needs code and a creation that are known or accepted.
 
 A key document lists a server's URLs and public keys. If the server has a new one, this duty sends its hash to the
 contract. The new document takes effect once the validators have attested the change.
@@ -12,7 +12,7 @@ contract. The new document takes effect once the validators have attested the ch
 import asyncio
 import logging
 
-from edgora.contracts.known import check_code_hash
+from edgora.contracts.known import check_contract
 from edgora.node.view.member import Member
 from edgora.ports.chain import Chain, FeeAboveCap
 from edgora.wire.errors import Broken, Refused, Unavailable
@@ -40,13 +40,19 @@ class Registration:
     name = "registration"
 
     def __init__(
-        self, member: Member, chain: Chain, meta_hash: bytes, code_hash: bytes | None, accept_code: str = ""
+        self,
+        member: Member,
+        chain: Chain,
+        meta_hash: bytes,
+        code_hash: bytes | None,
+        accept_code: str = "",
+        contract_block: int = 0,
     ) -> None:
         """`meta_hash` is the hash of our key document. The contract's code must hash to `code_hash`, if given.
 
-        `accept_code` is the hash of unknown code that may have our stake.
+        `accept_code` is the hash of unknown code that may have our stake. `contract_block` is said to have created it.
         """
-        self._accept_code = accept_code
+        self._accept_code, self._contract_block = accept_code, contract_block
         self._member, self._chain, self._meta_hash, self._code_hash = member, chain, meta_hash, code_hash
         self.says = "not started"
         """The status line for /v1/status."""
@@ -118,7 +124,7 @@ class Registration:
             return False  # do not pay a second stake
         self._refusal_prefix = "our registration is refused"
         genesis = self._member.genesis
-        check_code_hash(genesis, await chain.code_hash(genesis.market_address), self._accept_code)
+        await check_contract(genesis, chain, self._accept_code, self._contract_block)
         stake = genesis.min_stake_gwei * WEI_PER_GWEI
         offered_id = await chain.offered_id(signer.address, stake)
         if offered_id > index:
