@@ -57,7 +57,7 @@ def fact_key(fact: ChainFact) -> Digest:
 
 def is_known_kind(execution: Execution, fact: Fact) -> bool:
     """Whether the rules in force have such facts."""
-    return execution.rules.endings or not isinstance(fact, EndScheduled)
+    return not isinstance(fact, EndScheduled) or execution.rules.endings
 
 
 def _content_hash(fact: ChainFact) -> Digest:
