@@ -71,7 +71,8 @@ async def test_a_lost_log_is_a_refusal_to_start(embedded: Cluster) -> None:
         path.unlink()
     with pytest.raises(Broken, match="no log") as refused:
         await embedded.start(3)
-    assert "observer" in (refused.value.fix or "")
+    assert f"move {embedded.folder / '3'} away" in refused.value.fix
+    assert "votes no more" in refused.value.fix
 
 
 async def test_a_node_restored_from_its_keys_alone_follows_and_never_votes(embedded: Cluster) -> None:

@@ -168,7 +168,8 @@ def test_a_submission_that_dies_after_its_lock_goes_on_with_that_lock(
 def test_deposits_and_locks_enter_unknown_code_only_by_its_hash(platform: Embedded, keys: Wallet) -> None:
     chain, address = platform.chain, f"0x{platform.genesis.market_address.hex()}"
     code = platform.run(chain.rpc("eth_getCode", address, "latest"))
-    platform.run(chain.rpc("anvil_setCode", address, code + "00"))  # it works as before
+    set_code = "evm_setAccountCode" if platform.run(chain.is_ganache()) else "anvil_setCode"
+    platform.run(chain.rpc(set_code, address, code + "00"))  # it works as before
     try:
         accept = ("--accept-code", f"0x{platform.run(chain.code_hash(chain.market)).hex()}")
         deposit = ("wallet", "deposit", "5 gwei", "--yes")
@@ -183,7 +184,7 @@ def test_deposits_and_locks_enter_unknown_code_only_by_its_hash(platform: Embedd
         assert accepted.exit_code == 0, accepted.output
         assert "an exit takes 2:00:00" in accepted.stderr
     finally:
-        platform.run(chain.rpc("anvil_setCode", address, code))
+        platform.run(chain.rpc(set_code, address, code))
 
 
 def test_a_user_deposits_spends_and_takes_the_rest_out(platform: Embedded, keys: Wallet) -> None:
