@@ -1,6 +1,7 @@
 """Four nodes as processes: benchmarks measure them, then one loses its disk and is replaced while the others work.
+Another comes back from a backup that was made while it ran.
 
-One platform for all tests: it takes longer to start than to measure. The last test leaves it with two of its four nodes.
+One platform for all tests: it takes longer to start than to measure. The last test leaves it with three of its four nodes.
 """
 
 import asyncio
@@ -129,8 +130,15 @@ async def test_a_lost_server_is_replaced(nodes: NodeProcesses, run: Path, tmp_pa
             for server in (0, 1, 3):
                 await edgora("consortium", "rotate", LOST, home / "member.json", "--home", run / f"node{server}")
             await until_served(f"{url}/v1/info", lambda told: told["epoch"] == 1)
+            await edgora("node", "export", "--home", run / "node3", tmp_path / "backup")  # while it runs
             await nodes.kill(3)  # now nothing is ordered without the new one's vote
             assert (await ue.compute(work)).output
+
+            shutil.rmtree(run / "node3")
+            await edgora("node", "import", "--home", run / "node3", tmp_path / "backup")
+            await nodes.start("node 3")
+            height = (await until_served(f"{url}/v1/status"))["follower_height"]
+            await until_served(f"{nodes.urls[3]}/v1/status", lambda told: told["follower_height"] >= height)
         finally:
             new.terminate()
             await new.wait()

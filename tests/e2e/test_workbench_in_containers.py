@@ -101,9 +101,7 @@ def move_node1_while_all_is_down(stack):
     in_node1 = ["run", "--rm", "--no-deps", "--no-TTY", "--entrypoint", "edgora", "node1", "node"]
     export = (*in_node1, "export", "--home", "/node", "-")
     restore = (*in_node1, "import", "--home", "/node", "-", "--votes")
-    running = stack.composed(*export)
-    assert (running.returncode, running.stdout) == (2, b"")
-    assert b"in use" in running.stderr
+    assert stack.composed(*export).returncode == 0  # it needs no stop
 
     stack.remove()
     archive = stack.compose(*export)

@@ -1,19 +1,24 @@
 """Consensus nodes whose disks fail, lose or hold something else than they should (ledger.md 3, 12)."""
 
 import asyncio
+import io
 import os
 import shutil
 from collections.abc import Sequence
+from contextlib import closing
+from pathlib import Path
 
 import msgspec
 import pytest
 
+from edgora.adapters.disk.journal_db import JournalDb
 from edgora.adapters.disk.sqlite_store import SqliteStore
 from edgora.adapters.disk.wal_files import WalFiles
 from edgora.lab.protocol_sim.workload.counter import CounterApp
 from edgora.ledger.effects import Effects, Input, SnapshotImage
 from edgora.node.consensus.assembly import ConsensusNode
 from edgora.node.consensus.driver import Driver
+from edgora.node.host.backup import export_node, import_node
 from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import Broken, Unavailable
 from edgora.wire.ledger.application import Applied
@@ -44,6 +49,46 @@ async def test_a_torn_tail_of_the_log_boots_and_goes_on(embedded: Cluster, torn:
     await embedded.send(3, tx, tx_hash)
     await embedded.stored(3, tx_hash)
     embedded.agree(0, 1, 2, 3)
+
+
+async def test_every_backup_of_a_busy_node_boots(tmp_path: Path) -> None:
+    """Every second block compacts the log, and a stand-in for the API process notes each height and deletes files."""
+    cluster, home = Cluster(tmp_path, "memory", checkpoint_every=2), tmp_path / "home"
+    (home / "api" / "inputs").mkdir(parents=True)
+    (home / "signer.key").touch()
+    (home / "consensus").symlink_to(tmp_path / "3")
+    archives: list[io.BytesIO] = []
+    seq = 0
+    try:
+        await cluster.start(0, 1, 2, 3)
+        with closing(JournalDb(home / "api" / "journal.sqlite")) as journal:
+            while len(archives) < 8 or seq < 12:
+                archives.append(io.BytesIO())
+                export = asyncio.ensure_future(asyncio.to_thread(export_node, home, archives[-1]))
+                while not export.done():
+                    tx, tx_hash = cluster.consortium.tx(seq)
+                    await cluster.send(0, tx, tx_hash)
+                    height, _ = await cluster.stored(3, tx_hash)
+                    journal.put("height", b"%d" % height)
+                    (home / "api" / "inputs" / f"{seq:02x}").touch()
+                    (home / "api" / "inputs" / f"{seq - 1:02x}").unlink(missing_ok=True)
+                    seq += 1
+                await export
+        await cluster.stop(0, 1, 2, 3)
+        for archive in archives:
+            shutil.rmtree(home)
+            shutil.rmtree(tmp_path / "3")
+            import_node(io.BytesIO(archive.getvalue()), home)
+            (home / "consensus").rename(tmp_path / "3")
+            await cluster.start(3)
+            node = cluster.nodes[3]
+            with closing(JournalDb(home / "api" / "journal.sqlite")) as journal:
+                assert int(journal.get("height") or 0) <= node.store.height()
+            replayed = (await node.consensus.status()).committed_height
+            assert replayed >= node.store.height(), "the log reaches the last stored block"
+            await cluster.stop(3)
+    finally:
+        await cluster.stop(*list(cluster.nodes))
 
 
 async def test_a_damaged_log_is_a_refusal_to_start(embedded: Cluster) -> None:

@@ -9,11 +9,13 @@ import shutil
 import socket
 import tarfile
 import tomllib
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
+from edgora.adapters.disk.journal_db import JournalDb
 from edgora.adapters.disk.wal_files import DataDirectory
 from edgora.cli import app
 from edgora.deploy.launch.processes import ensure_local_setup
@@ -28,7 +30,7 @@ from edgora.deploy.setup.run_folder import (
     write_secret,
 )
 from edgora.node.host.backup import export_node, import_node
-from edgora.wire.errors import Conflict, Refused
+from edgora.wire.errors import Refused
 
 
 @pytest.mark.parametrize(
@@ -187,11 +189,39 @@ def test_an_export_that_fails_leaves_no_archive(home, tmp_path, monkeypatch) -> 
     assert not (tmp_path / "backup.tar.gz").exists()
 
 
-def test_a_running_node_is_not_exported(home, tmp_path) -> None:
-    running = DataDirectory(home / "consensus")
-    with pytest.raises(Conflict, match="in use"):
+def manifest_of(archive: Path) -> dict[str, object]:
+    with tarfile.open(archive) as tar:
+        return json.load(tar.extractfile("edgora-backup.json"))
+
+
+def test_the_archive_of_a_running_node_says_so(home, tmp_path) -> None:
+    (home / "signer.key").chmod(0o600)
+    (home / "api" / "inputs").mkdir(parents=True)
+    for name in ("aa", "bb.new"):
+        (home / "api" / "inputs" / name).write_bytes(b"bulk")
+    (home / "exporting" / "home").mkdir(parents=True)
+    (home / "exporting" / "home" / "left by a killed export").touch()
+    with closing(DataDirectory(home / "consensus")), closing(JournalDb(home / "api" / "journal.sqlite")) as journal:
+        journal.put("key", b"only in SQLite's WAL")
+        export_node(home, home / "running.tar.gz")
+    assert not (home / "exporting" / "home").exists()
+    assert manifest_of(home / "running.tar.gz")["running"] is True
+    restored = tmp_path / "restored"
+    import_node(home / "running.tar.gz", restored, votes=True)
+    assert {path.name for path in (restored / "api").rglob("*")} == {"inputs", "aa", "journal.sqlite"}
+    assert not list(restored.rglob("left*"))
+    assert (restored / "signer.key").stat().st_mode & 0o777 == 0o600
+    with closing(JournalDb(restored / "api" / "journal.sqlite")) as journal:
+        assert journal.get("key") == b"only in SQLite's WAL"
+    export_node(home, tmp_path / "stopped.tar.gz")
+    assert set(manifest_of(tmp_path / "stopped.tar.gz")) == {"version", "files"}, "0.7.0 refuses any other key"
+
+
+def test_a_backup_never_fills_the_disk_of_a_running_node(home, tmp_path, monkeypatch) -> None:
+    nearly_full = shutil.disk_usage(home)._replace(free=2**20)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: nearly_full)
+    with closing(DataDirectory(home / "consensus")), pytest.raises(Refused, match="1 MiB are free"):
         export_node(home, tmp_path / "backup.tar.gz")
-    running.close()
     assert not (tmp_path / "backup.tar.gz").exists()
 
 

@@ -211,11 +211,11 @@ def node_unpace(folder: RunFolder = Path("run")) -> CommandResult:
 @node_app.command("export")
 @cli_command(needs_extra="node")
 def node_export(
-    home: Annotated[Path, typer.Option("--home", help="Folder of a stopped node.")],
+    home: Annotated[Path, typer.Option("--home", help="Folder of the node, which may be running.")],
     archive: Annotated[Path, typer.Argument(help="File to write (.tar.gz); - for stdout.")],
     as_json: Json = False,
 ) -> None:
-    """Write a stopped node's keys, log and ledger to an archive."""
+    """Write a node's keys, log and ledger to an archive."""
     from edgora.node.host.backup import export_node
 
     to_stdout = str(archive) == "-"

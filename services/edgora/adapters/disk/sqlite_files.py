@@ -1,10 +1,14 @@
 """Opens the SQLite files that a node or a gateway writes."""
 
 import sqlite3
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Literal
 
-__all__ = ["open_database", "open_unchecked", "used_bytes"]
+from edgora.wire.errors import Broken
+
+__all__ = ["frozen_database", "open_database", "open_unchecked", "used_bytes"]
 
 
 def open_database(path: Path | None, synchronous: Literal["NORMAL", "FULL"]) -> sqlite3.Connection:
@@ -29,6 +33,30 @@ def open_unchecked(path: Path) -> sqlite3.Connection:
     database = sqlite3.connect(path)
     database.execute("PRAGMA fullfsync = ON")  # closing may copy a write-ahead log into the file
     return database
+
+
+@contextmanager
+def frozen_database(path: Path) -> Iterator[Callable[[Path], None]]:
+    """Yield a function that saves the database to a new file as it was on entry, whatever has been written since.
+
+    No writer waits for it. Raises Broken if the database cannot be read or saved.
+    """
+
+    def save_to(target: Path) -> None:
+        target.touch(0o600)
+        with closing(sqlite3.connect(target)) as copy:
+            copy.execute("PRAGMA synchronous = OFF")  # an fsync of the whole file would stall a log on the same disk
+            database.backup(copy)
+
+    try:
+        with closing(
+            sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True, isolation_level=None)
+        ) as database:
+            database.execute("BEGIN")
+            database.execute("SELECT count(*) FROM sqlite_master").fetchone()  # the first read fixes the moment
+            yield save_to
+    except sqlite3.Error as error:
+        raise Broken(f"{path} cannot be copied: {error}") from error
 
 
 def used_bytes(database: sqlite3.Connection) -> int:

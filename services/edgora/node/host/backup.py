@@ -1,9 +1,9 @@
-"""Back up and restore the home folder of a stopped node.
+"""Back up and restore the home folder of a node.
 
 The backup is one archive of mode 0600 with the keys, the log, the ledger and the encrypted bulk data.
 
-Rule 1: a running node cannot be backed up. Its log may change during the copy, and two running copies of a validator
-        count as one faulty validator (ledger.md 12). The lock on the data directory shows whether the node runs.
+Rule 1: the lock on the data directory shows whether the node runs. If it does, the archive is made from a consistent
+        copy (`live_copy`), and its manifest says so. Such an archive is always older than the node's votes.
 Rule 2: an import needs an empty home, and leaves the home empty if a file is damaged.
 Rule 3: a restored node only observes. A backup lacks the votes that the validator signed later, so the node might sign
         a second block at the same height, which is equivocation. The node votes only if the caller confirms that this
@@ -15,7 +15,8 @@ import io
 import os
 import shutil
 import tarfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path, PurePosixPath
 from typing import IO, BinaryIO
 
@@ -24,8 +25,9 @@ import msgspec
 from edgora.adapters.disk.wal_files import DataDirectory
 from edgora.decoding import prepared
 from edgora.fsync import sync
+from edgora.node.host.live_copy import copy_running
 from edgora.node.host.owners import as_owner_of
-from edgora.wire.errors import Refused
+from edgora.wire.errors import Conflict, Refused
 
 __all__ = ["OBSERVER", "export_node", "import_node"]
 
@@ -37,22 +39,25 @@ _SKIPPED_FILES = frozenset(("consensus.sock", "consensus.toml", "lock"))
 """Files that a node creates anew at each start."""
 _TASK_FILES = "files"
 """The folder of tasks' files: gigabytes that clients and other servers bring again."""
+_STAGING = "exporting"
+"""The folder in the home that holds the copy of a running node while its archive is written."""
 _LOST_AND_FOUND = "lost+found"
 """A new volume has this folder, and still counts as empty."""
 
 
-class _Manifest(msgspec.Struct, forbid_unknown_fields=True):
+class _Manifest(msgspec.Struct, forbid_unknown_fields=True, omit_defaults=True):
     version: int
     files: dict[str, str]
     """Path -> SHA-256."""
+    running: bool = False
+    """Whether the node ran during the backup. It is left out if false, because releases up to 0.7.0 refuse the key."""
 
 
 def _list_files(home: Path) -> list[Path]:
     """Return the files to back up. Symbolic links are followed, because the ledger or a key may be on another disk."""
     paths = (Path(folder, name) for folder, _, names in os.walk(home, followlinks=True) for name in names)
-    return sorted(
-        path for path in paths if path.is_file() and path.name not in _SKIPPED_FILES and path.parent.name != _TASK_FILES
-    )
+    kept = (path for path in paths if path.name not in _SKIPPED_FILES and path.parent.name != _TASK_FILES)
+    return sorted(path for path in kept if path.is_file() and not path.is_relative_to(home / _STAGING))
 
 
 def _digest(path: Path) -> str:
@@ -63,24 +68,46 @@ def _digest(path: Path) -> str:
 def export_node(home: Path, archive: Path | BinaryIO) -> int:
     """Write a backup of `home` to a new file or to a stream. Return the number of files in the backup.
 
-    Raises Conflict if the node is running, and Refused if `home` holds no node or the archive file exists.
+    The node may be running. Raises Refused if `home` holds no node or the archive file exists.
     """
     if not (home / "signer.key").exists():
         raise Refused(f"{home} is not a node's home: it has no signer.key", field="home")
-    with as_owner_of(home):
-        lock = DataDirectory(home / "consensus")  # takes the lock, which fails while the node runs (rule 1)
-    try:
-        files = _list_files(home)  # list the files first, because the archive may be created inside the home
-        if isinstance(archive, Path):
-            _write_new_file(home, files, archive)
+    with ExitStack() as stack:
+        try:
+            with as_owner_of(home):
+                stack.enter_context(closing(DataDirectory(home / "consensus")))
+        except Conflict:  # rule 1
+            source, running = stack.enter_context(_staging_folder(home)), True
+            copy_running(home, _list_files(home), source)
         else:
-            _write_archive(home, files, archive)
+            source, running = home, False
+        files = _list_files(source)  # list the files first, because the archive may be created inside the home
+        if isinstance(archive, Path):
+            _write_new_file(source, files, archive, running=running)
+        else:
+            _write_archive(source, files, archive, running=running)
         return len(files)
-    finally:
-        lock.close()
 
 
-def _write_new_file(home: Path, files: Sequence[Path], archive: Path) -> None:
+@contextmanager
+def _staging_folder(home: Path) -> Iterator[Path]:
+    """Lend an empty private folder. It is in the home, because a temporary folder is often too small for a ledger."""
+    try:
+        with as_owner_of(home):
+            lock = DataDirectory(home / _STAGING)
+    except Conflict:
+        raise Conflict(f"another export of {home} is under way", fix="wait until it has ended") from None
+    folder = lock.path / "home"
+    with closing(lock):
+        shutil.rmtree(folder, ignore_errors=True)  # an export that was killed leaves it behind
+        folder.mkdir(mode=0o700)
+        try:
+            yield folder
+        finally:
+            shutil.rmtree(folder)
+
+
+def _write_new_file(home: Path, files: Sequence[Path], archive: Path, *, running: bool) -> None:
     """Write the archive to a new file and fsync it. Delete the file on failure."""
     try:
         descriptor = os.open(archive, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
@@ -88,18 +115,19 @@ def _write_new_file(home: Path, files: Sequence[Path], archive: Path) -> None:
         raise Refused(f"{archive} cannot be made: {error.strerror}; nothing is overwritten", field="archive") from None
     try:
         with os.fdopen(descriptor, "wb") as out:
-            _write_archive(home, files, out)
+            _write_archive(home, files, out, running=running)
             out.flush()
             sync(out.fileno())
     except BaseException as error:
         archive.unlink()
         if isinstance(error, OSError):
-            raise Refused(f"{home} cannot be backed up: {error}", field="archive") from None
+            raise Refused(f"the backup cannot be written to {archive}: {error}", field="archive") from None
         raise
 
 
-def _write_archive(home: Path, files: Sequence[Path], out: BinaryIO) -> None:
-    manifest = _Manifest(version=1, files={str(path.relative_to(home)): _digest(path) for path in files})
+def _write_archive(home: Path, files: Sequence[Path], out: BinaryIO, *, running: bool) -> None:
+    digests = {str(path.relative_to(home)): _digest(path) for path in files}
+    manifest = _Manifest(version=1, files=digests, running=running)
     manifest_json = msgspec.json.format(msgspec.json.encode(manifest))
     with tarfile.open(fileobj=out, mode="w|gz", dereference=True) as tar:
         manifest_entry = tarfile.TarInfo(_MANIFEST)
