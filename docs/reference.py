@@ -192,7 +192,7 @@ FIELD_DOCS = {
     "AdvertSettings.position_m": "where it stands, metres",
     "NodeSettings.listen_host": "address on which REST listens",
     "NodeSettings.listen_port": "port on which REST listens",
-    "NodeSettings.chain_rpc": "JSON-RPC of the chain",
+    "NodeSettings.chain_rpc": "JSON-RPC of the chain: one URL, or several with commas between them",
 }
 """Descriptions of the fields that have no docstring in their class."""
 

@@ -121,7 +121,8 @@ async def test_a_lost_server_is_replaced(nodes: NodeProcesses, run: Path, tmp_pa
                 "params": [f"0x{signer.hex()}", hex(10**20)],
             }
             await http.post(nodes.chain_url, json=ether)
-        where = ["--folder", run, "--home", home, "--rpc", nodes.chain_url, "--listen", url.removeprefix("http://")]
+        providers = f"{nodes.urls[0]},{nodes.chain_url}"  # the first speaks no JSON-RPC
+        where = ["--folder", run, "--home", home, "--rpc", providers, "--listen", url.removeprefix("http://")]
         new = await asyncio.create_subprocess_exec(
             *EDGORA, "node", "run", "--index", str(NEW), "--links", others, "--link-bind", links, *map(str, where)
         )

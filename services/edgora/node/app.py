@@ -107,7 +107,12 @@ async def run_api(settings: NodeSettings) -> None:
     async with contextlib.AsyncExitStack() as cleanup:
         cleanup.callback(store.close)
         consensus = await SocketConsensus.open(settings.consensus_socket)
-        chain = RpcChain(settings.chain_rpc, genesis.market_address, max_gas_price_gwei=settings.chain_most_fee_gwei)
+        chain = RpcChain(
+            settings.chain_rpc,
+            genesis.market_address,
+            max_gas_price_gwei=settings.chain_most_fee_gwei,
+            chain_id=genesis.chain_id,
+        )
         bus = _open_bus(settings)
         for port in (consensus, chain, bus):
             cleanup.push_async_callback(port.close)

@@ -16,6 +16,7 @@ __all__ = [
     "base_url",
     "redact",
     "shown_url",
+    "split_urls",
     "with_scheme",
     "without_userinfo",
 ]
@@ -47,6 +48,11 @@ def base_url(text: str) -> str:
     return re.sub(
         r"(/#/[^@]*|/docs/?(#[^@]*)?|/openapi\.json|/v1/(info|status))?[/,]*$", "", with_scheme(text), count=1
     )
+
+
+def split_urls(text: str) -> list[str]:
+    """Return the URLs in a setting that has commas between them. A comma that no scheme follows is part of its URL."""
+    return re.split(r"\s*,\s*(?=[A-Za-z][A-Za-z0-9+.-]*://)", text)
 
 
 def shown_url(url: str) -> str:

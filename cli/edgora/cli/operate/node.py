@@ -172,7 +172,7 @@ def _find_server_number(home: Path, folder: Path, rpc: str) -> int:
         return genesis.addresses.index(signer)
 
     async def fetch_number() -> int:
-        chain = RpcChain(rpc, genesis.market_address)
+        chain = RpcChain(rpc, genesis.market_address, chain_id=genesis.chain_id)
         query = partial(server_id_of, chain, genesis, signer)
         try:
             has_run_before = consensus_config.exists()

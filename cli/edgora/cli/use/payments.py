@@ -218,7 +218,7 @@ def _connect(rpc: str, contract: bytes, chain_id: int | None) -> Iterator[tuple[
     from edgora.adapters.chain.rpc_chain import RpcChain
 
     with asyncio.Runner() as runner:
-        chain = RpcChain(rpc, contract, max_gas_price_gwei=configured_cap_gwei() or _NO_CAP_GWEI)
+        chain = RpcChain(rpc, contract, max_gas_price_gwei=configured_cap_gwei() or _NO_CAP_GWEI, chain_id=chain_id)
         try:
             actual_id = runner.run(chain.chain_id())
             if chain_id not in {None, actual_id} or runner.run(chain.code_hash(contract)) is None:

@@ -37,7 +37,7 @@ from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import MAX_SERVERS
 from edgora.wire.problems import error_from_response
 from edgora.wire.tasks.classes import short_name
-from edgora.wire.urls import redact, shown_url
+from edgora.wire.urls import redact, shown_url, split_urls
 
 __all__ = ["Finding", "examine", "find_validators"]
 
@@ -348,7 +348,7 @@ async def examine(
     findings = [_check_port(port) for port in ports]
     findings += [await asyncio.to_thread(_check_disk, folder), _check_engine(None if nodes else genesis_engine)]
     if chain_rpc is not None:
-        findings.append(await _check_chain(chain_rpc))
+        findings += [await _check_chain(url) for url in split_urls(chain_rpc)]  # a spare fails unnoticed
     elif not links:  # no consortium is given, so this machine would start its own chain
         findings.append(_check_anvil())
     findings += await asyncio.gather(*map(_check_link, links))

@@ -5,7 +5,9 @@ held for ever. It reads replies of any size, and logs its URL. And it repeats a 
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+import logging
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -15,15 +17,16 @@ from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NodeBehind, RateLimite
 from edgora.adapters.chain.libraries import AsyncJSONBaseProvider, AsyncWeb3, DecodingError, Web3Exception
 from edgora.adapters.net.dial import url_origin
 from edgora.outbound.clients import ReplyTooLarge, async_http_client, describe
-from edgora.wire.errors import Refused, TooLarge, Unavailable, Unknown
+from edgora.wire.errors import EdgoraError, Refused, TooLarge, Unavailable, Unknown
 from edgora.wire.problems import proxy_refusal
 from edgora.wire.urls import redact
 
 if TYPE_CHECKING:
     from web3.types import RPCEndpoint, RPCResponse
 
-__all__ = ["Provider"]
+__all__ = ["Failover", "Provider"]
 
+_log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 _FIRST_BACKOFF_S = 0.5
@@ -47,6 +50,8 @@ class Provider(AsyncJSONBaseProvider):
 
         Those messages are public in /v1/status, and the rest of the URL may contain the user's API key.
         """
+        self.changes = 0
+        """How often another Ethereum node has taken over. Only a `Failover` has several."""
         # The default middleware asks for the chain id at every call, and refuses the blocks of Besu's QBFT.
         self.w3 = AsyncWeb3(self, middleware=[])
         self._sleep = sleep
@@ -122,3 +127,118 @@ class Provider(AsyncJSONBaseProvider):
                 raise (TooLarge if method == "eth_getLogs" else Unknown)(detail) from None  # fewer blocks will fit
             raise Unavailable(detail) from None
         return reply.status_code, reply.content
+
+
+class _OtherChain(Refused):
+    """A provider has another chain id."""
+
+
+def _asks_newest_block(method: str, params: Any) -> bool:
+    return method == "eth_getBlockByNumber" and params[0] == "latest"
+
+
+class Failover(Provider):
+    """Several providers of one chain. One is in use until it fails, and `url` and `origin` are that one's.
+
+    Rule 1: a provider is taken into use only if it has the chain's id, and the newest block that we have seen. So a
+            change of provider never takes us backwards.
+    Rule 2: a provider has failed if it gives no JSON-RPC answer, limits our requests, or cannot tell its newest block.
+            Any other error is about the question.
+    Rule 3: a read is repeated at the next provider, a send never. The first may have taken the transaction, so a
+            refusal by the second would mislead. `TxSender` sends the same bytes again, which are mined at most once.
+    """
+
+    def __init__(
+        self, urls: Sequence[str], chain_id: int | None, *, timeout_s: float, sleep: Callable[[float], Awaitable[None]]
+    ) -> None:
+        """Without `chain_id`, the first provider that answers says which chain it is."""
+        super().__init__(urls[0], timeout_s=timeout_s, sleep=sleep)
+        self._providers = [Provider(url, timeout_s=timeout_s, sleep=sleep) for url in urls]
+        self._chain_id = chain_id
+        self._in_use: Provider | None = None
+        self._newest_block = 0
+        self._search_lock = asyncio.Lock()
+        self._searches = 0
+        self._objections: dict[Provider, EdgoraError] = {}
+        """Why the last search has passed over each provider."""
+
+    async def close(self) -> None:
+        for provider in self._providers:
+            await provider.close()
+        await super().close()
+
+    async def make_request(self, method: "RPCEndpoint", params: Any) -> "RPCResponse":
+        is_send = method.startswith("eth_send")
+        for _ in self._providers:
+            provider = self._in_use or await self._first_provider()
+            try:
+                response = await provider.make_request(method, params)
+            except EdgoraError as error:
+                has_failed = type(error) in {Unavailable, RateLimited} or _asks_newest_block(method, params)  # rule 2
+                if has_failed and provider is self._in_use:
+                    await self._search(error.detail)
+                if is_send or provider is self._in_use:
+                    raise
+                continue
+            if is_send or provider is self._in_use:  # else its answer may be ahead of the one now in use
+                self._note_block(method, params, response["result"])
+                return response
+        raise Unavailable(f"every provider of the chain has failed to answer {method}")
+
+    def _note_block(self, method: str, params: Any, result: Any) -> None:
+        with suppress(TypeError, LookupError, ValueError):  # the caller judges the answer
+            if _asks_newest_block(method, params):
+                self._newest_block = int(result["number"], 16)  # a chain that is rolled back does get shorter
+            elif method == "eth_getTransactionReceipt":
+                self._newest_block = max(self._newest_block, int(result["blockNumber"], 16))
+
+    async def _first_provider(self) -> Provider:
+        if invalid := [place for place, provider in enumerate(self._providers, 1) if not provider.origin]:
+            fix = "give them as https://one.example,https://two.example"
+            raise Refused(f"URL {invalid[0]} of the chain is not an HTTP URL", field="rpc", fix=fix)
+        await self._search("")
+        if self._in_use is not None:
+            return self._in_use
+        detail = ", and ".join(error.detail for error in self._objections.values())
+        if all(isinstance(error, _OtherChain) for error in self._objections.values()):
+            raise Refused(detail, field="rpc", fix="give the URLs of the chain that the consortium uses")
+        raise Unavailable(detail)
+
+    async def _search(self, failure: str) -> None:
+        """Take the next provider into use that passes rule 1. If none does, the one in use stays."""
+        searches = self._searches
+        async with self._search_lock:
+            if searches != self._searches:  # calls that fail together share one search
+                return
+            candidates = self._providers
+            if self._in_use is not None:
+                place = candidates.index(self._in_use)
+                candidates = candidates[place + 1 :] + candidates[:place]
+            for provider in candidates:
+                if await self._is_fit(provider):
+                    if self._in_use is not None:
+                        _log.warning("another provider is in use", extra={"origin": provider.origin, "detail": failure})
+                        self.changes += 1
+                    self._in_use, self.url, self.origin = provider, provider.url, provider.origin
+                    break
+            self._searches += 1
+
+    async def _is_fit(self, provider: Provider) -> bool:
+        try:
+            await provider.ask(lambda: self._check(provider), tries=1)
+        except EdgoraError as error:
+            if type(self._objections.get(provider)) is not type(error):  # in an outage, every call searches
+                _log.warning("a provider of the chain is passed over", extra={"detail": error.detail})
+            self._objections[provider] = error
+            return False
+        self._objections.pop(provider, None)
+        return True
+
+    async def _check(self, provider: Provider) -> None:
+        chain_id = int(await provider.call("eth_chainId", tries=1), 16)
+        if self._chain_id not in {None, chain_id}:
+            raise _OtherChain(f"the chain at {provider.origin} has id {chain_id}, not {self._chain_id}")
+        self._chain_id = chain_id
+        newest = int((await provider.call("eth_getBlockByNumber", "latest", False, tries=1))["number"], 16)
+        if newest < self._newest_block:
+            raise Unavailable(f"the chain at {provider.origin} is at block {newest}, behind {self._newest_block}")

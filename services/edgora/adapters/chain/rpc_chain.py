@@ -29,6 +29,7 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, Unavailable, Unknown
 from edgora.wire.rest.explorer import ContractCall
 from edgora.wire.units import ZERO_ADDRESS
+from edgora.wire.urls import split_urls
 
 __all__ = ["MAX_GAS_PRICE_GWEI", "RpcChain"]
 
@@ -71,6 +72,7 @@ class RpcChain(ContractChain):
     """`ports.chain.Chain` over HTTP. `market` is the contract's address; `block_timeout_s` is the wait for mining.
 
     `max_gas_price_gwei` defaults to EDGORA_CHAIN_MOST_FEE_GWEI, and without that to `MAX_GAS_PRICE_GWEI`.
+    `url` may name several providers, with commas between them. Of these, only those with `chain_id` are used.
     """
 
     def __init__(
@@ -82,14 +84,19 @@ class RpcChain(ContractChain):
         block_timeout_s: float = MINING_TIMEOUT_S,
         max_gas_price_gwei: int | None = None,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+        chain_id: int | None = None,
     ) -> None:
-        from edgora.adapters.chain.provider import Provider
+        from edgora.adapters.chain.provider import Failover, Provider
 
         super().__init__(market)
         if max_gas_price_gwei is None:
             max_gas_price_gwei = fees.configured_cap_gwei() or MAX_GAS_PRICE_GWEI
         self.max_gas_price_wei = max_gas_price_gwei * 10**9
-        self.provider = Provider(url, timeout_s=call_timeout_s, sleep=sleep)
+        self.provider = (
+            Failover(urls, chain_id, timeout_s=call_timeout_s, sleep=sleep)
+            if len(urls := split_urls(url)) > 1
+            else Provider(url, timeout_s=call_timeout_s, sleep=sleep)
+        )
         self.rpc = self.provider.call
         self._ask = self.provider.ask
         self._eth: Any = self.provider.w3.eth  # its annotations want checksummed text where it takes bytes too
@@ -344,11 +351,14 @@ class RpcChain(ContractChain):
         includes needing more than `max_gas`.
         """
         # The nonce comes first. If an earlier copy of this call is mined before, the estimate sees it and reverts. If
-        # it is mined after, it has the same nonce.
+        # it is mined after, it has the same nonce. That holds only if one provider answers both.
+        changes = self.provider.changes
         nonce = await self.next_nonce(sender, "pending")
         call = {"from": sender, "data": data, "value": wei} | ({} if to is None else {"to": to})
         call |= {} if max_gas is None else {"gas": max_gas}
         estimate = await self._estimate_next(call)
+        if self.provider.changes != changes:
+            raise Unavailable("the chain's provider changed during a dry run, so nothing was sent", fix="try again")
         terms = await self.gas_terms()
         # Add an eighth to the estimate: each nested call withholds 1/64 of the gas, and the state may change before the
         # block is made. Add a small random amount too: otherwise two programs that send the same call with one key
