@@ -81,6 +81,7 @@ async def test_every_backup_of_a_busy_node_boots(tmp_path: Path) -> None:
             import_node(io.BytesIO(archive.getvalue()), home)
             (home / "consensus").rename(tmp_path / "3")
             await cluster.start(3)
+            await asyncio.sleep(0)  # tasks that are cancelled before their first step leave warnings
             node = cluster.nodes[3]
             with closing(JournalDb(home / "api" / "journal.sqlite")) as journal:
                 assert int(journal.get("height") or 0) <= node.store.height()

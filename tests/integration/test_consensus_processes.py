@@ -2,17 +2,22 @@
 
 import asyncio
 import contextlib
+import errno
 import signal
+import sqlite3
 import stat
 import sys
 from collections.abc import AsyncIterator
+from contextlib import closing
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
-from edgora.adapters.disk.sqlite_store import SqliteReader
+from edgora.adapters.disk.sqlite_store import SqliteReader, SqliteStore
 from edgora.adapters.net.loopback import free_port
 from edgora.crypto.sign import SigningKey
+from edgora.node import consensus_app
 from edgora.node import consensus_app as consensus
 from edgora.node.consensus.link import SocketConsensus
 from edgora.wire.consortium.genesis import LinkEndpoint
@@ -195,3 +200,34 @@ def test_settings_that_cannot_work_are_refused_by_name(
     assert status == 2, "a service manager must not start it again and again"
     assert why in said
     assert SigningKey.derived("validator 1").secret.hex() not in said
+
+
+@pytest.mark.parametrize(
+    ("change", "why", "expected"),
+    [
+        ("PRAGMA user_version = 2", "schema version 2", 2),
+        ("UPDATE meta SET value = x'00'", "another genesis", 2),
+        ("DROP TABLE meta", "no such table", 2),
+        ("", "No space left", 1),
+    ],
+)
+def test_a_start_exits_with_2_unless_the_next_one_may_succeed(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    change: str,
+    why: str,
+    expected: int,
+) -> None:
+    consortium = Consortium(4)
+    file = write_files(consortium, tmp_path, [LinkEndpoint("127.0.0.1", free_port()) for _ in range(4)])[1]
+    store = Path(consensus_app.read_config(file).data_dir, "blocks.sqlite")
+    store.parent.mkdir(exist_ok=True)
+    SqliteStore(store, consortium.genesis.id).close()
+    with closing(sqlite3.connect(store)) as database:
+        database.executescript(change)
+    if not change:
+        full_disk = mock.Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
+        monkeypatch.setattr("edgora.adapters.disk.sqlite_store.open_database", full_disk)
+    assert consensus_app.main(arguments=["--config", str(file)]) == expected
+    assert why in capsys.readouterr().err

@@ -18,6 +18,7 @@ if __name__ == "__main__":
 
 import msgspec
 
+from edgora.adapters.disk.damage import is_passing
 from edgora.adapters.links.address_book import AddressBook
 from edgora.adapters.links.delayed import DelayedLinks
 from edgora.adapters.links.tls_links import tls_links
@@ -44,7 +45,7 @@ from edgora.ports.transport import Transport
 from edgora.telemetry import logs
 from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
 from edgora.wire.encoding.codec import U16
-from edgora.wire.errors import Refused
+from edgora.wire.errors import Broken, Refused
 from edgora.wire.ledger.application import Application
 from edgora.wire.ledger.members import Member
 from edgora.wire.text import parse_toml
@@ -169,6 +170,11 @@ async def run(
             await socket.start()
         except OSError as error:
             raise Refused(f"the node cannot start: {error}") from error
+        except Broken as error:
+            if is_passing(error.__cause__):
+                raise
+            # The next start would read the same files, and come to the same end.
+            raise Refused(f"the node cannot start: {error.detail}", fix=error.fix) from error
         cleanup.push_async_callback(socket.stop)
         _log.info("server %d of genesis %s is up at height %d", config.index, genesis.id.hex(), node.store.height())
         await wait_until_stopped(stop, node.failed())

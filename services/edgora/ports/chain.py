@@ -23,7 +23,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.wire.chain.development import DEVELOPMENT_CHAIN_ID, GANACHE_CHAIN_ID
 from edgora.wire.chain.region import ContractParameters
 from edgora.wire.consortium.genesis import Genesis
-from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.errors import Broken, Refused, Unavailable
 from edgora.wire.ledger.blocks import Certificate, Header, ReceiptProof
 from edgora.wire.ledger.members import Handover
 from edgora.wire.ledger.pbft import SignedVote
@@ -44,10 +44,15 @@ __all__ = [
     "LockView",
     "LogsMissing",
     "Mined",
+    "OtherDeployment",
     "ServerView",
     "TotalsView",
     "check_development",
 ]
+
+
+class OtherDeployment(Broken):
+    """The chain, the contract or our id in it is not the one that the node was given. Restarting does not help."""
 
 
 class HistoryExpired(Unavailable):

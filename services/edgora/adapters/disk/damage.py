@@ -14,7 +14,7 @@ from typing import Any
 from edgora.adapters.disk.sqlite_files import open_unchecked
 from edgora.wire.errors import Broken
 
-__all__ = ["DamageGuard", "is_damage", "readable_rows", "rebuild_if_damaged"]
+__all__ = ["DamageGuard", "is_damage", "is_passing", "readable_rows", "rebuild_if_damaged"]
 
 _log = logging.getLogger(__name__)
 _CHECKED_BYTES = 64 * 2**20
@@ -28,6 +28,13 @@ def is_damage(error: BaseException | None) -> bool:
     """Whether SQLite has found its file damaged. A full disk, a lock or a denied access is no damage."""
     code = getattr(error, "sqlite_errorcode", 0) & 0xFF  # the other bits refine the code
     return code in {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
+
+
+def is_passing(error: BaseException | None) -> bool:
+    """Whether an error is about the disk's state, such as a lack of space or a lock, and not about a file's content."""
+    if isinstance(error, sqlite3.OperationalError):
+        return getattr(error, "sqlite_errorcode", 0) != sqlite3.SQLITE_ERROR  # a plain error is a missing table, say
+    return isinstance(error, OSError)
 
 
 def _beside(path: Path, suffix: str) -> Path:

@@ -14,8 +14,8 @@ import logging
 
 from edgora.contracts.known import check_contract
 from edgora.node.view.member import Member
-from edgora.ports.chain import Chain, FeeAboveCap
-from edgora.wire.errors import Broken, Refused, Unavailable
+from edgora.ports.chain import Chain, FeeAboveCap, OtherDeployment
+from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["Registration"]
 
@@ -88,17 +88,17 @@ class Registration:
         return False
 
     async def check(self) -> bool:
-        """Return whether the contract is deployed. Raises Broken if its code or the chain id is not as expected."""
+        """Return whether the contract is deployed. Raises OtherDeployment if its code or the chain id is not as expected."""
         genesis = self._member.genesis
         chain_id = await self._chain.chain_id()
         if chain_id != genesis.chain_id:
-            raise Broken(f"the chain has id {chain_id}, the genesis document names {genesis.chain_id}")
+            raise OtherDeployment(f"the chain has id {chain_id}, the genesis document names {genesis.chain_id}")
         code_hash = await self._chain.code_hash(genesis.market_address)
         if code_hash is None:
             self.says = f"waits for the contract at 0x{genesis.market_address.hex()}"
             return False
         if self._code_hash is not None and code_hash != self._code_hash:
-            raise Broken(
+            raise OtherDeployment(
                 f"the contract's code hash is 0x{code_hash.hex()}, the deployment says 0x{self._code_hash.hex()}: "
                 "this is another contract or another version"
             )
@@ -111,7 +111,7 @@ class Registration:
         chain_index = await chain.server_of(signer.address)
         if chain_index is not None:
             if chain_index != index:
-                raise Broken(
+                raise OtherDeployment(
                     f"the chain knows our signer as server {chain_index}, this node runs as {index}",
                     fix=_index_hint(chain_index),
                 )
@@ -128,7 +128,9 @@ class Registration:
         stake = genesis.min_stake_gwei * WEI_PER_GWEI
         offered_id = await chain.offered_id(signer.address, stake)
         if offered_id > index:
-            raise Broken(
+            if await chain.server_of(signer.address) is not None:  # one that we sent before a restart was just mined
+                return False
+            raise OtherDeployment(
                 f"the contract offers id {offered_id} to us, server {index}: id taken by another",
                 fix=_index_hint(offered_id),
             )

@@ -15,6 +15,7 @@ from edgora.crypto.keys import BadKey, SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.node.host.heap import keep_heap_trimmed
+from edgora.ports.chain import OtherDeployment
 from edgora.ports.store import Unrepairable
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import EdgoraError, Refused
@@ -113,5 +114,5 @@ def run_main(work: Callable[[], Coroutine[object, object, None]]) -> int:
             runner.run(work())
     except EdgoraError as error:
         sys.stderr.write(f"{error.detail}\n" + (f"{error.fix}\n" if error.fix else ""))
-        return 2 if isinstance(error, Refused | Unrepairable) else 1
+        return 2 if isinstance(error, Refused | Unrepairable | OtherDeployment) else 1
     return 0

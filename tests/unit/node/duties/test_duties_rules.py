@@ -14,11 +14,12 @@ from edgora.node.chain.facts import ChainFacts
 from edgora.node.chain.registration import Registration
 from edgora.node.data.bulk import Bulk
 from edgora.node.duties.turns import MAX_TURN_MS, Turns
+from edgora.node.host.process import run_main
 from edgora.node.runs.audits import Audits
 from edgora.node.runs.task_run import TaskRunner
-from edgora.ports.chain import ChainBlock
+from edgora.ports.chain import ChainBlock, OtherDeployment
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import Broken, RuleRefused, Unavailable
+from edgora.wire.errors import RuleRefused, Unavailable
 from edgora.wire.versions import NEWEST_VERSION, rules_of
 
 
@@ -236,23 +237,30 @@ async def test_a_contract_that_keeps_our_id_is_not_waited_for() -> None:
     assert duty.says == "registered as server 1"
 
 
+def test_a_node_on_another_chain_exits_with_2(capsys: pytest.CaptureFixture[str]) -> None:
+    contract = Contract()
+    contract.id = 1
+    assert run_main(Registration(member(1), contract, b"old", None).run) == 2
+    assert "the chain has id 1" in capsys.readouterr().err
+
+
 async def test_what_is_not_our_deployment_stops_the_node() -> None:
     contract = Contract()
     duty = Registration(member(1), contract, b"old", b"\7" * 32, "07" * 32)
     contract.code = None
     assert not await duty._try()
     contract.code = b"\1" * 32
-    with pytest.raises(Broken):
+    with pytest.raises(OtherDeployment):
         await duty._try()
     contract.code, contract.id = b"\7" * 32, 1
-    with pytest.raises(Broken):
+    with pytest.raises(OtherDeployment):
         await duty._try()
     contract.id = 31_337
     contract.servers = {b"a": 0, b"b": 1}
-    with pytest.raises(Broken, match="id taken"):
+    with pytest.raises(OtherDeployment, match="id taken"):
         await duty._try()
     contract.servers = {SigningKey.derived("duty").address: 0}
-    with pytest.raises(Broken, match="knows our signer as server 0"):
+    with pytest.raises(OtherDeployment, match="knows our signer as server 0"):
         await duty._try()
 
 
