@@ -3,6 +3,7 @@
 import asyncio
 import dataclasses
 from collections.abc import Iterator
+from contextlib import AbstractContextManager
 from unittest import mock
 
 import pytest
@@ -42,6 +43,17 @@ def failure(platform: Virtual, what: str, node: int = 0) -> str:
     assert f"edgora_{what}_trouble {float(fails)}" in platform.get("/metrics", node).text
     assert not fails or (code == 1 and found["fix"])
     return f"{found['sentence']}; {found['fix']}" if fails else ""
+
+
+def refused_by_its_peers(platform: Virtual, node: int) -> AbstractContextManager[object]:
+    """Let the node's consensus process report what that of a second instance does."""
+    consensus = platform.simulated.nodes[node]._ports.consensus
+    status = platform.run(consensus.status())
+    voters = tuple(
+        voter if voter.index == node else replace(voter, connected=False, problem="it refuses us: a second instance")
+        for voter in status.voters
+    )
+    return mock.patch.object(consensus, "status", mock.AsyncMock(return_value=replace(status, voters=voters)))
 
 
 def restart(platform: Virtual, node: int, **advert: object) -> None:
@@ -145,6 +157,10 @@ def test_an_unpaid_batch_fails_everybody_and_then_stops_the_sales(platform: Virt
         assert not failure(platform, "sales")
         platform.sleep(50)
         assert "the ledger refuses tasks" in failure(platform, "sales", SELLER)
+        with refused_by_its_peers(platform, 1):
+            said = failure(platform, "pay", 1)
+        assert "0: it refuses us: a second instance" in said
+        assert "chain" not in said
     platform.sleep(30)
     assert not failure(platform, "pay") + failure(platform, "sales")
 

@@ -89,8 +89,11 @@ class Earnings:
     def _is_convicted(self, server: Server) -> bool:
         return server.signer in self._member.market.execution.state.convictions
 
-    def sales_trouble(self) -> str:
-        """Return why this server gets no tasks or cannot do them, or "" if it sells or is not meant to."""
+    def sales_trouble(self, *, isolation: str = "") -> str:
+        """Return why this server gets no tasks or cannot do them, or "" if it sells or is not meant to.
+
+        `isolation` is as for `pay_trouble`.
+        """
         if not self.is_meant_to_sell:
             return ""
         server, now = self._member.own_record, self._member.ledger_ms()
@@ -102,7 +105,7 @@ class Earnings:
             self._chain.ending.notice
             or self._exclusion(server)
             or self._advert_trouble(server, now)
-            or self._refusal_of_tasks(now)
+            or self._refusal_of_tasks(now, isolation)
             or self._reach_trouble(server)
             or self._work_trouble(now)
         )
@@ -144,12 +147,14 @@ class Earnings:
             return _trouble("the ledger refuses its advert", adverts.refusal, "check its clock and [advert] settings")
         return _trouble("it has no live advert", adverts.says, "if this lasts, look into its log")
 
-    def _refusal_of_tasks(self, now: int) -> str:
+    def _refusal_of_tasks(self, now: int, isolation: str) -> str:
         if self._asked_ms is not None and now - self._asked_ms > _LEDGER_MS and self._lacks_heads(now):
             cause = self._chain_trouble() or "too few validators see the chain"
             return _trouble("the ledger refuses tasks", cause, "run `edgora doctor` on each validator")
         if waited_ms := self._overdue_task_ms(now):
-            return self._unpaid(f"the ledger refuses tasks, because one has been unpaid for {waited_ms // 1000} s")
+            return self._unpaid(
+                f"the ledger refuses tasks, because one has been unpaid for {waited_ms // 1000} s", isolation
+            )
         return ""
 
     def _reach_trouble(self, server: Server) -> str:
@@ -191,10 +196,11 @@ class Earnings:
 
     # ---- pay
 
-    def pay_trouble(self, *, is_early: bool = False) -> str:
+    def pay_trouble(self, *, is_early: bool = False, isolation: str = "") -> str:
         """Return why finished work is not paid, or "". Batches are paid in order, so one stuck batch stops all pay.
 
-        With `is_early`, a batch counts as soon as it takes unusually long.
+        With `is_early`, a batch counts as soon as it takes unusually long. `isolation` says why this node hears no
+        quorum, if that is so. Its copy of the ledger then stands still, whatever the chain does.
         """
         if self._chain.review.trouble:
             return self._chain.review.trouble
@@ -210,9 +216,9 @@ class Earnings:
         cheaper_gas_ms = params.margin_ms // 2 if params.gas_price else 0  # `Settle` may wait so long on purpose
         payment_ms = min(_PAYMENT_MS, _USUAL_PAYMENT_MS + lag_ms) if is_early else _PAYMENT_MS
         if batch is not None and now - batch.frozen_ms > cheaper_gas_ms + payment_ms + lag_ms:
-            return self._unpaid(f"batch {batch.id} has been unpaid for {(now - batch.frozen_ms) // 1000} s")
+            return self._unpaid(f"batch {batch.id} has been unpaid for {(now - batch.frozen_ms) // 1000} s", isolation)
         if waited_ms := self._overdue_task_ms(now):
-            return self._unpaid(f"a finished task has been unpaid for {waited_ms // 1000} s")
+            return self._unpaid(f"a finished task has been unpaid for {waited_ms // 1000} s", isolation)
         return ""
 
     @property
@@ -226,10 +232,12 @@ class Earnings:
         oldest_ms = self._member.market.execution.state.finals.next_ms()
         return now - oldest_ms if oldest_ms is not None and now - oldest_ms > self._max_wait_ms else 0
 
-    def _unpaid(self, outcome: str) -> str:
+    def _unpaid(self, outcome: str, isolation: str) -> str:
+        if isolation:
+            return _trouble(f"as far as this node knows, {outcome}", isolation, "mend its links to the validators")
         known = (duty.trouble for duty in self._chain.duties if isinstance(duty, GasMeter | GasMoney))
         cause = self._chain_trouble() or next(filter(None, known), self._chain.settle.says)
-        return _trouble(outcome, cause, "run `edgora doctor` on each validator, and check their chain's provider")
+        return _trouble(outcome, cause, "run `edgora doctor` on each validator")
 
     def _chain_trouble(self) -> str:
         facts = self._chain.facts

@@ -18,13 +18,23 @@ from edgora.node.view import resources
 from edgora.node.view.engines import engine_trouble
 from edgora.node.view.member import Member
 from edgora.node.view.queries import consensus_sentence
-from edgora.ports.consensus import Consensus
+from edgora.ports.consensus import Consensus, ConsensusStatus
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import Reason, TaskState
 from edgora.wire.rest.tolerance import NOT_VOTING
 
 __all__ = ["Health"]
+
+
+def _isolation(status: ConsensusStatus) -> str:
+    """Return why this node hears no quorum, as when its peers refuse it as a second instance, or "" if it hears one."""
+    others = [voter for voter in status.voters if voter.index != status.own_index]
+    if status.waiting != "NO_QUORUM" and (not others or any(voter.connected for voter in others)):
+        return ""
+    problems = [f"{voter.index}: {voter.problem}" for voter in others if voter.problem and not voter.connected]
+    cause = ", ".join(["it reaches too few validators", *problems])
+    return cause.replace("; ", ", ")  # what follows "; " would be taken for the fix
 
 
 class Health:
@@ -53,7 +63,8 @@ class Health:
         round_ = market.round_state()
         trouble = self._chain_trouble()
         missing_deposits = self._missing_deposits()
-        sales_trouble, pay_trouble = self._earning_troubles()
+        isolation = _isolation(status)
+        sales_trouble, pay_trouble = self._earning_troubles(isolation)
         return resources.build(
             rest.Status,
             status,
@@ -79,22 +90,24 @@ class Health:
             pay_trouble=pay_trouble,
             standing_trouble=self._earnings.standing_trouble() if self._earnings else "",
             reach_trouble=next((duty.unreached for duty in self._duties if isinstance(duty, OwnReach)), ""),
-            broken=self._broken(),
+            broken=self._broken(isolation),
         )
 
-    def _broken(self) -> dict[str, str]:
+    def _broken(self, isolation: str) -> dict[str, str]:
         """Return the failing parts. People read this, so it speaks sooner than /readyz and the alerts."""
         silence = next((duty.silence() for duty in self._duties if isinstance(duty, ChainFacts)), "")
         found = {"chain": self._chain_trouble() or self._chain_unseen() or silence}
         if self._earnings and not found["chain"]:
-            found["payments"] = self._earnings.pay_trouble(is_early=True)
+            found["payments"] = self._earnings.pay_trouble(is_early=True, isolation=isolation)
         for duty in self._duties:
             if isinstance(duty, AllocatorWatch):
                 found |= duty.broken()
         return {part: trouble for part, trouble in found.items() if trouble}
 
-    def _earning_troubles(self) -> tuple[str, str]:
-        return (self._earnings.sales_trouble(), self._earnings.pay_trouble()) if self._earnings else ("", "")
+    def _earning_troubles(self, isolation: str = "") -> tuple[str, str]:
+        if self._earnings is None:
+            return "", ""
+        return self._earnings.sales_trouble(isolation=isolation), self._earnings.pay_trouble(isolation=isolation)
 
     def chain_lag_s(self) -> int:
         """Return how long an event of the contract is on the chain before this node attests it."""
