@@ -102,6 +102,13 @@ def test_sellers_join_sell_and_leave(tmp_path, monkeypatch):
         declined = cheap.run(*cheap.join, answer="n\n")
         assert (declined.returncode, wallet_wei()) == (1, 10**18), declined.stderr
         assert "no tasks until a quorum approves" in declined.stderr
+        assert "private address" not in declined.stderr
+        # It declines, so this address is never published or dialled.
+        natted = Machine(tmp_path / "c", urls[1], chain, "0.5")
+        where = "--url", "http://192.168.1.50:8100", "--listen", f"127.0.0.1:{free_port()}"
+        warned = natted.run(*natted.join, *where, answer="n\n")
+        assert (warned.returncode, wallet_wei()) == (1, 10**18), warned.stderr
+        assert "http://192.168.1.50:8100 is a private address" in " ".join(warned.stderr.split())
         # As if an earlier attempt had paid the seller's key, and fees had risen before it registered.
         stake = json.loads((tmp_path / "run/genesis.json").read_text())["min_stake_gwei"] * 10**9
         signer = SigningKey(bytes.fromhex((tmp_path / "a/seller/signer.key").read_text()))
