@@ -24,7 +24,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has lost its disk, and votes no more"
+          summary: "{{ $labels.instance }} was restored, and does not vote yet"
           runbook: docs/observing.md#edgoralostlog
       - alert: EdgoraShortOfGas
         expr: edgora_gas_trouble == 1

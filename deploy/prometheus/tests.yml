@@ -224,7 +224,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: node3, what: LOST_LOG }
             exp_annotations:
-              summary: node3 has lost its disk, and votes no more
+              summary: node3 was restored, and does not vote yet
               runbook: docs/observing.md#edgoralostlog
       - { eval_time: 3m, alertname: EdgoraShortOfGas, exp_alerts: [] }
       - eval_time: 11m

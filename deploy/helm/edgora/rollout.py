@@ -28,7 +28,7 @@ MAX_REPLY_BYTES = 4 * 2**20
 """More than any object of Kubernetes, which etcd limits to 1.5 MiB."""
 MAX_LAG_BLOCKS = 128
 """A validator that is further behind does not vote yet. Heights are told twice a second, so some lag is usual."""
-NOT_VOTING = frozenset(("SYNCING", "NO_QUORUM", "OBSERVING", "FIRST_START", "LOST_LOG", "ALARM"))
+NOT_VOTING = frozenset(("SYNCING", "NO_QUORUM", "OBSERVING", "FIRST_START", "CHECKING", "LOST_LOG", "ALARM"))
 """The values of `waiting` in /v1/status with which a node is no part of a quorum."""
 
 

@@ -21,18 +21,21 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.application import Writes
 from edgora.wire.ledger.blocks import Block, Certificate, Header, Receipt, SignedTx
 from edgora.wire.ledger.members import Member
+from edgora.wire.ledger.restarts import Ticket
 
 __all__ = [
     "ALL",
     "Answer",
     "Boot",
     "ClientTx",
+    "ContractSeen",
     "DurableState",
     "Effects",
     "Executed",
     "Fault",
     "Input",
     "Recv",
+    "Restart",
     "Send",
     "SetTimer",
     "SnapshotImage",
@@ -84,7 +87,22 @@ class Boot(NamedTuple):
     state: "DurableState"
 
 
-Input = Recv | TimerFired | ClientTx | Verified | Boot
+class ContractSeen(NamedTuple):
+    """The contract's epoch and last paid batch, read after the boot."""
+
+    epoch: int = 0
+    batch_id: int = 0
+    is_known: bool = True
+    """False if the chain could not be reached. Another such input may then follow."""
+
+
+class Restart(NamedTuple):
+    """The operator's consent to a restart of the ledger. `Effects.refusal` says if the replica does not take it."""
+
+    ticket: Ticket
+
+
+Input = Recv | TimerFired | ClientTx | Verified | Boot | ContractSeen | Restart
 
 
 # ---- effects ---------------------------------------------------------------------------------------------------------
@@ -170,6 +188,14 @@ class DurableState(NamedTuple):
     """Random at each boot, so that peers can notice two replicas that run with the same key."""
     log_is_complete: bool = True
     """Whether the log is known to hold everything this validator signed. False until it may first vote on this disk."""
+    why_observing: str = ""
+    """Why this disk is known to lack votes, such as an import. The replica then votes only from a later epoch on."""
+    voting_epoch: int = 0
+    """The last `Effects.voting_epoch`."""
+    may_be_copy: bool = False
+    """Whether to look for signs of a rollback before signing. Only a driver that knows its disk's past leaves it out."""
+    awaits_contract: bool = False
+    """Whether a `ContractSeen` is on its way."""
 
 
 class VotingStatus(Enum):
@@ -181,7 +207,9 @@ class VotingStatus(Enum):
     UNKNOWN = auto()
     """The replica has no log, and is still finding out whether its key has voted before."""
     LOST_LOG = auto()
-    """The replica's key has voted before, but the log of those votes is lost."""
+    """The replica's log may lack some of its votes. It observes until an epoch that began after its start."""
+    CHECKING = auto()
+    """The replica has a log, and is looking for signs that it is an old copy."""
 
 
 class Fault(NamedTuple):
@@ -236,6 +264,12 @@ class Effects(msgspec.Struct):
     alarm: str | None = None
     """Why the replica stops voting for good, e.g. because its results differ from those that a quorum certified."""
     voting_status: VotingStatus | None = None
-    """The status that a replica without a log has decided on. VOTES must be durable before this step sends anything."""
+    """VOTES or LOST_LOG, if the replica has decided so. It must be durable before this step sends anything."""
+    why_observing: str = ""
+    """With LOST_LOG, the cause."""
+    voting_epoch: int = 0
+    """With VOTES, the first epoch of which the log holds all votes. A boot may still begin in an earlier one."""
+    refusal: str = ""
+    """Why the replica did not take a `Restart`."""
     members: list[Member] = []
     """Validators of epochs after the first. The driver opens links to them."""

@@ -11,11 +11,11 @@ from typing import Any
 from edgora.crypto.sign import recover as recover_signer
 from edgora.ledger.agreement import chain, checkpoints, epochs, evidence, gossip, normal_case, proposing, views
 from edgora.ledger.config import LedgerConfig, Recover, Signer
-from edgora.ledger.effects import Boot, ClientTx, Effects, Input, Recv, TimerFired, Verified
+from edgora.ledger.effects import Boot, ClientTx, ContractSeen, Effects, Input, Recv, Restart, TimerFired, Verified
 from edgora.ledger.model.state import GUEST_OFFSET, Proposal, ReplicaState
 from edgora.ledger.progress import timers, waiting
 from edgora.ledger.progress.status import ReplicaStatus
-from edgora.ledger.recovery import boot, first_start, other_epochs, sync, transfer
+from edgora.ledger.recovery import boot, first_start, other_epochs, restart, returning, signs, sync, transfer
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.application import Application
 
@@ -26,6 +26,7 @@ def _on_status(replica: ReplicaState, peer: int, status: pbft.Status) -> None:
     if status.active and status.view == replica.view.view and replica.config.primary(status.view) == peer:
         timers.on_heartbeat(replica)
     sync.on_status(replica, peer, status)
+    restart.resend_commit(replica, peer)
 
 
 _HANDLERS: dict[type[pbft.Message], Callable[[ReplicaState, int, Any], None]] = {
@@ -83,7 +84,7 @@ class Replica:
             case Recv() if replica.booted:  # first, because most inputs are messages
                 self._receive(replica.peer_number_of(event.peer), event.message)
                 is_vote = type(event.message) in (pbft.Prepare, pbft.Commit)
-                if is_vote and not replica.votes.ripe and not self._advance_deferred:
+                if is_vote and not replica.votes.ripe and not self._advance_deferred and replica.attempt is None:
                     return out  # shortcut: this vote completed no quorum, so nothing can advance
             case Boot(state):
                 if replica.booted:
@@ -97,6 +98,10 @@ class Replica:
                 first_start.on_client_tx(replica, event)  # passes it to `gossip`, or holds it back at a first start
             case Verified(token, ok):  # the answer to a Verify effect: whether each signature is valid
                 self._on_verified(token, ok)
+            case ContractSeen():
+                signs.on_contract(replica, event)
+            case Restart(ticket):
+                restart.on_ticket(replica, ticket)
         self._advance_deferred = more
         if not more:
             self._advance()
@@ -112,11 +117,20 @@ class Replica:
     def _receive(self, peer: int, message: pbft.Message) -> None:
         """`peer` is a validator's index in this epoch, or GUEST_OFFSET + id for any other server with a link."""
         replica = self._state
-        if peer not in replica.peers or message.epoch != replica.config.epoch:
-            if peer >= GUEST_OFFSET or peer in replica.peers:  # not this replica itself
-                other_epochs.on_message(replica, peer, message)
+        is_validator = peer in replica.peers
+        if not is_validator and peer < GUEST_OFFSET:  # this replica itself
             return
-        _HANDLERS[type(message)](replica, peer, message)
+        replica.peers_items.note(replica.server_id_of(peer), message)
+        if isinstance(message, pbft.Status):
+            signs.on_status(replica, peer, message)
+        if isinstance(message, pbft.Signed):
+            signs.on_signed(replica, peer, message)
+        elif not is_validator or message.epoch != replica.config.epoch:
+            other_epochs.on_message(replica, peer, message)
+        elif replica.attempt is not None and isinstance(message, pbft.Commit):
+            restart.on_commit(replica, replica.attempt, peer, message)
+        else:
+            _HANDLERS[type(message)](replica, peer, message)
 
     def _on_verified(self, token: int, ok: tuple[bool, ...]) -> None:
         work = self._state.verifying.pop(token, None)  # a proposal, or gossip as (peer, transactions)
@@ -136,7 +150,10 @@ class Replica:
             progressed = normal_case.advance_votes(replica)
             progressed |= chain.advance_commits(replica)
             progressed |= epochs.advance_epoch(replica)
+            progressed |= restart.advance_restart(replica)
+            progressed |= signs.advance_search(replica)
             progressed |= first_start.advance_first_start(replica)
+            progressed |= returning.advance_return(replica)
             progressed |= views.advance_views(replica)
             progressed |= normal_case.advance_accept(replica)
             progressed |= proposing.advance_propose(replica)

@@ -17,12 +17,12 @@ from typing import Self, TypeVar
 
 from msgspec.structs import replace
 
-from edgora.market.audits import admission, audit, channels, engines
+from edgora.market.audits import admission, audit, channels, engines, verdicts
 from edgora.market.mining import grants, rewards, work_rounds
 from edgora.market.model.execution import FORGIVE_MS, Execution
 from edgora.market.model.records import Conviction, Server, Task
 from edgora.market.model.rules import Refusal, require
-from edgora.market.payments import facts, settlement, stakes
+from edgora.market.payments import facts, restarts, settlement, stakes
 from edgora.market.queries import BatchView, MarketView, RoundView
 from edgora.market.tasks import (
     absence,
@@ -136,8 +136,12 @@ class Market(MarketView):
             execution.set_validators(block.validators)
             permits.enforce(execution)  # a former validator needs an approval like any seller
         standstills.notice(execution)
+        if block.restart is not None:
+            restarts.begin(execution, *block.restart)
+            verdicts.end_at_restart(execution)
         self._lift_sanctions()
         outcomes = [self._execute(tx, dry=False) for tx in txs]
+        restarts.open_if_safe(execution)
         sweeps.begin_or_end(execution)
         if self._speeds_changed:
             execution.state.refresh_open()
@@ -194,6 +198,14 @@ class Market(MarketView):
             return self.may_validate(address, server)  # the first release's contract refuses a set with a leaver
         record = self.execution.state.servers.get(server)
         return record is not None and record.signer == address and record.registered
+
+    @property
+    def founders_link_keys(self) -> Sequence[bytes]:
+        return [founder.link_key for founder in self.execution.genesis.validators]
+
+    @property
+    def last_batch_id(self) -> int:
+        return self.execution.state.meta.last_batch
 
     def wake_at(self) -> Millis | None:
         wake_ms = self.execution.state.meta.wake_ms

@@ -329,7 +329,7 @@ class ApiNode:
     async def _send_first_noop(self) -> None:
         """Send a NOOP transaction if this key has never sent one, or if this node has no certified state.
 
-        The first NOOP marks this key as used, so a node that later loses its log knows that it must not vote again
+        The first NOOP marks this key as used, so a node that later loses its log knows that it may have voted
         (`ledger.recovery.first_start`). A NOOP also causes a new block: clients ask for certified state, and an idle
         ledger produces no blocks.
         """

@@ -7,8 +7,10 @@ A node has two halves. This one orders and stores blocks, and serves the API pro
 import argparse
 import contextlib
 import logging
+import os
 import sys
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from edgora.gc_at_start import collect_seldom
@@ -28,7 +30,7 @@ from edgora.crypto.links import LinkKey
 from edgora.decoding import prepared
 from edgora.ledger.storage.wal import SEGMENT_OCTETS
 from edgora.market.machine import Market
-from edgora.node.consensus.assembly import ConsensusNode
+from edgora.node.consensus.assembly import ConsensusNode, ReportContract
 from edgora.node.consensus.link import ConsensusSocket
 from edgora.node.host.moves import read_moves
 from edgora.node.host.process import (
@@ -93,6 +95,8 @@ class ConsensusConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """For experiments: an added one-way delay to each validator, by index."""
     later_validators: tuple[Member, ...] = ()
     """Further nodes from which a seller can get the ledger, in case that no founder is left. Bytes are in base64."""
+    home: str = ""
+    """The folder that records whether this key has voted, and whether the node was restored. By default `data_dir`."""
 
 
 def read_config(path: Path) -> ConsensusConfig:
@@ -103,7 +107,7 @@ def read_config(path: Path) -> ConsensusConfig:
         )
     except msgspec.ValidationError as error:
         raise Refused(f"{path}: {error}", field="config") from None
-    path_settings = ("genesis_file", "signer_key_file", "link_key_file", "data_dir", "socket", "lie_file")
+    path_settings = ("genesis_file", "signer_key_file", "link_key_file", "data_dir", "socket", "lie_file", "home")
     paths = {name: getattr(config, name) for name in path_settings if getattr(config, name)}
     return msgspec.structs.replace(config, **{name: str(path.parent / file) for name, file in paths.items()})
 
@@ -113,6 +117,15 @@ def _parse_bind(text: str) -> LinkEndpoint | None:
     if text.startswith(":"):
         return msgspec.structs.replace(LinkEndpoint.parse(f"*{text}", "bind"), host="")
     return LinkEndpoint.parse(text, "bind") if text else None
+
+
+def _contract_reporter(genesis: Genesis) -> ReportContract | None:
+    """The chain's URL may hold a secret, so it is in no file."""
+    if not (urls := os.environ.get("EDGORA_CHAIN_RPC")):
+        return None
+    from edgora.adapters.chain.contract_head import report_contract
+
+    return partial(report_contract, urls, genesis)
 
 
 async def run(
@@ -160,6 +173,8 @@ async def run(
         segment_octets=config.segment_octets,
         check_threads=config.check_threads,
         history_bytes=config.history_bytes,
+        home=Path(config.home or config.data_dir),
+        report_contract=_contract_reporter(genesis),
     )
     stop = stop_on_signal()
     async with contextlib.AsyncExitStack() as cleanup:

@@ -6,12 +6,13 @@ own copy of the state up to date.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from typing import Literal, Protocol
+from typing import Literal, Protocol, runtime_checkable
 
 import msgspec
 
 from edgora.ports.store import PastBlock
 from edgora.wire.ledger.blocks import SignedTx
+from edgora.wire.ledger.restarts import Ticket
 
 __all__ = [
     "Admission",
@@ -21,6 +22,7 @@ __all__ = [
     "EvidenceView",
     "PeerHandler",
     "PhaseMark",
+    "Restartable",
     "ViewStep",
     "VoterView",
 ]
@@ -157,6 +159,10 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     """The ids of all servers that are connected, with or without a vote. None if only `voters` are known."""
     link_addresses: dict[int, str] = {}
     """The host:port of the validators of all epochs, by server id."""
+    why_observing: str = ""
+    """Why this validator has lost its vote, and what it waits for; empty if it has not."""
+    last_batch: int = 0
+    """The id of the newest batch that the ledger knows."""
 
 
 PeerHandler = Callable[[int, bytes], Awaitable[bytes]]
@@ -198,3 +204,12 @@ class Consensus(Protocol):
         ...
 
     async def close(self) -> None: ...
+
+
+@runtime_checkable
+class Restartable(Protocol):
+    """A consensus process as its operator sees it."""
+
+    async def restart(self, ticket: Ticket) -> str:
+        """Consent to a restart of the ledger (ledger.md 12). Return why the replica refuses, or "" if it does not."""
+        ...

@@ -53,6 +53,10 @@ class LedgerCode(_ReceiptCode):
         "server {0} has no stake at the contract under this address, or leaves; put another one in its place",
     )
     ENDPOINT_UNKNOWN = 12, "the endpoint of server {0} is not host:port; say where the others reach its links"
+    RETURN_TOO_SOON = (
+        13,
+        "this validator has caused too many epochs; it votes from the next one, or asks again at {0} ms",
+    )
 
 
 @unique

@@ -59,9 +59,11 @@ CONSENSUS_WAITS = {
     "first_start": ConsensusWait(
         "FIRST_START", "this validator has no log, and asks the others whether it voted before; height {height}"
     ),
+    "checking": ConsensusWait(
+        "CHECKING", "this validator asks its peers and the chain whether its disk was rolled back; height {height}"
+    ),
     "lost_log": ConsensusWait(
-        "LOST_LOG",
-        "this validator has voted before and its log is gone, so it only observes until it gets a new key; height {height}",
+        "LOST_LOG", "this validator may have lost votes, so it only observes until a new epoch; height {height}"
     ),
     "halted": ConsensusWait("ALARM", "results diverge at height {height}: voting has stopped for good"),
 }

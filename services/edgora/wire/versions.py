@@ -150,6 +150,8 @@ class RuleSet:
     """Fines count against a limit for a day, and a server that has used it up gets no work."""
     leavers_may_stay: bool = False
     """A validator that is leaving or was fined may stay in the next set, so that several can be replaced in turn."""
+    recovery: bool = False
+    """A validator can ask for a new epoch to get its vote back. A restart moves older rules to the first that have this."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -284,7 +286,9 @@ _NINTH = replace(
     _EIGHTH,
     changes="A consortium that ends takes no task that it could not pay. "
     "A server that has been fined a tenth of its stake gets no work for a day. "
-    "Several validators that are leaving can be replaced one after the other.",
+    "Several validators that are leaving can be replaced one after the other. "
+    "A restored validator gets its vote back at a new epoch.",
+    recovery=True,
     endings=True,
     daily_fine_limit=True,
     leavers_may_stay=True,

@@ -51,7 +51,9 @@ def test_waiting_is_one_of_a_closed_set() -> None:
     waiting = {name: value for name, value in seen.items() if name.startswith("edgora_waiting{")}
     assert waiting['edgora_waiting{what="NO_QUORUM"}'] == 1
     assert sum(waiting.values()) == 1
-    known = "ALARM COMMITTING FIRST_START IDLE LOST_LOG NO_QUORUM OBSERVING ORDERING PREPARING SYNCING VIEW_CHANGE"
+    known = (
+        "ALARM CHECKING COMMITTING FIRST_START IDLE LOST_LOG NO_QUORUM OBSERVING ORDERING PREPARING SYNCING VIEW_CHANGE"
+    )
     assert sorted(waiting) == [f'edgora_waiting{{what="{what}"}}' for what in known.split()]
     assert (seen["edgora_quorum"], seen["edgora_validators"], seen["edgora_waiting_seconds"]) == (3, 4, 2.5)
     assert seen["edgora_consensus_reached"] == 1

@@ -151,4 +151,4 @@ def _suggested_fix(unreachable: Sequence[int], alarmed: Sequence[int], missing: 
         return (
             f"validator {alarmed[0]} computed a different state than the others: keep its data, and see its alarm.bin"
         )
-    return "validators that observe must be let in again with a new key"
+    return "a restored validator returns by itself while a quorum votes; otherwise run `edgora consortium restart`"

@@ -8,6 +8,7 @@ import typer
 
 from edgora.cli.local_defaults import IfNeeded, announced
 from edgora.cli.operate.ending import consortium_end
+from edgora.cli.operate.restart import consortium_restart
 from edgora.cli.operate.votes import consortium_prefer, consortium_sellers
 from edgora.cli.options import LOCAL_NODES
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
@@ -21,11 +22,12 @@ if TYPE_CHECKING:
 __all__ = ["app_commands"]
 
 consortium_app = typer.Typer(
-    help="Manage the consortium's validators, auditors, sellers, policies, rules, credit, rewards and end.",
+    help="Manage the consortium's validators, auditors, sellers, policies, rules, credit, rewards, restart and end.",
     no_args_is_help=True,
 )
 consortium_app.command("sellers")(consortium_sellers)
 consortium_app.command("prefer")(consortium_prefer)
+consortium_app.command("restart")(consortium_restart)
 consortium_app.command("end")(consortium_end)
 
 

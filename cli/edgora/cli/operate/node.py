@@ -235,18 +235,18 @@ def node_import(
     archive: Annotated[Path, typer.Argument(help="Archive written by `edgora node export`; - for stdin.")],
     home: Annotated[Path, typer.Option("--home", help="Empty folder to restore into.")],
     votes: Annotated[
-        bool, typer.Option("--votes", help="Let the node vote. Safe only if it has not run since this backup was made.")
+        bool, typer.Option("--votes", help="Need no new epoch. Safe only if it has not run since this backup was made.")
     ] = False,
 ) -> CommandResult:
     """Restore a node from an archive.
 
-    Without --votes, the restored node only observes. This is because a node that has lost its latest votes could vote
-    twice at the same height.
+    The restored node first only observes, because it could contradict votes that the backup lacks. It gets its vote
+    back by itself, at a new epoch.
     """
     from edgora.node.host.backup import import_node
 
     files = import_node(sys.stdin.buffer if str(archive) == "-" else archive, home, votes=votes)
-    summary = f"{files} files restored into {home}; the node {'votes' if votes else 'observes'}"
+    summary = f"{files} files restored into {home}; the node {'votes' if votes else 'observes, and votes again from a new epoch'}"
     return CommandResult({"home": str(home), "files": files, "votes": votes}, summary)
 
 

@@ -21,7 +21,15 @@ if TYPE_CHECKING:
     from edgora.ports.chain import ServerView
     from edgora.wire.consortium.genesis import Genesis
 
-__all__ = ["FolderOption", "HomeOption", "OwnerKeyOption", "RegisteredServer", "app_commands", "open_server"]
+__all__ = [
+    "FolderOption",
+    "HomeOption",
+    "OwnerKeyOption",
+    "RegisteredServer",
+    "app_commands",
+    "load_genesis",
+    "open_server",
+]
 
 server_app = typer.Typer(help="Register a server, and withdraw its earnings and stake.", no_args_is_help=True)
 
@@ -45,7 +53,7 @@ class RegisteredServer(NamedTuple):
     record: "ServerView"
 
 
-def _load_genesis(home: Path, folder: Path | None) -> "Genesis":
+def load_genesis(home: Path, folder: Path | None) -> "Genesis":
     from edgora.deploy.operate.approvals import TIMEOUT_S, request_json
     from edgora.deploy.setup.run_folder import read_endpoint, read_genesis
     from edgora.outbound.clients import http_client
@@ -68,7 +76,7 @@ def open_server(
     """Find the server of `home` on the contract. With `require_owner`, raise Refused unless the key is its owner's."""
     from edgora.node.host.process import read_signing_key
 
-    genesis = _load_genesis(home, folder)
+    genesis = load_genesis(home, folder)
     signer = read_signing_key(home / "signer.key", "home")
     signing_key = signer if key is None else read_key(key)
     with open_contract(rpc, genesis, signing_key) as contract:
@@ -118,7 +126,7 @@ def server_register(
     from edgora.cli.operate.staking import warn_if_endless
     from edgora.node.host.process import read_signing_key
 
-    genesis = _load_genesis(home, folder)
+    genesis = load_genesis(home, folder)
     signer = read_signing_key(home / "signer.key", "home")
     meta_hash = _key_document_hash(home)
     owner_address = signer.address if owner is None else parse_address(owner, "owner")

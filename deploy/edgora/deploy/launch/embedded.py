@@ -260,7 +260,9 @@ class Cluster:
             links = DelayedLinks(links, delays_ms)
         if self.faults is not None:
             links = self.faults.links(identity, links)
-        consensus = ConsensusNode(identity, home / "consensus", links, clock, Market.from_genesis(setup.genesis))
+        consensus = ConsensusNode(
+            identity, home / "consensus", links, clock, Market.from_genesis(setup.genesis), home=home
+        )
         async with AsyncExitStack() as cleanup:  # if a step fails, stop the parts that have started
             await consensus.start()
             cleanup.push_async_callback(consensus.stop)

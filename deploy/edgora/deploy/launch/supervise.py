@@ -25,7 +25,6 @@ from edgora.deploy.scenario.preference import is_founded_with_votes
 from edgora.deploy.setup.faucets import FAUCET_KEY
 from edgora.deploy.setup.founding import check_all_signed
 from edgora.deploy.setup.run_folder import read_endpoint
-from edgora.node.host.backup import OBSERVER
 from edgora.node.host.process import stop_on_signal
 from edgora.node.host.settings import read_settings, stated_settings
 from edgora.user_files import read_text
@@ -118,10 +117,7 @@ def lie_file(home: Path) -> Path:
 
 
 def node_children(plan: LaunchConfig) -> list[Child]:
-    """Return the two processes of the node that `plan` configures, and write consensus.toml into its home.
-
-    A node that was restored from a backup runs as an observer and does not vote, because the backup may be stale.
-    """
+    """Return the two processes of the node that `plan` configures, and write consensus.toml into its home."""
     if not (plan.home / "signer.key").exists():
         raise Refused(
             f"{plan.home} holds no node keys", field="home", fix="run `edgora keys new` or `edgora genesis` first"
@@ -137,7 +133,7 @@ def node_children(plan: LaunchConfig) -> list[Child]:
         "socket": "consensus.sock",
         "endpoints": list(plan.links),
         "bind": plan.link_bind,
-        "observer": (plan.home / OBSERVER).exists(),
+        "home": ".",
     }
     if plan.later_validators:
         config["later_validators"] = msgspec.to_builtins(plan.later_validators)
@@ -184,7 +180,12 @@ def node_children(plan: LaunchConfig) -> list[Child]:
             fix="remove it from the file; `edgora node run --help` lists the options",
         )
     return [
-        Child(f"node{plan.index}.consensus", "edgora.node.consensus_app", ("--config", str(config_path))),
+        Child(
+            f"node{plan.index}.consensus",
+            "edgora.node.consensus_app",
+            ("--config", str(config_path)),
+            {"EDGORA_CHAIN_RPC": str(environment["EDGORA_CHAIN_RPC"])},
+        ),
         Child(
             f"node{plan.index}.api",
             "edgora.node.app",

@@ -217,9 +217,13 @@ async def _check_link(address: str) -> Finding:
 
 def _check_consensus(url: str, status: rest.Status) -> Finding:
     name, is_validator = f"consensus {url}", any(voter.index == status.server for voter in status.voters)
-    if is_validator and status.waiting in {"LOST_LOG", "OBSERVING"}:
-        verdict = "bad" if status.waiting == "LOST_LOG" else "warn"
-        return Finding(name, verdict, status.sentence, "replace it: edgora consortium rotate")
+    if is_validator and status.waiting == "LOST_LOG":
+        fix = "it gets its vote back by itself while a quorum votes; otherwise run `edgora consortium restart`"
+        return Finding(name, "bad", status.sentence, fix)
+    if is_validator and status.waiting == "OBSERVING":
+        return Finding(
+            name, "warn", status.sentence, "install this release on it, or replace it: edgora consortium rotate"
+        )
     healthy = status.alarm is None and all(voter.connected for voter in status.voters)
     return Finding(name, "ok" if healthy else "warn", status.sentence)
 

@@ -24,14 +24,23 @@ __all__ = ["DataDirectory", "WalFiles"]
 
 _SUFFIX = ".wal"
 _LOG_COMPLETE_FILE = "begun"
-"""An empty marker file. It distinguishes a log that is still empty from a log that was lost."""
+"""A marker file. It distinguishes a log that is still empty from a log that was lost, and may name an epoch."""
 
 
-def mark_log_complete(folder: Path) -> None:
-    """Durably mark that this directory's log holds everything that its validator signs, even if it is still empty."""
+def mark_log_complete(folder: Path, epoch: int = 0) -> None:
+    """Durably mark that this directory's log holds everything that its validator signs from this epoch on."""
     folder.mkdir(parents=True, exist_ok=True)
-    if not is_log_complete(folder):
-        write_file(folder / _LOG_COMPLETE_FILE, b"")
+    if epoch or not is_log_complete(folder):
+        write_file(folder / _LOG_COMPLETE_FILE, str(epoch or "").encode())
+
+
+def first_complete_epoch(folder: Path) -> int:
+    """Return the epoch of the last `mark_log_complete`, or 0. Raises Unrepairable if the mark is damaged."""
+    path = folder / _LOG_COMPLETE_FILE
+    try:
+        return int(path.read_bytes() or 0) if path.exists() else 0
+    except ValueError:
+        raise Unrepairable(path, "it names no epoch") from None
 
 
 def is_log_complete(folder: Path) -> bool:

@@ -19,6 +19,7 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import merkle_root
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Block, Certificate, Header, Phase, Vote, tx_hash, tx_leaves
+from edgora.wire.ledger.restarts import is_restart
 
 __all__ = [
     "advance_commits",
@@ -150,6 +151,8 @@ def learn_certificate(replica: ReplicaState, certificate: Certificate) -> bool:
 def learn_valid_certificate(replica: ReplicaState, certificate: Certificate) -> None:
     """Record a commit certificate that is known to be valid."""
     chain, vote = replica.chain, certificate.vote
+    if replica.check.is_dropped(vote):  # the log may still have it
+        return
     is_new = False
     within_lead = chain.head.height < vote.height <= chain.head.height + _MAX_CERTIFICATE_LEAD
     # After a start from a snapshot the head is not among the committed blocks. To offer that snapshot takes its proof.
@@ -194,7 +197,7 @@ def advance_commits(replica: ReplicaState) -> bool:
     by_height = sorted(chain.heard.values(), key=lambda c: c.vote.height, reverse=True)
     for certificate in (best, *(c for c in by_height if c != best)):
         path = _path_from_head(replica, certificate.vote.block_hash)
-        if path and path[0] in chain.known:
+        if path and path[0] in chain.known and replica.may_commit(chain.head.height + 1, path[0]):
             return _commit_along(replica, path, certificate)
     return False
 
@@ -217,7 +220,7 @@ def _commit_along(replica: ReplicaState, path: list[bytes], certificate: Certifi
     commit_count = 0
     for block_hash in path:
         known = chain.known.get(block_hash)
-        if known is None or replica.halted is not None:
+        if known is None or replica.halted is not None or not replica.may_commit(known.header.height, block_hash):
             break
         chain.proof = certificate  # the certificate that commits the head, perhaps through a block above it
         own_certificate = certificate if block_hash == certificate.vote.block_hash else chain.heard.get(block_hash)
@@ -242,7 +245,11 @@ def results_mismatch(replica: ReplicaState, header: Header, parent: Header) -> s
     receipts = replica.executor.receipts_between(parent.exec_height, header.exec_height)
     if receipts is not None and receipts != (header.receipt_root, header.receipt_count):
         return f"other receipts up to height {header.exec_height} than ours"
-    if header.next_epoch != replica.executor.members.next_epoch_hash(header.height):
+    members = replica.executor.members
+    next_epoch = members.next_epoch_hash(header.height)
+    if is_restart(header):
+        next_epoch = members.terms_after_restart(header.height)[0].hash
+    if header.next_epoch != next_epoch:
         return "another next epoch than the validators decided"
     return None
 

@@ -19,8 +19,18 @@ from edgora.ledger.model.quorum import certify_checkpoint
 from edgora.ledger.model.state import ReplicaState
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import CheckpointBody, Phase
+from edgora.wire.ledger.restarts import is_restart
 
-__all__ = ["compact", "count_vote", "drop_old_blocks", "make_stable", "on_checkpoint", "take", "vote_for"]
+__all__ = [
+    "compact",
+    "count_vote",
+    "drop_old_blocks",
+    "make_stable",
+    "on_checkpoint",
+    "take",
+    "vote_for",
+    "vote_for_missed",
+]
 
 _MAX_VOTES_PER_SIGNER = 4
 """How many votes for checkpoints that are not yet stable are kept per signer. The highest ones are kept."""
@@ -31,11 +41,22 @@ def take(replica: ReplicaState) -> None:
     header = replica.chain.head
     frozen = replica.executor.freeze()
     replica.checkpoints.states[header.height] = (header, frozen)
-    if not replica.may_sign:
+    if not replica.may_sign or is_restart(header):  # the dropped blocks may have had a checkpoint at that height
         _stabilize_on_quorum(replica, header.height)
         return
-    body = CheckpointBody(replica.config.epoch, header.height, replica.chain.head_hash, frozen.root)
+    body = CheckpointBody(replica.checkpoint_epoch, header.height, replica.chain.head_hash, frozen.root)
     count_vote(replica, replica.me, vote_for(replica, body))
+
+
+def vote_for_missed(replica: ReplicaState) -> None:
+    """Sign this epoch's newest unstable checkpoint, if we took it while we could not sign."""
+    state = replica.checkpoints
+    height = max(state.states, default=0)
+    is_signed = state.own is not None and state.own.body.height >= height
+    if replica.may_sign and height > max(state.stable_height, replica.origin.height) and not is_signed:
+        header, frozen = state.states[height]
+        body = CheckpointBody(replica.checkpoint_epoch, height, header.hash, frozen.root)
+        count_vote(replica, replica.me, vote_for(replica, body))
 
 
 def vote_for(replica: ReplicaState, body: CheckpointBody) -> pbft.CheckpointVote:
@@ -51,7 +72,7 @@ def on_checkpoint(replica: ReplicaState, peer: int, vote: pbft.CheckpointVote) -
     """Verify and count a peer's CHECKPOINT."""
     body, state = vote.body, replica.checkpoints
     is_checkpoint = body.height % replica.params.checkpoint_interval == 0
-    if body.epoch != replica.config.epoch or not is_checkpoint or body.height <= state.stable_height:
+    if body.epoch != replica.checkpoint_epoch or not is_checkpoint or body.height <= state.stable_height:
         return
     earlier = state.votes.get(body.height, {}).get(peer)
     if earlier is not None and earlier.body == body:

@@ -13,8 +13,9 @@ from msgspec.structs import replace
 from edgora.ledger.model.state import Base, ReplicaState
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.members import Handover
+from edgora.wire.ledger.restarts import is_restart
 
-__all__ = ["advance_epoch", "store_handover"]
+__all__ = ["advance_epoch", "forget_handovers", "is_news", "store_handover"]
 
 
 def advance_epoch(replica: ReplicaState) -> bool:
@@ -35,17 +36,36 @@ def advance_epoch(replica: ReplicaState) -> bool:
     )  # -1: we only follow
     config = replace(replica.config, validators=members.addresses, index=index, epoch=members.epoch)
     # The new epoch builds on the old one's last block. `is_tip` is False because that block is committed.
-    origin = Base(view=0, height=last_height, hash=members.term.parent, is_tip=False)
-    replica.check.add_epoch(config.epoch, config.validators, origin.height)
+    origin = Base(view=members.first_view, height=last_height, hash=members.term.parent, is_tip=False)
+    replica.check.add_epoch(config.epoch, config.validators, origin.height, origin.view)
     replica.enter_epoch(config, origin)
     return True
 
 
 def store_handover(replica: ReplicaState, handover: Handover) -> None:
-    """Store and log a handover, so that we can send it to nodes that are in an older epoch."""
-    epoch = handover.header.epoch
-    if epoch not in replica.handovers:
-        replica.handovers[epoch] = handover
-        replica.check.add_handover(handover)
-        replica.add_members(handover.members)
-        replica.persist(pbft.WalHandover(replica.config.epoch, handover))
+    """Store and log a handover, if it is news, so that we can send it to nodes that are in an older epoch."""
+    header = handover.header
+    if not is_news(replica, handover):
+        return
+    if is_restart(header):
+        forget_handovers(replica, header.epoch)
+    replica.handovers[header.epoch] = handover
+    replica.check.add_handover(handover)
+    replica.add_members(handover.members)
+    replica.persist(pbft.WalHandover(replica.config.epoch, handover))
+    if is_restart(header):
+        replica.chain.drop_certificates(replica.check.is_dropped)
+        replica.sync.snapshot = None
+
+
+def is_news(replica: ReplicaState, handover: Handover) -> bool:
+    """Whether we know no end of its epoch, or it is a restart that replaces an end that we have not executed."""
+    header, known = handover.header, replica.handovers.get(handover.header.epoch)
+    may_replace = is_restart(header) and header.epoch >= replica.config.epoch
+    return known is None or (may_replace and header.time_ms > known.header.time_ms)
+
+
+def forget_handovers(replica: ReplicaState, first_epoch: int) -> None:
+    """Forget how this epoch and all later ones ended."""
+    replica.handovers = {epoch: handover for epoch, handover in replica.handovers.items() if epoch < first_epoch}
+    replica.check.forget_after(first_epoch)

@@ -17,7 +17,7 @@ transactions in accepted but uncommitted blocks.
 """
 
 from edgora.ledger.agreement import chain, evidence, views
-from edgora.ledger.effects import ALL
+from edgora.ledger.effects import ALL, VotingStatus
 from edgora.ledger.model.blocks import KnownBlock
 from edgora.ledger.model.pool import find_defect
 from edgora.ledger.model.quorum import ReceivedVote, VoteSlot
@@ -129,6 +129,8 @@ def advance_votes(replica: ReplicaState) -> bool:
             accepted = view.accepted.get(height) if view.active and vote_view == view.view else None
             if accepted is None or accepted.block_hash != replica.votes.ripe[slot]:
                 continue  # we prepare only a block that we have accepted in this view
+            if replica.voting_status is VotingStatus.CHECKING:
+                continue  # a slot is certified only once, and our COMMIT may be needed
         certificate, bad_signers = replica.votes.try_certify(slot)
         for peer in bad_signers:
             replica.fault(peer, "a vote with a bad signature")

@@ -60,7 +60,7 @@ def advance_propose(replica: ReplicaState) -> bool:
     """Propose a block if we are the primary and one is due. Return True if we did."""
     normal_case.skip_committed(replica)
     view, head = replica.view, replica.chain.head
-    lacks_blocks = replica.chain.best_height > head.height
+    lacks_blocks = replica.chain.best_height > head.height or replica.sync.claimed > max(head.height, view.last_height)
     if not view.active or not replica.may_sign or not replica.is_primary or lacks_blocks:
         replica.set_timer("propose", None)
         return False

@@ -100,7 +100,7 @@ def _block_fields(certificate: Certificate | None, origin: Base | None) -> tuple
     """Return a certificate's (view, height, hash) for a VIEW_CHANGE. Without one, use `origin`, or else zeros."""
     if certificate is not None:
         return *certificate.vote.rank, certificate.vote.block_hash
-    return (0, 0, bytes(32)) if origin is None else (0, origin.height, origin.hash)
+    return (0, 0, bytes(32)) if origin is None else (origin.view, origin.height, origin.hash)
 
 
 def _forget_view(replica: ReplicaState) -> None:

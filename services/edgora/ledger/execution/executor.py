@@ -23,8 +23,9 @@ from edgora.ledger.execution.upgrades import Upgrades
 from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.encoding.hashing import merkle_root
 from edgora.wire.errors import Broken
-from edgora.wire.ledger.application import LEDGER_KEY_PREFIX, Application, Applied, Outcome, Writes
+from edgora.wire.ledger.application import LEDGER_KEY_PREFIX, Application, Applied, OnChain, Outcome, Writes
 from edgora.wire.ledger.blocks import BlockContext, Header, Kind, LedgerCode, OrderedTx, Receipt, SignedTx, Tx
+from edgora.wire.ledger.restarts import is_restart
 from edgora.wire.units import Digest
 from edgora.wire.versions import check_version, rules_of
 
@@ -70,7 +71,8 @@ class Executor:
         self._application = application
         self.upgrades = Upgrades(version, validators)
         may_stay = getattr(application, "may_stay", None)
-        self.members = ValidatorSets(validators, params, application.may_validate, may_stay)
+        link_keys = application.founders_link_keys if isinstance(application, OnChain) else ()
+        self.members = ValidatorSets(validators, params, application.may_validate, may_stay, link_keys)
         self._lanes_per_sender = params.lanes_per_sender
         self._tree = StateTree(application.snapshot())
         self._lanes: dict[bytes, dict[int, int]] = {}
@@ -143,14 +145,18 @@ class Executor:
         Raises Broken if the application violates its interface.
         """
         assert header.height == self.height + 1
+        writes: dict[bytes, bytes | None] = {}
+        if is_restart(header):
+            self.upgrades.restart(header.height, writes)
         version = self.upgrades.version_at(header.height)
         check_version(version, header.height)
-        writes: dict[bytes, bytes | None] = {}
         context = self._context(header, block_hash, version)
-        ledger_outcomes = [self._run_in_ledger(signed.tx, version, writes) for signed in txs]
+        ledger_outcomes = [self._run_in_ledger(signed.tx, context, writes) for signed in txs]
         self.upgrades.decide(header.height, writes)
-        epoch_began = self.members.finish_block(header.height, block_hash, writes)
-        if epoch_began:
+        if is_restart(header):
+            self.members.restart(header, block_hash, writes)
+        elif self.members.finish_block(header.height, block_hash, writes):
+            self.members.renew_view_for_returns(header, writes)
             self.upgrades.set_validators(self.members.addresses)
         to_run = [OrderedTx(hashes[i], txs[i].tx) for i, outcome in enumerate(ledger_outcomes) if outcome is None]
         applied = self._apply(context, to_run)
@@ -177,16 +183,20 @@ class Executor:
         return BlockResult(receipts, tuple(applied.events), root_after, substantial, unconsumed, writes)
 
     def _context(self, header: Header, block_hash: bytes, version: int) -> BlockContext:
+        members, restart = self.members, None
+        if is_restart(header):
+            _, second = members.terms_after_restart(header.height)
+            restart = (second.number, second.first_height)
         return BlockContext(
-            header.height, header.time_ms, block_hash, header.proposer, version, self.members.elected_addresses
+            header.height, header.time_ms, block_hash, header.proposer, version, members.elected_addresses, restart
         )
 
-    def _run_in_ledger(self, tx: Tx, version: int, writes: dict[bytes, bytes | None]) -> Outcome | None:
+    def _run_in_ledger(self, tx: Tx, block: BlockContext, writes: dict[bytes, bytes | None]) -> Outcome | None:
         """Return the outcome of a transaction that the ledger handles itself, or None if the application must run it.
 
         State changes, such as the consumed sequence number, are added to `writes`.
         """
-        lane = (tx.sender, tx.lane)
+        lane, version = (tx.sender, tx.lane), block.version
         if not self.knows(tx.sender):
             return Outcome(LedgerCode.UNKNOWN_SENDER)
         if not self.lane_open(lane):
@@ -197,10 +207,11 @@ class Executor:
         self._lanes.setdefault(tx.sender, {})[tx.lane] = tx.seq + 1
         writes[_lane_key(*lane)] = (tx.seq + 1).to_bytes(8, "big")
         if tx.kind == Kind.RECONFIG:
-            outcome = self.members.approve(tx, version, writes)
-            if outcome is None:  # it approves no validator set, so it may approve an upgrade
-                outcome = self.upgrades.approve(tx.sender, tx.payload, writes)
-            return outcome
+            return (
+                self.members.approve(tx, version, writes)
+                or self.members.ask_to_return(tx, version, block.time_ms, writes)
+                or self.upgrades.approve(tx.sender, tx.payload, writes)
+            )
         if tx.kind == Kind.EVIDENCE and not rules_of(version).evidence:
             return Outcome(LedgerCode.BAD_PAYLOAD)
         return Outcome(LedgerCode.OK) if tx.kind == Kind.NOOP else None

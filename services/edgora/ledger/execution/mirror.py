@@ -14,6 +14,7 @@ from edgora.ledger.execution.executor import LANE_PREFIX, RESULT_PREFIX, BlockRe
 from edgora.ledger.execution.state_tree import FrozenState
 from edgora.wire.ledger.application import LEDGER_KEY_PREFIX, Application, Writes
 from edgora.wire.ledger.blocks import BlockContext, Header, SignedTx
+from edgora.wire.ledger.restarts import is_restart
 from edgora.wire.units import Digest
 from edgora.wire.versions import check_version
 
@@ -34,6 +35,8 @@ class MirrorExecutor(Executor):
         Return the block's context, which the caller passes to the application together with the application's writes.
         """
         assert header.height == self.height + 1
+        if is_restart(header):
+            self.upgrades.restart(header.height, {})
         version = self.upgrades.version_at(header.height)
         check_version(version, header.height)
         context = self._context(header, block_hash, version)

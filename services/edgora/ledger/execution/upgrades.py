@@ -12,6 +12,7 @@ from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import WireError
 from edgora.wire.ledger.application import LEDGER_KEY_PREFIX, Outcome
 from edgora.wire.ledger.blocks import LedgerCode, Upgrade, quorum
+from edgora.wire.versions import VERSIONS, rules_of
 
 __all__ = ["LEAD_BLOCKS", "Upgrades"]
 
@@ -79,6 +80,16 @@ class Upgrades:
             writes[_DECIDED_KEY] = encode(self.decided)
             writes.update(dict.fromkeys((_APPROVAL_PREFIX + validator for validator in self.approvals), None))
             self.approvals = {}
+
+    def restart(self, height: int, writes: dict[bytes, bytes | None]) -> None:
+        """Move to rules that know restarts, from the restart block on. Without a quorum, nobody could approve them."""
+        if rules_of(self.version_at(height)).recovery:
+            return
+        version = min(version for version in VERSIONS if rules_of(version).recovery)
+        past = [upgrade for upgrade in self.decided if upgrade.height < height]
+        newer = [upgrade for upgrade in self.decided if upgrade.version > version]
+        self.decided = (*past, Upgrade(version, height), *newer)
+        writes[_DECIDED_KEY] = encode(self.decided)
 
     def restore(self, state: dict[bytes, bytes]) -> None:
         """Load the upgrades and the approvals from the ledger's state."""

@@ -1,10 +1,10 @@
 """The blocks that a replica holds, and their certificates."""
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from edgora.wire.ledger.blocks import Block, Certificate, Header
+from edgora.wire.ledger.blocks import Block, Certificate, Header, Vote
 
 __all__ = ["ChainState", "KnownBlock"]
 
@@ -94,6 +94,14 @@ class ChainState:
         if higher:
             self.tip = certificate
         return higher
+
+    def drop_certificates(self, is_dropped: Callable[[Vote], bool]) -> None:
+        """Forget the certificates of uncommitted blocks that a restart has dropped."""
+        self.heard = {key: certificate for key, certificate in self.heard.items() if not is_dropped(certificate.vote)}
+        if self.best is not None and is_dropped(self.best.vote):
+            self.best = None
+        if self.tip is not None and is_dropped(self.tip.vote):
+            self.tip = None
 
     def end_epoch(self) -> None:
         """End the epoch at the head. Drop all blocks above the head, and all certificates outside `certificates`."""

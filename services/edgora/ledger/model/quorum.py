@@ -8,12 +8,13 @@ until a quorum of them has proved valid.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from edgora.crypto.proof import check_signatures
+from edgora.crypto.proof import check_handover, check_signatures
 from edgora.ledger.config import Recover
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Certificate, CheckpointBody, Phase, Vote, quorum
 from edgora.wire.ledger.members import Handover
+from edgora.wire.ledger.restarts import first_view_at, is_restart, split_checkpoint_epoch
 
 __all__ = ["CertificateCheck", "ReceivedVote", "VoteBook", "VoteSlot", "certify", "certify_checkpoint"]
 
@@ -47,6 +48,10 @@ class CertificateCheck:
         """The validators' addresses, by epoch."""
         self._last_heights: dict[int, int] = {}
         """The highest height that each ended epoch may certify."""
+        self._restart_hashes: dict[int, bytes] = {}
+        """The last block of each epoch that a restart has ended."""
+        self._first_views: dict[int, int] = {}
+        """A view before which each epoch did not begin. Certificates of earlier views are of dropped blocks."""
         self._recover = recover
         self._good: dict[Certificate | pbft.CheckpointCertificate, None] = {}
         """The cache of valid certificates, oldest first."""
@@ -56,13 +61,30 @@ class CertificateCheck:
         last_header = handover.header
         self._last_heights[last_header.epoch] = last_header.height
         self._epochs[last_header.epoch + 1] = tuple(member.address for member in handover.members)
+        first_view = self._first_views.get(last_header.epoch, 0)
+        if is_restart(last_header):
+            first_view, self._restart_hashes[last_header.epoch] = first_view_at(last_header.time_ms), last_header.hash
+        self._first_views[last_header.epoch + 1] = first_view
 
-    def add_epoch(self, epoch: int, validators: tuple[bytes, ...], last_height: int) -> None:
+    def is_dropped(self, body: Vote | CheckpointBody) -> bool:
+        """Whether a known restart has dropped the block that this names."""
+        epoch, view = (body.epoch, body.view) if isinstance(body, Vote) else split_checkpoint_epoch(body.epoch)
+        last_hash = self._restart_hashes.get(epoch)
+        is_beyond = last_hash is not None and body.height >= self._last_heights[epoch] and body.block_hash != last_hash
+        return is_beyond or view < self._first_views.get(epoch, 0)
+
+    def forget_after(self, epoch: int) -> None:
+        """Forget how this epoch ended and all that followed, because a restart has dropped it."""
+        self._last_heights = {number: height for number, height in self._last_heights.items() if number < epoch}
+        self._epochs = {number: validators for number, validators in self._epochs.items() if number <= epoch}
+        self._restart_hashes = {number: last for number, last in self._restart_hashes.items() if number < epoch}
+
+    def add_epoch(self, epoch: int, validators: tuple[bytes, ...], last_height: int, first_view: int = 0) -> None:
         """Add an epoch's validators from our own state. `last_height` is the last block of the previous epoch."""
         for old_epoch in self._epochs:
             if old_epoch < epoch:
                 self._last_heights.setdefault(old_epoch, last_height)
-        self._epochs[epoch] = validators
+        self._epochs[epoch], self._first_views[epoch] = validators, first_view
 
     def knows_epoch(self, epoch: int) -> bool:
         """Whether certificates of this epoch can be checked."""
@@ -76,17 +98,32 @@ class CertificateCheck:
 
     def is_valid(self, certificate: Certificate, phase: Phase) -> bool:
         """Whether the certificate is for this phase and is signed by a quorum."""
-        return certificate.vote.phase == phase and self._is_signed(certificate, certificate.vote)
+        vote = certificate.vote
+        return vote.phase == phase and self._is_signed(certificate, vote, vote.epoch)
+
+    def is_valid_handover(self, handover: Handover) -> bool:
+        """Whether a quorum has certified it. A restart may contradict what we know of its epoch's end."""
+        certificate, epoch = handover.certificate, handover.header.epoch
+        if epoch not in self._epochs or certificate.vote.epoch != epoch or not handover.is_consistent():
+            return False
+        if not is_restart(handover.header):
+            return self.is_valid(certificate, Phase.COMMIT)
+        return check_handover(handover, self._epochs[epoch], self._domain, epoch, self._recover) is None
 
     def is_valid_checkpoint(self, certificate: pbft.CheckpointCertificate) -> bool:
-        return self._is_signed(certificate, certificate.body)
+        epoch, _ = split_checkpoint_epoch(certificate.body.epoch)
+        return self._is_signed(certificate, certificate.body, epoch)
 
-    def _is_signed(self, certificate: Certificate | pbft.CheckpointCertificate, body: Vote | CheckpointBody) -> bool:
+    def _is_signed(
+        self, certificate: Certificate | pbft.CheckpointCertificate, body: Vote | CheckpointBody, epoch: int
+    ) -> bool:
+        if self.is_dropped(body):
+            return False
         if certificate in self._good:
             return True
-        if body.height > self._last_heights.get(body.epoch, body.height):
+        if body.height > self._last_heights.get(epoch, body.height):
             return False  # an epoch that has ended certifies nothing above its last block
-        validators = self._epochs.get(body.epoch, ())
+        validators = self._epochs.get(epoch, ())
         need = quorum(len(validators))
         if not validators:
             return False

@@ -17,11 +17,13 @@ from edgora.ledger.execution.state_tree import FrozenState
 from edgora.ledger.model.blocks import ChainState, KnownBlock
 from edgora.ledger.model.pool import Admission, Entry, Pool, Selection
 from edgora.ledger.model.quorum import CertificateCheck, ReceivedVote, VoteBook
+from edgora.ledger.model.rollbacks import Attempt, HighestItems, Rank, ReturnRequest, Search, place_of
 from edgora.wire.encoding.eip712 import Typed
 from edgora.wire.ledger import pbft
-from edgora.wire.ledger.application import Application, TellsUrgency
-from edgora.wire.ledger.blocks import Header, SignedTx
+from edgora.wire.ledger.application import Application, OnChain, TellsUrgency
+from edgora.wire.ledger.blocks import CheckpointBody, Header, SignedTx, Tx, Vote
 from edgora.wire.ledger.members import Handover, Member
+from edgora.wire.ledger.restarts import checkpoint_epoch
 
 __all__ = [
     "GUEST_OFFSET",
@@ -85,7 +87,7 @@ class ViewState:
     active: bool = True
     """False from our VIEW_CHANGE until the view's NEW_VIEW."""
     base: Base | None = None
-    """None in view 0, which starts at the epoch's origin."""
+    """None in the first view, which starts at the epoch's origin."""
     pending_base: Base | None = None
     """The base while it still has to be proposed again."""
     last_height: int = 0
@@ -217,6 +219,7 @@ class ReplicaState:
         self.params = config.params
         self.application = application
         self.urgency = application if isinstance(application, TellsUrgency) else None
+        self.on_chain = application if isinstance(application, OnChain) else None
         self.recover = recover
         self.check = CertificateCheck(config.domain, {config.epoch: config.validators}, recover)
         self.executor = Executor(application, config.validators, config.params, config.version)
@@ -228,11 +231,21 @@ class ReplicaState:
         """For each finished epoch, by its number: the proof of how it ended and of who validates next."""
         self.evidence: list[pbft.Evidence] = []
         self.voting_status = VotingStatus.VOTES if config.voting else VotingStatus.OBSERVES
+        self.why_observing = ""
+        self.voting_epoch = 0
+        """The first epoch of which the log holds all our votes. We sign in no earlier one."""
+        self.signed_ranks: dict[str, Rank] = {}
+        """For each kind of item, the rank above which we have signed none, unless the disk was rolled back."""
+        self.peers_items = HighestItems()
+        self.search: Search | None = None
+        self.return_request = ReturnRequest()
+        self.attempt: Attempt | None = None
         self.held_txs: list[ClientTx] = []
         """Transactions of our own key, held back until we know whether we may vote."""
         self.halted: str | None = None  # why we stopped voting for good, if we did
         self.boot_nonce = 0  # random at each boot and sent in STATUS, so that peers can notice a copied key
         self.booted = False
+        self.booted_ms = 0  # on the wall clock
         self.gossip: list[bytes] = []  # the hashes of the transactions that the next TX_GOSSIP carries
         self.gossiped_ms = 0
         self.wall = 0  # the driver's wall clock, in ms; block timestamps are compared with it
@@ -251,7 +264,7 @@ class ReplicaState:
         self.votes = VoteBook(config.epoch, config.validators, config.domain, self.recover, self.check)
         self.primary_votes: dict[tuple[int, int], ReceivedVote] = {}
         """The signatures on the latest proposals, by (view, height), oldest first. They outlast `votes` (`evidence`)."""
-        self.view = ViewState(last_height=origin.height, last_hash=origin.hash, entered_ms=self.now)
+        self.view = ViewState(origin.view, last_height=origin.height, last_hash=origin.hash, entered_ms=self.now)
         self.peers = {i: PeerState() for i in range(config.n) if i != config.index}
         self.sync = SyncState()
         self.timers = TimerState(self.timers.armed, heartbeat_ms=self.now, rearmed_ms=self.now, status_ms=self.now)
@@ -288,7 +301,26 @@ class ReplicaState:
     @property
     def may_sign(self) -> bool:
         """Whether we may vote. False for an observer, a node that is not a validator, and a halted replica."""
-        return self.voting_status is VotingStatus.VOTES and self.me >= 0 and self.halted is None
+        is_validator = self.me >= 0 and self.config.epoch >= self.voting_epoch
+        return self.voting_status is VotingStatus.VOTES and is_validator and self.halted is None
+
+    @property
+    def is_searching(self) -> bool:
+        """Whether this validator still waits for signs of a rollback."""
+        return self.search is not None and self.search.is_waiting and self.me >= 0
+
+    def may_commit(self, height: int, block_hash: bytes = b"") -> bool:
+        """Whether we may go on to this block. A faulty peer can offer blocks that a restart drops, or has dropped."""
+        if (attempt := self.attempt) is None:
+            return not self.is_searching
+        return height <= attempt.ticket.height or (
+            attempt.commit is not None and attempt.commit.block_hash == block_hash
+        )
+
+    @property
+    def checkpoint_epoch(self) -> int:
+        """What the CHECKPOINTs of this epoch name as their epoch."""
+        return checkpoint_epoch(self.config.epoch, self.origin.view)
 
     @property
     def is_primary(self) -> bool:
@@ -310,7 +342,22 @@ class ReplicaState:
 
     def sign(self, struct: Typed) -> bytes:
         assert self.may_sign
+        if isinstance(struct, (Vote, pbft.ViewChangeBody, CheckpointBody)):
+            self.note_signed(*place_of(struct))
         return self._signer.sign(struct.digest(self.config.domain))
+
+    def sign_as_observer(self, struct: Tx | Vote) -> bytes:
+        """Sign what cannot contradict a lost vote: a transaction, or the COMMIT of a restart."""
+        return self._signer.sign(struct.digest(self.config.domain))
+
+    def note_signed(self, kind: str, rank: Rank) -> None:
+        if rank > self.signed_ranks.get(kind, ()):
+            self.signed_ranks[kind] = rank
+
+    def observe(self, why: str) -> None:
+        """Stop signing until an epoch that begins after this start, and have the driver record that."""
+        self.voting_status = self.out.voting_status = VotingStatus.LOST_LOG
+        self.why_observing = self.out.why_observing = self.why_observing or why
 
     def signed_by(self, index: int, struct: Typed, signature: bytes) -> bool:
         """Whether this validator signed the structure."""

@@ -91,6 +91,10 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     """The validators' server ids, by index."""
     earlier_servers: tuple[tuple[int, ...], ...] = ()
     """The same for each earlier epoch, by its number."""
+    why_observing: str = ""
+    """Why this validator has lost its vote, and what it waits for; empty if it has not."""
+    last_batch: int = 0
+    """The id of the newest batch that the ledger knows."""
 
     def server_id(self, epoch: int, index: int) -> int:
         """Return the server id of the validator that has this index in this epoch or an earlier one."""

@@ -58,9 +58,9 @@ def heartbeat_interval(replica: ReplicaState) -> int:
 
 
 def _status_interval(replica: ReplicaState) -> int:
-    """Return the ms between STATUS messages. It is shorter on a first start, which waits for the peers' STATUS."""
+    """Return the ms between STATUS messages. It is shorter at a start, which waits for the peers' answers."""
     interval = replica.params.status_interval_ms
-    return interval // 5 if replica.voting_status is VotingStatus.UNKNOWN else interval
+    return interval // 5 if replica.voting_status is VotingStatus.UNKNOWN or replica.is_searching else interval
 
 
 def has_pending_work(replica: ReplicaState) -> bool:

@@ -9,7 +9,7 @@ from edgora.ledger.effects import VotingStatus
 from edgora.ledger.model.state import ReplicaState
 from edgora.ledger.progress import timers
 from edgora.ledger.progress.status import PeerStatus, ReplicaStatus, VoteStatus, WaitReason
-from edgora.ledger.recovery import sync
+from edgora.ledger.recovery import restart, returning, sync
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Phase
 
@@ -19,6 +19,7 @@ _NON_VOTING_REASONS = {
     VotingStatus.OBSERVES: "observing",
     VotingStatus.UNKNOWN: "first_start",
     VotingStatus.LOST_LOG: "lost_log",
+    VotingStatus.CHECKING: "checking",
 }
 
 
@@ -38,15 +39,16 @@ def reason(replica: ReplicaState) -> WaitReason:
     if replica.halted is not None:
         return WaitReason("halted", {"height": head})
     target = sync.target_height(replica)
-    if target > head:
+    if target > head and replica.may_commit(head + 1):
         fetch = replica.sync.snapshot
         if fetch is not None:
             numbers = {"height": fetch.offer.header.height, "have": len(fetch.buckets), "need": pbft.BUCKETS}
             return WaitReason("snapshot", numbers)
         return WaitReason("syncing", {"behind": target - head, "target": target})
-    is_validator = replica.me >= 0
-    if replica.voting_status is not VotingStatus.VOTES or not is_validator:
-        return WaitReason(_NON_VOTING_REASONS.get(replica.voting_status, "observing"), {"height": head})
+    if not replica.may_sign:
+        is_follower_with_log = replica.me < 0 and replica.voting_status is VotingStatus.CHECKING
+        code = None if is_follower_with_log else _NON_VOTING_REASONS.get(replica.voting_status)
+        return WaitReason(code or "observing", {"height": head})
     return _view_reason(replica, head)
 
 
@@ -97,6 +99,13 @@ def _vote_reason(replica: ReplicaState, code: str, phase: Phase, height: int) ->
     return WaitReason(code, numbers, _silent_validators(replica, voters))
 
 
+def _why_observing(replica: ReplicaState) -> str:
+    if replica.voting_status is not VotingStatus.LOST_LOG or replica.me < 0:
+        return ""
+    outlook = returning.outlook(replica) if replica.attempt is None else restart.outlook(replica, replica.attempt)
+    return f"{replica.why_observing}; {outlook}"
+
+
 def status(replica: ReplicaState, now: int) -> ReplicaStatus:
     """Return the replica's status. `now` and the reported timer deadlines are on the driver's wall clock."""
     chain, view = replica.chain, replica.view
@@ -144,4 +153,6 @@ def status(replica: ReplicaState, now: int) -> ReplicaStatus:
         validators=replica.config.validators,
         servers=replica.executor.members.server_ids,
         earlier_servers=tuple(map(replica.executor.members.server_ids_in, range(replica.config.epoch))),
+        why_observing=_why_observing(replica),
+        last_batch=replica.on_chain.last_batch_id if replica.on_chain else 0,
     )

@@ -14,6 +14,7 @@ from edgora.ledger.agreement.proposing import build_pre_prepare
 from edgora.ledger.effects import ALL, DurableState, SnapshotImage, VotingStatus
 from edgora.ledger.model.blocks import ChainState
 from edgora.ledger.model.state import Accepted, ReplicaState
+from edgora.ledger.recovery import signs
 from edgora.ledger.recovery.sync import own_status
 from edgora.wire.errors import Broken
 from edgora.wire.ledger import pbft
@@ -82,8 +83,10 @@ class _LogReplay:
 
 def boot(replica: ReplicaState, state: DurableState) -> None:
     """Rebuild the state, execute the committed blocks, and resend our last messages."""
-    replica.booted = True
-    if replica.config.voting and not state.log_is_complete:
+    replica.booted, replica.booted_ms, replica.voting_epoch = True, replica.wall, state.voting_epoch
+    if replica.config.voting and state.why_observing:
+        replica.observe(state.why_observing)
+    elif replica.config.voting and not state.log_is_complete:
         replica.voting_status = VotingStatus.UNKNOWN  # our key may have voted before: `first_start` finds out
     replica.boot_nonce = state.boot_nonce
     replica.view.entered_ms = replica.timers.heartbeat_ms = replica.timers.status_ms = replica.timers.rearmed_ms = (
@@ -106,6 +109,8 @@ def boot(replica: ReplicaState, state: DurableState) -> None:
     if replica.may_sign:
         _restore_votes(replica, log)
         _resend_last_messages(replica)
+    if replica.config.voting and state.may_be_copy:
+        signs.begin_search(replica, state)
     replica.send(ALL, own_status(replica))
 
 
@@ -130,7 +135,7 @@ def _restore_view(replica: ReplicaState, log: _LogReplay) -> None:
         view.own_change = change
         view.changes[replica.me] = change
         replica.timers.resent_ms = replica.now
-    if replica.view.view == 0 and replica.view.active:  # view 0 has no NEW_VIEW: it starts where the epoch starts
+    if replica.view.view == replica.origin.view and replica.view.active:  # the first view has no NEW_VIEW
         replica.view.last_height, replica.view.last_hash = replica.origin.height, replica.origin.hash
 
 

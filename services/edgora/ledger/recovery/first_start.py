@@ -1,18 +1,18 @@
 """Decide whether a validator that starts without a log may vote (ledger.md 12).
 
 Such a validator is either new or has lost its disk. If it has voted before, it no longer knows for what, and its old
-votes may still complete a quorum in any view. So it must never vote with that key again, even after it has caught up.
+votes may still complete a quorum in any view. So it observes until a new epoch (`returning`), even after it has caught up.
 
 The ledger tells the two cases apart, because every node files a transaction at startup. The validator first waits for
 the STATUS of enough peers to form a quorum with itself, and fetches the blocks that they have committed. If the ledger
-has no transaction from its key, the validator is new and votes. Otherwise it only observes. Until then, transactions
-from its own key are held back.
+has no transaction from its key, and `signs` finds nothing, the validator is new and votes. Until then, transactions from
+its own key are held back.
 """
 
 from edgora.ledger.agreement import gossip
-from edgora.ledger.effects import ALL, ClientTx, VotingStatus
+from edgora.ledger.effects import ClientTx, VotingStatus
 from edgora.ledger.model.state import ReplicaState
-from edgora.ledger.recovery import sync
+from edgora.ledger.recovery import signs, sync, voting
 
 __all__ = ["advance_first_start", "on_client_tx"]
 
@@ -27,20 +27,28 @@ def on_client_tx(replica: ReplicaState, event: ClientTx) -> None:
 
 def advance_first_start(replica: ReplicaState) -> bool:
     """Decide the voting status once we have caught up with enough peers. Return True if we start to vote."""
-    if replica.voting_status is not VotingStatus.UNKNOWN:
+    was_unknown = replica.voting_status is VotingStatus.UNKNOWN
+    if was_unknown and not _decide(replica):
         return False
+    for event in replica.held_txs:
+        gossip.on_client_tx(replica, event)
+    replica.held_txs.clear()
+    return was_unknown and replica.may_sign
+
+
+def _decide(replica: ReplicaState) -> bool:
     head = replica.chain.head.height
     peers_not_ahead = sum(peer.status is not None and peer.status.height <= head for peer in replica.peers.values())
     is_validator = replica.me >= 0
     needed_peers = replica.q - 1 if is_validator else replica.q  # a validator counts towards the quorum itself
     if peers_not_ahead < needed_peers or sync.target_height(replica) > head:
         return False
-    has_filed = bool(replica.executor.lanes(replica.address))  # a lane is a sequence of one sender's transactions
-    replica.voting_status = VotingStatus.LOST_LOG if has_filed else VotingStatus.VOTES
-    replica.out.voting_status = replica.voting_status
-    for event in replica.held_txs:
-        gossip.on_client_tx(replica, event)
-    replica.held_txs.clear()
-    replica.view.entered_ms = replica.timers.heartbeat_ms = replica.now  # the primary's timeouts start only now
-    replica.send(ALL, sync.own_status(replica))  # other validators on their first start are waiting for our STATUS
-    return replica.may_sign
+    if replica.executor.lanes(replica.address):  # a lane is a sequence of one sender's transactions
+        replica.observe("its log is gone, and the ledger has transactions of its key")
+        return True
+    if not is_validator:
+        replica.search = None  # this key has never had a vote
+    elif not signs.is_clear(replica):
+        return False
+    voting.begin(replica, first_epoch=0)
+    return True

@@ -11,7 +11,6 @@ from edgora.ledger.agreement import chain, epochs, gossip
 from edgora.ledger.model.state import ReplicaState
 from edgora.ledger.recovery import sync, transfer
 from edgora.wire.ledger import pbft
-from edgora.wire.ledger.blocks import Phase
 from edgora.wire.ledger.members import Handover
 
 __all__ = ["on_message", "on_put_handovers"]
@@ -57,14 +56,11 @@ def on_put_handovers(replica: ReplicaState, peer: int, message: pbft.PutHandover
     """Verify and store handovers. Each needs a commit certificate from the validators of the epoch that it ends."""
     for handover in message.handovers:
         epoch = handover.header.epoch
-        if epoch in replica.handovers:
+        if not epochs.is_news(replica, handover):
             continue
-        verifiable = replica.check.knows_epoch(epoch) and handover.certificate.vote.epoch == epoch
-        if (
-            not verifiable
-            or not handover.is_consistent()
-            or not replica.check.is_valid(handover.certificate, Phase.COMMIT)
-        ):
+        if replica.attempt is not None and not replica.may_commit(handover.header.height, handover.header.hash):
+            break
+        if not replica.check.is_valid_handover(handover):
             replica.fault(peer, f"a false proof of how epoch {epoch} ended")
             return
         epochs.store_handover(replica, handover)

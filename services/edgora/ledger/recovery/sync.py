@@ -48,7 +48,7 @@ def own_status(replica: ReplicaState) -> pbft.Status:
         chain_state.head_hash,
         replica.checkpoints.stable_height,
         len(replica.pool),
-        replica.boot_nonce,
+        replica.search.nonce if replica.search is not None and replica.is_searching else replica.boot_nonce,
         suspects=bool(replica.timers.overdue),
     )
 
@@ -175,7 +175,7 @@ def advance_sync(replica: ReplicaState) -> None:
 def _advance_blocks(replica: ReplicaState) -> None:
     sync, head = replica.sync, replica.chain.head.height
     target = target_height(replica)
-    if target <= head or replica.halted is not None or not replica.peers:
+    if target <= head or replica.halted is not None or not replica.may_commit(head + 1) or not replica.peers:
         sync.behind_since = sync.blocks = sync.snapshot = None
         return
     if sync.behind_since is None:

@@ -19,6 +19,7 @@ from edgora.ledger.model.state import Fetch, ReplicaState, SnapshotFetch
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Phase, chain_end_hash
+from edgora.wire.ledger.restarts import split_checkpoint_epoch
 from edgora.wire.ledger.state_proof import bucket_hash
 
 __all__ = ["build_snapshot_offer", "next_bucket", "on_get_chunk", "on_put_chunk", "on_snapshot_offer"]
@@ -46,7 +47,10 @@ def on_snapshot_offer(replica: ReplicaState, peer: int, offer: pbft.SnapshotOffe
     sync, body = replica.sync, offer.checkpoint.body
     if sync.blocks is None or sync.blocks.peer != peer or body.height <= replica.chain.head.height:
         return
-    if not replica.check.knows_epoch(body.epoch):
+    if not replica.may_commit(body.height):
+        return
+    epoch, _ = split_checkpoint_epoch(body.epoch)
+    if not replica.check.knows_epoch(epoch):
         return  # we do not know the validators of that epoch yet
     current_fetch = sync.snapshot
     if current_fetch is not None and current_fetch.offer.checkpoint.body.height >= body.height:
@@ -183,7 +187,7 @@ def _install(replica: ReplicaState, fetch: SnapshotFetch) -> None:
     replica.out.snapshot = SnapshotImage(header, frozen.root, state, installed=True)
     if replica.chain.best is not None:
         replica.persist(pbft.WalCommit(replica.config.epoch, replica.chain.best))
-    if replica.may_sign and body.epoch == replica.config.epoch:
+    if replica.may_sign and body.epoch == replica.checkpoint_epoch:
         checkpoints.vote_for(replica, body)  # a peer may lack the vote of a signer that has failed since
     checkpoints.compact(replica)
     replica.sync.snapshot = replica.sync.blocks = replica.sync.behind_since = None

@@ -22,6 +22,7 @@ from edgora.wire.market.transactions import STOPPED_CODES, Reason, ResultCode, T
 
 __all__ = [
     "close_auditors",
+    "end_at_restart",
     "end_without_verdict",
     "evaluate_filings",
     "file_audit",
@@ -232,6 +233,16 @@ def end_without_verdict(
     lifecycle.update_reputation(execution, task, executor, lifecycle.measured_ms(task), penalties=penalties)
     reason = Reason("AUDIT_OWED" if owing else "NO_VERDICT", task.offer_id.hex(), (executor, *owing))
     lifecycle.end_unpaid(execution, task, TaskState.DISPUTED, reason)
+
+
+def end_at_restart(execution: Execution) -> None:
+    """End the results that could still be audited, unpaid and without a fine: a restored executor may lack their inputs."""
+    for task in [execution.state.tasks[offer_id] for offer_id in sorted(execution.state.done)]:
+        assert task.audit is not None
+        assert task.executor is not None
+        if not task.audit.is_spared:
+            reason = Reason("STANDSTILL", task.offer_id.hex(), (task.executor,))
+            lifecycle.end_unpaid(execution, _release_auditors(execution, task), TaskState.LATE, reason)
 
 
 def _idle_auditors(execution: Execution, audit: Audit) -> list[int]:

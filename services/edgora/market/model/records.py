@@ -44,6 +44,7 @@ __all__ = [
     "PermitRecord",
     "RecentFines",
     "Repayment",
+    "Restart",
     "Result",
     "RoundRecord",
     "RunProof",
@@ -595,6 +596,18 @@ class Standstill(_Record, frozen=True):
     """The latest time in which the ledger made no block although work was under way."""
 
     ended_ms: U48
+
+
+class Restart(_Record, frozen=True):
+    """A restart of the ledger, until the contract is known to follow it (ledger.md 12)."""
+
+    epoch: U64
+    first_height: U64
+    """With `epoch`, the handover that the contract must have."""
+    began_ms: U48
+    has_handover: bool = False
+    paid: tuple[tuple[U16, U64], ...] = ()
+    """(server id, the highest batch that it has since attested as paid), by ascending id."""
 
 
 class Meta(_Record, frozen=True):

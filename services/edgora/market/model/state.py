@@ -16,7 +16,7 @@ The tables by letter, with the record's key in parentheses (`records` and `work_
     D sample (offer id)    O debts for audits (id)    R repayment (offer id)
     V permit (subject)    W endorsement (id)    L vote for a preference (id)    M preference
     H standing (id)    N standing of unproven strangers    F first pay (id)    T turn (ue)    Q sweep
-    E end    C recent fines (id)
+    E end    C recent fines (id)    Z restart
 
 An id is a server's. An order is a number from `next_order`. A fact is an event of the contract, and its place is its
 position in the chain's log.
@@ -138,6 +138,7 @@ class State:
         self._preference = bytes_keyed_table("M", Preference)
         self._end = bytes_keyed_table("E", EndScheduled)
         self.recent_fines = int_keyed_table("C", 2, records.RecentFines)
+        self._restart = bytes_keyed_table("Z", records.Restart)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
         self._reset_indexes()
@@ -295,6 +296,14 @@ class State:
     @end.setter
     def end(self, end: EndScheduled) -> None:
         self._end.put(b"", end)
+
+    @property
+    def restart(self) -> records.Restart | None:
+        return self._restart.get(b"")
+
+    @restart.setter
+    def restart(self, restart: records.Restart | None) -> None:
+        self._restart.put(b"", restart)
 
     # ---- records with indexes
 

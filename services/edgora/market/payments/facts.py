@@ -16,6 +16,7 @@ from edgora.market.model.costs import MAX_WEI
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import ENDED_UNPAID, Account, Attestation, FactRecord, HeadSeen, Lock, Server
 from edgora.market.model.rules import Refusal, require
+from edgora.market.payments import restarts
 from edgora.market.payments.settlement import close_batch
 from edgora.market.tasks import ending
 from edgora.market.tasks.lifecycle import mark_refunded
@@ -87,6 +88,7 @@ def attest(execution: Execution, server: Server, fact: ChainFact) -> None:
         if refusal.code == Code.FACT_CONFLICT:
             execution.emit(events.FactConflict(server.id, fact.block_hash, fact.tx_index, fact.log_index))
         raise
+    restarts.note_attested(execution, server.id, fact.fact)
     key = fact_key(fact)
     content = _content_hash(fact)
     record = execution.state.facts.get(key) or FactRecord()
@@ -145,6 +147,7 @@ def _apply(execution: Execution, fact: Fact) -> None:
     elif isinstance(fact, EpochAdvanced):
         epoch = max(execution.state.meta.chain_epoch, fact.epoch)
         execution.state.meta = replace(execution.state.meta, chain_epoch=epoch)
+        restarts.note_handover(execution, fact)
     elif isinstance(fact, EndScheduled):
         ending.schedule(execution, fact)
 

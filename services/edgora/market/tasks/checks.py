@@ -201,7 +201,9 @@ def _check_signed_time(execution: Execution, offer: LongOffer) -> None:
 
 
 def _check_settlement_lag(execution: Execution) -> None:
-    """Refuse new tasks while some task has been FINAL, and so waiting to be paid, for too long."""
+    """Refuse new tasks while some task has been FINAL, and so waiting to be paid, for too long, or after a restart."""
+    if (restart := execution.state.restart) is not None:  # clients of all releases wait for this code to pass
+        raise Refusal(Code.SETTLEMENT_BEHIND, execution.now_ms - restart.began_ms)
     oldest_final_ms = execution.state.finals.next_ms()
     max_lag_ms = execution.params.margin_ms // 2 + execution.params.batch_ms
     if oldest_final_ms is not None and execution.now_ms - oldest_final_ms > max_lag_ms:

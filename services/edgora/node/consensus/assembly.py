@@ -5,24 +5,24 @@ The consensus process orders and stores transactions; the other half of a node s
 The data directory holds a lock, the write-ahead log (`wal/`) and the block store (`blocks.sqlite`). If execution
 results diverge between nodes, it also gets a dump of the state (`alarm.bin`).
 
-A validator that lost its log must never vote with its old key again, because it could contradict a forgotten vote. A
-validator that starts in an empty directory therefore checks the ledger. It votes if its key is new, and otherwise only
-observes (`ledger.recovery.first_start`). With `require_log = true`, it refuses to start without a log.
+A validator whose log lacks a vote could contradict it. So each start looks for signs of that, and a validator that finds
+one observes until a new epoch (ledger.md 12). With `require_log = true`, it refuses to start without a log.
 """
 
 import asyncio
 import contextlib
 import logging
 import secrets
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from edgora.adapters.disk.durable import write_file
 from edgora.adapters.disk.sqlite_store import SqliteStore
-from edgora.adapters.disk.wal_files import DataDirectory, WalFiles, is_log_complete, mark_log_complete
+from edgora.adapters.disk.vote_marks import VoteMarks
+from edgora.adapters.disk.wal_files import DataDirectory, WalFiles, first_complete_epoch, is_log_complete
 from edgora.adapters.links.transport import Identity
 from edgora.ledger.config import LedgerConfig, genesis_header, params_of
-from edgora.ledger.effects import DurableState, VotingStatus
+from edgora.ledger.effects import ContractSeen, DurableState, Effects, VotingStatus
 from edgora.ledger.replica import Replica
 from edgora.ledger.storage.wal import SEGMENT_OCTETS
 from edgora.market.machine import Market
@@ -38,9 +38,11 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.ledger.application import Application
 
-__all__ = ["ConsensusNode", "ledger_config"]
+__all__ = ["ConsensusNode", "ReportContract", "ledger_config"]
 
 _log = logging.getLogger(__name__)
+ReportContract = Callable[[Callable[[ContractSeen], None]], Awaitable[None]]
+"""Reads the contract, and passes what it finds to its argument."""
 
 
 def ledger_config(genesis: Genesis, index: int, *, observer: bool = False) -> LedgerConfig:
@@ -76,11 +78,14 @@ class ConsensusNode:
         check_threads: int = 2,
         history_bytes: int = HISTORY_BYTES,
         registration_of: Callable[[int], Registration | None] | None = None,
+        home: Path | None = None,
+        report_contract: ReportContract | None = None,
     ) -> None:
         """`application` must be in its genesis state. Raises Refused if a key differs from the genesis document.
 
         A node that is not in the genesis document follows the ledger, and votes once it has been made a validator.
         `registration_of` says which servers may follow. By default the application says so, if it is a market.
+        `home` is the folder of the node's keys. Without it and `report_contract`, a start sees fewer signs of a rollback.
         """
         genesis, index, signer = identity.genesis, identity.index, identity.signing_key
         is_joining = index >= len(genesis.validators)
@@ -103,6 +108,7 @@ class ConsensusNode:
         self._signer, self._history_bytes = signer, history_bytes
         self._require_log, self._segment_octets, self._check_threads = require_log, segment_octets, check_threads
         self._identity, self._registration_of = identity, registration_of or self._registration_in_market
+        self._marks, self._report_contract = VoteMarks(home or data_dir, data_dir, genesis.id), report_contract
         self._cleanup = contextlib.ExitStack()
         self._driver: Driver | None = None
 
@@ -129,15 +135,27 @@ class ConsensusNode:
                 log=log,
                 store=self.store,
                 on_alarm=self._dump_state,
-                on_voting_status=self._record_voting_status,
+                on_decision=self._record_decision,
                 check_threads=self._check_threads,
                 registration_of=self._registration_of,
             )
             relay, is_founder = Relay(self._identity, self._transport, driver), self._config.index >= 0
             self.consensus = LocalConsensus(driver, self._transport, self._index, relay, is_founder=is_founder)
+            self._marks.note_log()
+            state = DurableState(
+                snapshot,
+                log.records,
+                boot_nonce=secrets.randbits(63),
+                log_is_complete=log_is_complete,
+                why_observing=self._marks.why_observing(),
+                voting_epoch=first_complete_epoch(self._data_dir),
+                may_be_copy=True,
+                awaits_contract=self._report_contract is not None,
+            )
             try:
-                boot_nonce = secrets.randbits(63)  # lets peers notice two replicas that run with the same key
-                await driver.start(DurableState(snapshot, log.records, boot_nonce, log_is_complete))
+                await driver.start(state)
+                if self._report_contract is not None:
+                    driver.run_beside(self._report_contract(driver.tell))
             except BaseException:
                 await driver.stop()
                 raise
@@ -155,17 +173,15 @@ class ConsensusNode:
             return None
         return Registration(record.signer, record.meta_hash)
 
-    def _record_voting_status(self, voting_status: VotingStatus) -> None:
-        """Record on disk that this validator may vote from now on, or log an error if it has lost its log."""
-        if voting_status is VotingStatus.VOTES:
-            mark_log_complete(self._data_dir)
+    def _record_decision(self, effects: Effects) -> None:
+        """Record on disk that this validator votes from now on, or that it only observes."""
+        if effects.voting_status is VotingStatus.VOTES:
+            self._marks.vote_from(effects.voting_epoch)
+            if effects.voting_epoch:
+                _log.info("server %d votes again, from epoch %d on", self._index, effects.voting_epoch)
         else:
-            _log.error(
-                "validator %d has voted before, and its log is not in %s: it only observes from now on. Restore its newest "
-                "backup, or give it a new key",
-                self._index,
-                self._data_dir,
-            )
+            self._marks.observe(effects.why_observing)
+            _log.warning("server %d only observes until a new epoch: %s", self._index, effects.why_observing)
 
     def _dump_state(self, reason: str) -> None:
         """Dump the state to `alarm.bin` after results diverged, so that operators can compare the nodes' states."""

@@ -2,7 +2,7 @@
 
 Rule 1: only one asyncio task steps the replica. Frames (encoded messages from peers), timers, verified signatures and
         client transactions queue in the inbox. The exception is a follower's frame, which gets a turn of its own
-        between two others, as far as `follower_time` allows.
+        between two others, as far as `follower_time` allows. So does an operator's ticket.
 Rule 2: the driver works in turns. A turn feeds the queued inputs to the replica, one step each. The replica records
         them, and advances the protocol in the last step. The driver then fsyncs the log once, if any step requires it.
         Only after that does it send messages, store blocks and answer clients, in step order. The fsync blocks the
@@ -16,7 +16,7 @@ Rule 4: after a failed write or fsync, the driver produces no more output. The p
 import asyncio
 import logging
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import NamedTuple, Protocol
 
@@ -25,11 +25,13 @@ from edgora.ledger.effects import (
     Answer,
     Boot,
     ClientTx,
+    ContractSeen,
     DurableState,
     Effects,
     Fault,
     Input,
     Recv,
+    Restart,
     Send,
     TimerFired,
     ViewLeft,
@@ -59,6 +61,7 @@ from edgora.wire.ledger.pbft import (
     encode_message,
     traffic_class,
 )
+from edgora.wire.ledger.restarts import Ticket, split_checkpoint_epoch
 
 __all__ = ["Driver", "StateMachine"]
 
@@ -108,14 +111,15 @@ class Driver:
         on_voting_status: Callable[[VotingStatus], None] = lambda _: None,
         check_threads: int = 2,
         registration_of: Callable[[int], Registration | None] = lambda _: None,
+        on_decision: Callable[[Effects], None] = lambda _: None,
     ) -> None:
         """`on_alarm` is called with the reason when the replica stops voting permanently. It should dump the state.
 
-        `on_voting_status` is called when a replica without a log learns whether it may vote. The callback must persist
-        the decision before it returns. `registration_of` says which servers may follow the ledger.
+        `on_decision` is called with a step's effects when the replica begins or ceases to vote, and must persist that before
+        it returns. `on_voting_status` gets only the status. `registration_of` says which servers may follow the ledger.
         """
         self._core, self._clock, self._transport, self._log = core, clock, transport, log
-        self._on_alarm, self._on_voting_status = on_alarm, on_voting_status
+        self._on_alarm, self._on_voting_status, self._on_decision = on_alarm, on_voting_status, on_decision
         self.failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         """A future that raises the error that stopped the driver. `stop` cancels it."""
         self.handler: PeerHandler | None = None
@@ -159,6 +163,10 @@ class Driver:
         self._tasks = [asyncio.ensure_future(self._run_guarded(work)) for work in (self._run(), self._writer.run())]
         await self._transport.start(self, state.boot_nonce)
 
+    def run_beside(self, work: Awaitable[None]) -> None:
+        """Run `work` until the driver stops."""
+        self._tasks.append(asyncio.ensure_future(self._run_guarded(work)))
+
     async def stop(self) -> None:
         """Stop immediately, as a crash would. Return when all threads and tasks have ended."""
         self.failed.cancel()
@@ -195,7 +203,7 @@ class Driver:
             self._height_changed.set_exception(error)
             self._height_changed.exception()  # marks the exception as retrieved, in case nobody waits
 
-    async def _run_guarded(self, work: Coroutine[object, object, None]) -> None:
+    async def _run_guarded(self, work: Awaitable[None]) -> None:
         try:
             await work
         except Exception as error:  # any error stops the driver, and `failed` raises it
@@ -219,6 +227,21 @@ class Driver:
             self._release()
         except Exception as error:  # any error stops the driver, and `failed` raises it
             self._fail(error)
+
+    def tell(self, contract: ContractSeen) -> None:
+        self._inbox.put_own(contract)
+
+    def restart(self, ticket: Ticket) -> str:
+        """Give the replica its operator's consent to a restart. Return why it refuses, or ""."""
+        if self.failed.done():
+            raise Unavailable("consensus has stopped here")
+        try:
+            effects = self._step(Restart(ticket))
+            self._release()
+        except Exception as error:  # any error stops the driver, and `failed` raises it
+            self._fail(error)
+            raise Unavailable(f"consensus has failed here: {error}") from error
+        return effects.refusal
 
     def registration(self, server: int) -> Registration | None:
         return self._registration_of(server)
@@ -304,7 +327,7 @@ class Driver:
             self._count_fault(Fault(peer, error.detail))
             return None
 
-    def _step(self, event: Input, *, more: bool = False) -> None:
+    def _step(self, event: Input, *, more: bool = False) -> Effects:
         """Step the replica and hold its output for `_release`. `more` tells it that another input follows at once."""
         now_ms = self._clock.now_ms()
         effects = self._core.step(now_ms, event, more=more)
@@ -313,6 +336,7 @@ class Driver:
             self._appended_end = self._log.append(effects.persist, compacted=effects.compacted)
         self._want_sync |= effects.sync
         if effects.voting_status is not None:
+            self._on_decision(effects)
             self._on_voting_status(effects.voting_status)
         for member in effects.members:
             self.later_members.add(member.server)
@@ -333,6 +357,7 @@ class Driver:
             self.alarm = effects.alarm
             _log.critical("voting has stopped for good: %s", effects.alarm)
             self._on_alarm(effects.alarm)
+        return effects
 
     def _record_phases(self, event: Input, effects: Effects, now_ms: int) -> None:
         if isinstance(event, Recv):
@@ -377,7 +402,8 @@ class Driver:
         if effects.stable is not None:
             body = effects.stable.body
             status = self.status()
-            signers = tuple(status.server_id(body.epoch, index) for index in effects.stable.signers())
+            epoch, _ = split_checkpoint_epoch(body.epoch)
+            signers = tuple(status.server_id(epoch, index) for index in effects.stable.signers())
             self.checkpoints.append(CheckpointView(now, body.height, body.block_hash, body.state_root, signers))
 
     def _set_timer(self, name: str, deadline_ms: int | None) -> None:

@@ -11,7 +11,7 @@ import asyncio
 from collections import deque
 from typing import NamedTuple
 
-from edgora.ledger.effects import ClientTx, TimerFired, Verified
+from edgora.ledger.effects import ClientTx, ContractSeen, TimerFired, Verified
 from edgora.wire.ledger.pbft import TrafficClass
 
 __all__ = ["Frame", "Inbox"]
@@ -32,14 +32,14 @@ class Frame(NamedTuple):
     data: bytes
 
 
-Item = Frame | ClientTx | TimerFired | Verified
+Item = Frame | ClientTx | TimerFired | Verified | ContractSeen
 
 
 class Inbox:
     """A priority queue with many producers and one consumer, all on the same event loop."""
 
     def __init__(self) -> None:
-        self._own_events: deque[TimerFired | Verified] = deque()
+        self._own_events: deque[TimerFired | Verified | ContractSeen] = deque()
         self._queues: dict[TrafficClass, deque[Frame | ClientTx]] = {traffic: deque() for traffic in TrafficClass}
         self._buffered_octets: dict[tuple[int, TrafficClass], int] = {}
         self._client_txs = 0
@@ -47,7 +47,7 @@ class Inbox:
         self._not_empty = asyncio.Event()
         self._space_freed = asyncio.Event()
 
-    def put_own(self, event: TimerFired | Verified) -> None:
+    def put_own(self, event: TimerFired | Verified | ContractSeen) -> None:
         self._own_events.append(event)
         self._not_empty.set()
 

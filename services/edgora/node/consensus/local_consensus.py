@@ -12,6 +12,7 @@ from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import SignedTx, quorum
+from edgora.wire.ledger.restarts import Ticket
 from edgora.wire.reasons import CONSENSUS_WAITS
 from edgora.wire.tasks.peer import Documents, GetDocuments
 
@@ -109,7 +110,12 @@ class LocalConsensus:
             is_follower=self._is_follower,
             linked=tuple(link.peer for link in all_links if link.connected),
             link_addresses=self._transport.endpoints(),
+            why_observing=replica.why_observing,
+            last_batch=replica.last_batch,
         )
+
+    async def restart(self, ticket: Ticket) -> str:
+        return self._driver.restart(ticket)
 
     async def phases(self, first: int, last: int) -> Sequence[PhaseMark]:
         return self._driver.phases.between(first, last)

@@ -5,9 +5,9 @@ The backup is one archive of mode 0600 with the keys, the log, the ledger and th
 Rule 1: the lock on the data directory shows whether the node runs. If it does, the archive is made from a consistent
         copy (`live_copy`), and its manifest says so. Such an archive is always older than the node's votes.
 Rule 2: an import needs an empty home, and leaves the home empty if a file is damaged.
-Rule 3: a restored node only observes. A backup lacks the votes that the validator signed later, so the node might sign
-        a second block at the same height, which is equivocation. The node votes only if the caller confirms that this
-        is the newest backup and that the node has not run since.
+Rule 3: a restored node first only observes. A backup lacks the votes that the validator signed later, so the node might
+        sign a second block at the same height, which is equivocation. It votes again from a new epoch (ledger.md 12).
+        If the caller confirms that the node has not run since the backup, it starts like any other.
 """
 
 import hashlib
@@ -22,6 +22,7 @@ from typing import IO, BinaryIO
 
 import msgspec
 
+from edgora.adapters.disk.vote_marks import OBSERVER
 from edgora.adapters.disk.wal_files import DataDirectory
 from edgora.decoding import prepared
 from edgora.fsync import sync
@@ -31,9 +32,7 @@ from edgora.wire.errors import Conflict, Refused
 
 __all__ = ["OBSERVER", "export_node", "import_node"]
 
-OBSERVER = "observer"
-"""The name of a marker file. A node with this file in its home follows the ledger and never votes."""
-_OBSERVER_TEXT = "restored from a backup that may not be the newest; from an old log a validator votes twice\n"
+_OBSERVER_TEXT = "it was restored from a backup\n"
 _MANIFEST = "edgora-backup.json"
 _SKIPPED_FILES = frozenset(("consensus.sock", "consensus.toml", "lock"))
 """Files that a node creates anew at each start."""
@@ -141,7 +140,7 @@ def import_node(archive: Path | BinaryIO, home: Path, *, votes: bool = False) ->
     """Restore an archive from a file or a stream into an empty home. Return the number of files.
 
     With `votes`, the caller confirms the conditions of rule 3, and the node may vote. Raises Refused if the archive is
-    damaged, the home is not empty, or `votes` is set for the backup of an observer.
+    damaged, the home is not empty, or `votes` is set for the backup of an observer or of a running node.
     """
     if home.exists() and (not home.is_dir() or _contents(home)):
         raise Refused(f"{home} is not an empty folder", field="home", fix="restore into an empty folder or a new one")
@@ -202,6 +201,9 @@ def _restore_file(home: Path, member: tarfile.TarInfo, content: IO[bytes]) -> No
 def _verify(manifest: _Manifest, home: Path, *, votes: bool) -> None:
     if votes and OBSERVER in manifest.files:
         raise Refused("this node only observed when it was backed up; it may not vote", field="votes")
+    if votes and manifest.running:
+        fix = "leave --votes out; the node then gets its vote back by itself"
+        raise Refused("this node went on voting while it was backed up", field="votes", fix=fix)
     for name, digest in manifest.files.items():
         if not (home / name).is_file() or _digest(home / name) != digest:
             raise Refused(f"{name} in the archive is damaged", field="archive", fix="take another backup")

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 from edgora.market.hindrances import why_last_now
 from edgora.market.model.records import Server
+from edgora.market.payments.restarts import unknown_batch
 from edgora.market.reasons import reason_sentence
 from edgora.market.tasks import debts
 from edgora.market.tasks.absence import is_unreached
@@ -148,6 +149,8 @@ class Earnings:
         return _trouble("it has no live advert", adverts.says, "if this lasts, look into its log")
 
     def _refusal_of_tasks(self, now: int, isolation: str) -> str:
+        if restart_trouble := self._restart_trouble():
+            return restart_trouble
         if self._asked_ms is not None and now - self._asked_ms > _LEDGER_MS and self._lacks_heads(now):
             cause = self._chain_trouble() or "too few validators see the chain"
             return _trouble("the ledger refuses tasks", cause, "run `edgora doctor` on each validator")
@@ -156,6 +159,17 @@ class Earnings:
                 f"the ledger refuses tasks, because one has been unpaid for {waited_ms // 1000} s", isolation
             )
         return ""
+
+    def _restart_trouble(self) -> str:
+        execution = self._member.market.execution
+        if (restart := execution.state.restart) is None:
+            return ""
+        outcome = "the ledger has restarted, and refuses tasks"
+        if (batch_id := unknown_batch(execution, restart)) is not None:
+            fix = "if that lasts, the batch is of dropped blocks: run `edgora consortium end`"
+            return _trouble(outcome, f"the contract has paid batch {batch_id}, which the ledger has not closed", fix)
+        cause = self._chain_trouble() or f"the contract does not have its epoch {restart.epoch} yet"
+        return _trouble(outcome, cause, "that takes two final blocks of the chain")
 
     def _reach_trouble(self, server: Server) -> str:
         execution, document = self._member.market.execution, self._directory.get(server.id)

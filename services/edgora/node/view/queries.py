@@ -161,4 +161,5 @@ def consensus_sentence(status: ConsensusStatus) -> str:
     silent_text = f"; silent: {', '.join(str(voter.index) for voter in silent)}" if silent else ""
     since_text = "" if status.waiting == "IDLE" else f"; since {status.waiting_since_ms} ms"
     problems = "".join(f"; {voter.index}: {voter.problem}" for voter in silent if voter.problem)
-    return text + silent_text + since_text + problems
+    why = f"; {status.why_observing}" if status.why_observing else ""
+    return text + why + silent_text + since_text + problems

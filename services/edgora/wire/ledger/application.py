@@ -11,7 +11,7 @@ import msgspec
 from edgora.wire.ledger.blocks import BlockContext, OrderedTx
 from edgora.wire.units import Millis
 
-__all__ = ["LEDGER_KEY_PREFIX", "Application", "Applied", "Outcome", "TellsUrgency", "Writes"]
+__all__ = ["LEDGER_KEY_PREFIX", "Application", "Applied", "OnChain", "Outcome", "TellsUrgency", "Writes"]
 
 LEDGER_KEY_PREFIX = b"\x00ledger/"
 """State keys with this prefix belong to the ledger. An application must not write them."""
@@ -68,6 +68,21 @@ class Application(Protocol):
 
     def precheck(self, tx: OrderedTx) -> Outcome:
         """Return the outcome that the transaction would have now, without changing the state."""
+        ...
+
+
+@runtime_checkable
+class OnChain(Protocol):
+    """An application with a genesis document and a contract, which the ledger consults after a rollback."""
+
+    @property
+    def founders_link_keys(self) -> Sequence[bytes]:
+        """The link keys of the first epoch's validators, by index."""
+        ...
+
+    @property
+    def last_batch_id(self) -> int:
+        """The id of the newest batch that the state knows, paid or not."""
         ...
 
 

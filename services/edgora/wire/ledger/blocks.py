@@ -312,6 +312,8 @@ class BlockContext(msgspec.Struct, frozen=True, array_like=True):
     """The version of the rules that applies to this block (`wire.versions`)."""
     validators: tuple[bytes, ...] = ()
     """The addresses of the epoch's validators, by index. Empty in the first epoch: see the genesis document."""
+    restart: tuple[int, int] | None = None
+    """In a restart block, the number and first height of the second epoch that it decides (ledger.md 12)."""
 
 
 class OrderedTx(msgspec.Struct, frozen=True, array_like=True):

@@ -14,7 +14,17 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Certificate, Epoch, Header, validators_hash
 from edgora.wire.units import Digest
 
-__all__ = ["MIN_MEMBERS", "EpochRecord", "Handover", "Member", "Members", "NextMembers", "epoch_hash", "members_hash"]
+__all__ = [
+    "MIN_MEMBERS",
+    "EpochRecord",
+    "Handover",
+    "Member",
+    "Members",
+    "NextMembers",
+    "Return",
+    "epoch_hash",
+    "members_hash",
+]
 
 MIN_MEMBERS = 4
 """The minimum size of a validator set. The contract refuses smaller sets."""
@@ -56,6 +66,13 @@ class NextMembers(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid
     epoch: U64
     """The number of the next epoch. It keeps an approval from counting towards a later change."""
     members: Members
+
+
+class Return(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid_unknown_fields=True):
+    """Payload of RECONFIG: a validator that may have lost votes asks for a new epoch, in which it can vote again."""
+
+    nonce: U64
+    """The random number of this start. It proves to the sender that an epoch began after that start."""
 
 
 class EpochRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):

@@ -25,6 +25,7 @@ from edgora.wire.ledger.members import Handover
 from edgora.wire.units import ZERO_ADDRESS, Digest
 
 __all__ = [
+    "ASKS_FOR_SIGNED",
     "BUCKETS",
     "MAX_ANSWER",
     "MAX_BLOCK_TXS",
@@ -53,6 +54,7 @@ __all__ = [
     "PutCertificate",
     "PutChunk",
     "PutHandovers",
+    "Signed",
     "SignedCheckpoint",
     "SignedItem",
     "SignedViewChange",
@@ -404,10 +406,23 @@ class Status(EpochStruct, frozen=True, tag=8):
     pool: U32
     """The number of transactions in the sender's pool."""
     nonce: U64
-    """A random number chosen at each boot. Two nonces from one identity at the same time mean that its key was copied.
-    """
+    """A random number chosen at each boot. With the bit ASKS_FOR_SIGNED, a request that `Signed` answers."""
     suspects: bool
     """Whether the sender has timed out on this view's primary. The sender has not left the view and still votes."""
+
+
+ASKS_FOR_SIGNED = 1 << 63
+"""Earlier releases ignore this bit of a STATUS, whereas they would count a new kind of message as a fault."""
+
+
+class Signed(EpochStruct, frozen=True, tag=20):
+    """The highest items of each kind that the receiver has signed, as far as the sender holds them (ledger.md 12)."""
+
+    nonce: U64
+    """That of the STATUS which asked."""
+    height: U64
+    """The sender's last committed block."""
+    items: Annotated[tuple[SignedItem, ...], msgspec.Meta(max_length=8)]
 
 
 # ---- all messages ----------------------------------------------------------------------------------------------------
@@ -432,6 +447,7 @@ Message = (
     | PutChunk
     | PutHandovers
     | PrimaryVote
+    | Signed
 )
 
 _GOSSIP = (TxGossip, Evidence, PrimaryVote)

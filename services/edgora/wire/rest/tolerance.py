@@ -10,8 +10,9 @@ __all__ = ["NOT_VOTING", "Tolerance", "tolerance_of"]
 
 NOT_VOTING = {
     "ALARM": "has stopped voting for good",
+    "CHECKING": "looks for signs of a rollback",
     "FIRST_START": "has not begun to vote",
-    "LOST_LOG": "has lost its disk and must be replaced",
+    "LOST_LOG": "has lost its disk or was restored, and waits for a new epoch",
     "NO_QUORUM": "reaches too few others",
     "OBSERVING": "only observes",
     "SYNCING": "is catching up",

@@ -69,7 +69,7 @@ def test_all_run_but_their_links_are_cut() -> None:
 
 
 @pytest.mark.parametrize(
-    ("change", "helps"), [({"alarm": "results differ"}, "alarm.bin"), ({"waiting": "OBSERVING"}, "with a new key")]
+    ("change", "helps"), [({"alarm": "results differ"}, "alarm.bin"), ({"waiting": "OBSERVING"}, "consortium restart")]
 )
 def test_those_that_run_and_do_not_vote(change: dict[str, Any], helps: str) -> None:
     everybody = {0, 1, 2, 3}

@@ -27,6 +27,7 @@ from edgora.wire.ledger.pbft import (
     PutCertificate,
     PutChunk,
     PutHandovers,
+    Signed,
     SignedViewChange,
     SignedVote,
     SnapshotOffer,
@@ -81,6 +82,7 @@ SAMPLES = {
             0, CheckpointCertificate(BODY, 7, (SIGNATURE,) * 3), CHAIN[0], (CHAIN[1],), COMMIT, bytes(131_072)
         ),
         PutChunk(0, 128, 17, (((b"a", b"1"), (b"b", b"2")), ())),
+        Signed(0, 2**63 + 99, 5, (SignedViewChange(CHANGE.body, SIGNATURE),)),
         PrimaryVote(0, 1, 3, CHAIN[0].hash, SIGNATURE),
         PutHandovers(0, (Handover(CHAIN[0], COMMIT, (Member(KEYS[0].address, 0, b"key", "host:1"),)),)),
     )

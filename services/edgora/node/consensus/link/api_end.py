@@ -13,12 +13,23 @@ from typing import TypeVar
 
 from edgora.adapters.background import BackgroundTasks
 from edgora.node.consensus.link.connection import Connection, socket_address
-from edgora.node.consensus.link.frames import AskPhases, AskStatus, Call, Question, Serve, Stored, StoreHistory, Submit
+from edgora.node.consensus.link.frames import (
+    AskPhases,
+    AskStatus,
+    Call,
+    Question,
+    Serve,
+    Stored,
+    StoreHistory,
+    Submit,
+    TakeTicket,
+)
 from edgora.ports.consensus import Admission, ConsensusStatus, PeerHandler, PhaseMark
 from edgora.ports.store import PastBlock
 from edgora.timeouts import within
 from edgora.wire.errors import Unavailable, WireError
 from edgora.wire.ledger.blocks import SignedTx
+from edgora.wire.ledger.restarts import Ticket
 
 __all__ = ["SocketConsensus"]
 
@@ -97,6 +108,9 @@ class SocketConsensus:
 
     async def status(self) -> ConsensusStatus:
         return await self._request(AskStatus(), ConsensusStatus)
+
+    async def restart(self, ticket: Ticket) -> str:
+        return await self._request(TakeTicket(ticket), str)
 
     async def phases(self, first: int, last: int) -> Sequence[PhaseMark]:
         return await self._request(AskPhases(first, last), tuple[PhaseMark, ...])

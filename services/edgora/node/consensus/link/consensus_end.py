@@ -11,8 +11,18 @@ from pathlib import Path
 
 from edgora.adapters.background import BackgroundTasks
 from edgora.node.consensus.link.connection import Connection, socket_address
-from edgora.node.consensus.link.frames import AskPhases, AskStatus, Call, Question, Serve, Stored, StoreHistory, Submit
-from edgora.ports.consensus import Consensus
+from edgora.node.consensus.link.frames import (
+    AskPhases,
+    AskStatus,
+    Call,
+    Question,
+    Serve,
+    Stored,
+    StoreHistory,
+    Submit,
+    TakeTicket,
+)
+from edgora.ports.consensus import Consensus, Restartable
 from edgora.wire.errors import Refused, Unavailable, WireError
 
 __all__ = ["ConsensusSocket"]
@@ -84,6 +94,10 @@ class ConsensusSocket:
             case StoreHistory():
                 await self._consensus.store_history(question.blocks)
                 return None
+            case TakeTicket():
+                if not isinstance(self._consensus, Restartable):
+                    raise Unavailable("this ledger cannot restart")
+                return await self._consensus.restart(question.ticket)
             case Call():
                 return await self._consensus.call(question.server, question.request, question.timeout_ms)
 

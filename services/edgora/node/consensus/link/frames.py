@@ -14,6 +14,7 @@ from edgora.ports.store import PastBlock
 from edgora.wire.encoding.codec import B32, U16, U32, U64
 from edgora.wire.errors import WireError
 from edgora.wire.ledger.blocks import SignedTx
+from edgora.wire.ledger.restarts import Ticket
 
 __all__ = [
     "Answer",
@@ -27,6 +28,7 @@ __all__ = [
     "StoreHistory",
     "Stored",
     "Submit",
+    "TakeTicket",
     "read_frame",
     "write_frame",
 ]
@@ -69,7 +71,13 @@ class StoreHistory(msgspec.Struct, frozen=True, array_like=True, tag=8):
     blocks: tuple[PastBlock, ...]
 
 
-Question = Submit | AskStatus | Call | AskPhases | StoreHistory
+class TakeTicket(msgspec.Struct, frozen=True, array_like=True, tag=9):
+    """The operator's consent to a restart. The answer is the reason for a refusal, or empty."""
+
+    ticket: Ticket
+
+
+Question = Submit | AskStatus | Call | AskPhases | StoreHistory | TakeTicket
 
 
 class Asked(msgspec.Struct, frozen=True, array_like=True, tag=3):
