@@ -16,6 +16,7 @@ import pytest
 from typer.testing import CliRunner
 
 from edgora.adapters.disk.journal_db import JournalDb
+from edgora.adapters.disk.vote_marks import VoteMarks
 from edgora.adapters.disk.wal_files import DataDirectory
 from edgora.cli import app
 from edgora.deploy.launch.processes import ensure_local_setup
@@ -207,7 +208,9 @@ def test_the_archive_of_a_running_node_says_so(home, tmp_path) -> None:
     assert not (home / "exporting" / "home").exists()
     assert manifest_of(home / "running.tar.gz")["running"] is True
     restored = tmp_path / "restored"
-    import_node(home / "running.tar.gz", restored, votes=True)
+    with pytest.raises(Refused, match="went on voting"):
+        import_node(home / "running.tar.gz", restored, votes=True)
+    import_node(home / "running.tar.gz", restored)
     assert {path.name for path in (restored / "api").rglob("*")} == {"inputs", "aa", "journal.sqlite"}
     assert not list(restored.rglob("left*"))
     assert (restored / "signer.key").stat().st_mode & 0o777 == 0o600
@@ -288,14 +291,19 @@ def told(home, folder) -> dict[str, object]:
 def test_a_restored_node_observes_unless_the_backup_is_vouched_for(home, laid_out, tmp_path) -> None:
     (home / "api").mkdir()
     (home / "api" / "journal.sqlite").write_bytes(b"journal")
-    assert told(home, laid_out[0])["observer"] is False
+
+    def why_observing(folder):
+        config = told(folder, laid_out[0])
+        return VoteMarks(folder / config["home"], folder / config["data_dir"], bytes(32)).why_observing()
+
+    assert not why_observing(home)
     archive = io.BytesIO()
     export_node(home, archive)
     observer, voter = tmp_path / "observer", tmp_path / "voter"
     for votes, restored in ((False, observer), (True, voter)):
         archive.seek(0)
         import_node(archive, restored, votes=votes)
-        assert told(restored, laid_out[0])["observer"] is not votes
+        assert why_observing(restored) == ("" if votes else "it was restored from a backup")
 
 
 def test_what_only_observed_never_comes_back_as_a_voter(home, tmp_path) -> None:

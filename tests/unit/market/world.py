@@ -81,12 +81,12 @@ class World:
     def tx(self, key, kind: Kind, payload: object) -> OrderedTx:
         return make_ordered_tx(self.consortium.ledger_domain, key, kind, payload, seq=self.height)
 
-    def block(self, *txs: OrderedTx, after_ms: int = 50) -> list[Outcome]:
+    def block(self, *txs: OrderedTx, after_ms: int = 50, restart: tuple[int, int] | None = None) -> list[Outcome]:
         """One block, that much later; its outcomes. Checks the invariants."""
         self.height += 1
         self.now_ms += after_ms
         name, proposer = keccak(b"block %d" % self.height), self.consortium.keys[0].address
-        context = BlockContext(self.height, self.now_ms, name, proposer, self.version, self.validators)
+        context = BlockContext(self.height, self.now_ms, name, proposer, self.version, self.validators, restart)
         self.applied = self.market.apply(context, txs)
         self.events += self.applied.events
         if self.watch is not None:

@@ -19,6 +19,8 @@ __all__ = ["check_contract", "consent", "new_ticket", "newest_status"]
 
 _CATCH_UP_S = 60.0
 """How long a node may take to fetch blocks. After that, a peer that claims more is not believed."""
+_QUIET_S = 3.0
+"""A node that has just started, or entered an epoch, knows within this time how far its peers are."""
 _CERTIFY_S = 3.0
 """How long the votes of the others take to arrive, if they have signed."""
 _CLOCK_SKEW_S = 10
@@ -48,12 +50,16 @@ async def _status_once(
 
 async def newest_status(home: Path, ticket: Ticket | None) -> ConsensusStatus:
     """Return the node's status once it has the ticket's block, or without a ticket the newest block of its peers."""
+    height, since = -1, time.monotonic()
 
     def has_caught_up(status: ConsensusStatus) -> bool:
+        nonlocal height, since
         if ticket is not None:
             return status.committed_height >= ticket.height
-        peers_heights = (voter.committed_height for voter in status.voters if voter.connected)
-        return status.waiting != "SYNCING" and status.committed_height >= max(peers_heights, default=0)
+        if status.committed_height != height:
+            height, since = status.committed_height, time.monotonic()
+        peers_heights = [voter.committed_height for voter in status.voters if voter.connected]
+        return status.waiting != "SYNCING" and height >= max(peers_heights) and time.monotonic() - since >= _QUIET_S
 
     async with _connect(home) as consensus:
         status = await consensus.status()

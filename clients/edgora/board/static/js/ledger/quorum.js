@@ -11,7 +11,7 @@ import { capitalize, formatClock, formatDuration } from "../dom.js";
 const QUIET_MS = 2_000; // a validator that has sent nothing for this long is silent
 const STALE_MS = 2_500; // older statuses are ignored
 // A validator in one of these states is heard, but does not vote. Catching up is left out: it comes and goes under load.
-const NOT_VOTING = new Map([["LOST_LOG", "has lost its disk"], ["OBSERVING", "only observes"], ["ALARM", "has raised an alarm"]]);
+const NOT_VOTING = new Map([["LOST_LOG", "has lost its disk or was restored"], ["OBSERVING", "only observes"], ["ALARM", "has raised an alarm"]]);
 
 // Keeps each node's last status with its arrival time, because the times in a status are relative ("n ms ago").
 export class QuorumTracker {
