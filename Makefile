@@ -375,7 +375,7 @@ sim-long: $(VENV)/.dev ## 1,000 seeded fault schedules of the ledger
 
 sim-fresh: $(VENV)/.dev ## a few fault schedules whose seeds follow from the commit; a finding is reported, and fails nothing
 	@commit=$$(git rev-parse HEAD 2>/dev/null | cut -c1-7); first=$$((0x$${commit:-0} * 100)); \
-	$(BIN)/edgora sim --jobs 1 --seeds $$first..$$((first + 2)) --members $$first..$$first --scenarios $$first..$$((first + 4)) \
+	$(BIN)/edgora sim --jobs 1 --seeds $$first..$$((first + 2)) --members $$first..$$first --rollbacks $$first..$$((first + 3)) --scenarios $$first..$$((first + 4)) \
 	  || { [ $$? = 1 ] && echo "FINDING in a fresh schedule. It may be older than this commit: repeat it with the command above."; }
 
 $(VENV)/.gas: pyproject.toml constraints.txt | $(BIN)/uv

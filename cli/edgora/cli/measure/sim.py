@@ -1,7 +1,7 @@
 """`edgora sim`: simulate the ledger under seeded faults (docs/protocol/ledger.md, section 19).
 
-A schedule is one simulated run. Its faults come from a seed and one of three generators: "seed" (long and random),
-"scenario" (short, aimed at view changes) and "members" (validators join and leave).
+A schedule is one simulated run. Its faults come from a seed and one of four generators: "seed" (long and random),
+"scenario" (short, aimed at view changes), "members" (validators join and leave) and "rollbacks" (disks are taken back).
 
 Exit codes: 0 every property held, 1 a property was violated, 2 bad usage. Each failure is printed with a command that
 reproduces it.
@@ -9,6 +9,7 @@ reproduces it.
 
 import os
 import time
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Annotated, Literal
 
@@ -118,12 +119,16 @@ def sim(
         int,
         typer.Option(min=0, metavar="N", help="With --cheats: also try N random pairs of deviations in each scene."),
     ] = 0,
+    rollbacks: Annotated[
+        str,
+        typer.Option(metavar="A..B", help="Seeds of schedules in which validators start from old copies or bare keys."),
+    ] = "",
 ) -> CommandResult:
     """Simulate the PBFT core under seeded faults, and check its guarantees."""
     if cheats:
         others = {"scenarios": scenarios, "members": members, "strategies": strategies, "reputation": reputation}
         others |= {"real-crypto": real_crypto, "shrink": shrink, "replay-verbose": replay_verbose}
-        others["app"] = application == "market"
+        others |= {"app": application == "market", "rollbacks": rollbacks}
         for name, is_given in others.items():
             if is_given:
                 raise Refused(f"--{name} does not apply to --cheats", field=name, fix="leave one of them out")
@@ -143,13 +148,16 @@ def sim(
         return _simulate_reputation(parse_range(seeds or "1..1", "seeds"))
     from edgora.lab.protocol_sim import campaign
 
-    if not seeds and not scenarios and not members:
+    if not seeds and not scenarios and not members and not rollbacks:
         seeds = "0..99"
     work = campaign.jobs_of("seed", parse_range(seeds, "seeds") if seeds else (), application, real_crypto=real_crypto)
     work += campaign.jobs_of(
         "scenario", parse_range(scenarios, "scenarios") if scenarios else (), real_crypto=real_crypto
     )
     work += campaign.jobs_of("members", parse_range(members, "members") if members else (), real_crypto=real_crypto)
+    work += campaign.jobs_of(
+        "rollbacks", parse_range(rollbacks, "rollbacks") if rollbacks else (), real_crypto=real_crypto
+    )
     started = time.monotonic()
     if replay_verbose:
         outcomes = [campaign.run_job(job, tell=lambda line: progress.print(line, highlight=False)) for job in work]
@@ -157,8 +165,8 @@ def sim(
         outcomes = _run_parallel(work, jobs or os.cpu_count() or 1)
     seconds = time.monotonic() - started
     failures = [outcome for outcome in outcomes if outcome.rule]  # `rule` names the violated property, if any
-    # A scenario has no options to shrink: only the other generators draw them.
-    if shrink and failures and failures[0].job.generator != "scenario":
+    # Only these two generators draw options that can shrink.
+    if shrink and failures and failures[0].job.generator in ("seed", "members"):
         minimal = campaign.shrink(failures[0].job, failures[0].rule, lambda line: progress.print(f"shrunk to {line}"))
         progress.print(f"smallest options that still break {failures[0].rule}: {campaign.to_json(minimal)}")
     return _summarise_outcomes(outcomes, seconds)
@@ -254,7 +262,7 @@ def _summarise_outcomes(outcomes: "list[SeedResult]", seconds: float) -> Command
 
     document: dict[str, object] = {}
     lines = []
-    for kind, name in (("seed", "seeds"), ("scenario", "scenarios"), ("members", "members")):
+    for kind, name in (("seed", "seeds"), ("scenario", "scenarios"), ("members", "members"), ("rollbacks", "rollbacks")):
         part = [outcome for outcome in outcomes if outcome.job.generator == kind]
         if part:
             # The schedules ran in parallel, so each kind gets its share of the total wall time.
@@ -268,6 +276,11 @@ def _summarise_outcomes(outcomes: "list[SeedResult]", seconds: float) -> Command
                 f"{summary.forks} forks, {summary.lost_commits} lost commits, {summary.stuck} stuck, "
                 f"{summary.other} other; {summary.seconds:.1f} s, {summary.rate_per_minute:.0f} a minute"
             )
+    if endings := dict(sorted(Counter(outcome.ending for outcome in outcomes if outcome.ending).items())):
+        document["endings"] = endings
+        excused = sum(count for ending, count in endings.items() if ending.endswith("excused"))
+        lines.append(", ".join(f"{ending} {count}" for ending, count in endings.items()))
+        lines.append(f"{excused} excused: no reachable honest peer held what an undeclared copy had lost")
     document["failures"] = [
         {"rule": o.rule, "detail": o.detail, "options": o.options, "states": o.states, "repeat": o.job.command()}
         for o in sorted(outcomes, key=lambda o: o.job)

@@ -11,6 +11,8 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from edgora.adapters.workers.process_workers import ProcessWorkers
+from edgora.lab.protocol_sim.rollbacks.plans import Plan, draw_plan
+from edgora.lab.protocol_sim.rollbacks.world import RollbackWorld
 from edgora.lab.protocol_sim.scenarios import Scenario, ScenarioWorld, draw_scenario
 from edgora.lab.protocol_sim.schedules import App, Schedule, draw_members_schedule, draw_schedule
 from edgora.lab.protocol_sim.signatures import KeyRegistry, StubRegistry
@@ -24,10 +26,11 @@ _AGREEMENT = "P1"
 _DURABILITY = "P3"
 _LIVENESS = "P5"
 
-ScheduleKind = Literal["seed", "scenario", "members"]
+ScheduleKind = Literal["seed", "scenario", "members", "rollbacks"]
 """The method that turns a number into a schedule.
 
 `seed` draws random faults. `scenario` drops the messages that make a view change hard. `members` changes validators.
+`rollbacks` takes disks back to earlier moments.
 """
 
 
@@ -42,13 +45,13 @@ class Job(NamedTuple):
 
     def command(self) -> str:
         """Return the command line that reruns only this schedule."""
-        flag = {"seed": "--seeds", "scenario": "--scenarios", "members": "--members"}[self.generator]
+        flag = {"seed": "--seeds", "scenario": "--scenarios"}.get(self.generator, f"--{self.generator}")
         app = "" if self.app == "counter" else f" --app {self.app}"
         crypto = " --real-crypto" if self.real_crypto else ""
         return f"edgora sim {flag} {self.number}..{self.number}{app}{crypto}"
 
     def schedule(self) -> Schedule:
-        """Return the schedule that the number seeds. It does not apply to a `scenario` job."""
+        """Return the schedule that the number seeds. It does not apply to a `scenario` or `rollbacks` job."""
         return (
             draw_members_schedule(self.number) if self.generator == "members" else draw_schedule(self.number, self.app)
         )
@@ -91,6 +94,8 @@ def build_world(job: Job, options: Schedule | None = None) -> World:
     registry = KeyRegistry() if job.real_crypto else StubRegistry()
     if job.generator == "scenario":
         return ScenarioWorld(draw_scenario(job.number), registry)
+    if job.generator == "rollbacks":
+        return RollbackWorld(draw_plan(job.number), registry)
     options = options or job.schedule()
     if options.app == "market":
         from edgora.lab.protocol_sim.market.on_ledger import MarketWorldLoad
@@ -99,8 +104,8 @@ def build_world(job: Job, options: Schedule | None = None) -> World:
     return World(options, registry)
 
 
-def to_json(options: Schedule | Scenario) -> str:
-    """Return the schedule or the scenario as one line of JSON."""
+def to_json(options: Schedule | Scenario | Plan) -> str:
+    """Return the schedule, scenario or plan as one line of JSON."""
     return msgspec.json.encode(options).decode()
 
 
@@ -109,7 +114,9 @@ def run_job(job: Job, options: Schedule | None = None, tell: Callable[[str], Non
     world = build_world(job, options)
     world.log = tell
     report = world.run()
-    schedule = world.scenario if isinstance(world, ScenarioWorld) else world.options
+    schedule: Schedule | Scenario | Plan = world.scenario if isinstance(world, ScenarioWorld) else world.options
+    if isinstance(world, RollbackWorld):
+        schedule = world.plan
     figures = {name: getattr(report, name) for name in Figures.__struct_fields__}
     return SeedResult(job=job, options=to_json(schedule) if report.rule else "", **figures)
 

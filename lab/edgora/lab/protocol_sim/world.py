@@ -75,6 +75,8 @@ class Figures(msgspec.Struct, frozen=True, kw_only=True):
     detail: str = ""
     states: tuple[str, ...] = ()
     """One line per machine that describes its state when the run failed."""
+    ending: str = ""
+    """For a schedule of rollbacks, its kind and how it ended."""
 
 
 class Report(Figures, frozen=True, kw_only=True):
@@ -184,6 +186,9 @@ class World(Environment):
         """Fail the run if the replica that has halted is a correct one."""
         if host.is_correct:
             raise Violation("HALT", f"replica {host.name} stops for good: {text}")
+
+    def decided(self, host: Host, effects: Effects) -> None:
+        """A machine begins or ceases to vote. Only `RollbackWorld` checks that."""
 
     def releasing(self, host: Host, effects: Effects) -> None:
         """Let a nemesis strike a machine that has persisted a step and is about to send its messages."""

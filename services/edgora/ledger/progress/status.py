@@ -95,6 +95,7 @@ class ReplicaStatus(msgspec.Struct, frozen=True):
     """Why this validator has lost its vote, and what it waits for; empty if it has not."""
     last_batch: int = 0
     """The id of the newest batch that the ledger knows."""
+    may_vote: bool = False
 
     def server_id(self, epoch: int, index: int) -> int:
         """Return the server id of the validator that has this index in this epoch or an earlier one."""

@@ -155,4 +155,5 @@ def status(replica: ReplicaState, now: int) -> ReplicaStatus:
         earlier_servers=tuple(map(replica.executor.members.server_ids_in, range(replica.config.epoch))),
         why_observing=_why_observing(replica),
         last_batch=replica.on_chain.last_batch_id if replica.on_chain else 0,
+        may_vote=replica.may_sign,
     )

@@ -4,6 +4,7 @@ A crash keeps all synced data and a random prefix of the rest, which may end ins
 scans the torn log. Records are encoded to bytes only when a crash needs them.
 """
 
+import copy
 import random
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -73,6 +74,14 @@ class Disk:
     def synced(self) -> int:
         """The log index after the last durable record."""
         return self._synced_index
+
+    def copy(self) -> "Disk":
+        """Return a disk that durably holds all that is written to this one."""
+        twin = copy.copy(self)
+        twin._segments = [_Segment(first, list(records)) for first, records in self._segments]
+        twin._snapshots, twin._synced_index = list(self._snapshots), self._next_index
+        twin._unsynced, twin._compactions, twin._delayed_snapshots = [], [], []
+        return twin
 
     def append(self, records: Sequence[pbft.WalRecord], snapshot: SnapshotImage | None, *, compacted: bool) -> None:
         """Write the records and the snapshot of one replica step, without syncing them.

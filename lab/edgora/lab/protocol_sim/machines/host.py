@@ -83,6 +83,8 @@ class Surroundings(Protocol):
     def installed(self, host: "Host", image: SnapshotImage) -> None: ...
     def releasing(self, host: "Host", effects: Effects) -> None: ...
     def alarmed(self, host: "Host", text: str) -> None: ...
+    def decided(self, host: "Host", effects: Effects) -> None:
+        """The host begins or ceases to vote."""
 
 
 class Host:
@@ -174,7 +176,11 @@ class Host:
         if self.conduct is not None:
             self.conduct.note_boot()
         nonce = self._rng.getrandbits(63)  # lets peers notice two replicas with the same key
-        self.step(Boot(DurableState(snapshot, records, nonce, self.disk.has_complete_log)))
+        self.step(Boot(self._complete(DurableState(snapshot, records, nonce, self.disk.has_complete_log))))
+
+    def _complete(self, state: DurableState) -> DurableState:
+        """Add what a machine keeps beside its log."""
+        return state
 
     def lose_disk(self) -> None:
         """Crash and wipe the disk. Only the keys remain."""
@@ -246,6 +252,8 @@ class Host:
             self.disk.append(effects.persist, effects.snapshot, compacted=effects.compacted)
         if effects.voting_status is VotingStatus.VOTES:
             self.disk.has_complete_log = True
+        if effects.voting_status is not None:
+            self.world.decided(self, effects)
         if effects.sync:
             self._sync_target = self.disk.written
         for timer in effects.timers:

@@ -1,0 +1,113 @@
+"""The contract, and the operators who follow the manual when the ledger has lost its quorum (`deploy.operate.restart`)."""
+
+import random
+from collections import defaultdict
+
+from edgora.lab.protocol_sim.machines.environment import Environment
+from edgora.lab.protocol_sim.rollbacks.homes import RestorableHost
+from edgora.lab.protocol_sim.rollbacks.plans import Plan
+from edgora.lab.protocol_sim.rollbacks.records import Blocks
+from edgora.ledger.effects import ContractSeen, Restart
+from edgora.ledger.progress.status import ReplicaStatus
+from edgora.wire.ledger.blocks import quorum
+from edgora.wire.ledger.restarts import Ticket
+
+__all__ = ["Contract", "Operators"]
+
+_TICK_MS = 250
+_PATIENCE_MS = 2_500
+"""How long operators watch a ledger stand still before they make a ticket, or the next one."""
+
+
+class Contract:
+    """Takes the handovers and batches that a certified header proves, some time later."""
+
+    def __init__(self, world: Environment, plan: Plan, blocks: Blocks) -> None:
+        self._world, self._outage_ms, self._blocks = world, plan.outage_ms, blocks
+        self.epoch = self.batch_id = 0
+
+    @property
+    def is_reachable(self) -> bool:
+        return not self._outage_ms[0] <= self._world.now < self._outage_ms[1]
+
+    def tick(self) -> None:
+        world, blocks = self._world, self._blocks
+        world.at(world.now + world.rng.choice((200, 1_000, 3_000)), self.tick)
+        if self.is_reachable:
+            header = blocks.header(blocks.chain[-1])
+            self.epoch = max(self.epoch, header.epoch + any(header.next_epoch))
+            self.batch_id = max(self.batch_id, blocks.records[blocks.chain[header.exec_height]].batch_id)
+
+    def report(self, host: RestorableHost, life: int) -> None:
+        """Tell a process that has just started, or go on trying."""
+        if host.boots != life:
+            return
+        if self.is_reachable:
+            host.told_batch = self.batch_id
+            host.step(ContractSeen(self.epoch, self.batch_id))
+        else:
+            host.step(ContractSeen(is_known=False))
+            self._world.at(self._world.now + 2 * _TICK_MS, self.report, host, life)
+
+    def is_ahead_of(self, status: ReplicaStatus) -> bool:
+        return self.batch_id > status.last_batch or self.epoch > status.epoch
+
+
+class Operators:
+    def __init__(self, world: Environment, plan: Plan, hosts: list[RestorableHost], contract: Contract) -> None:
+        """`hosts` are the honest ones."""
+        self._world, self._hosts, self._contract = world, hosts, contract
+        self._rng = random.Random(f"operators:{plan.schedule.seed}")
+        self._quorum = quorum(plan.schedule.n)
+        self._too_few = self._quorum - 1 - (plan.schedule.n - len(hosts)) if plan.too_few_first else 0
+        self._heights: list[int] = []
+        self._still_since_ms = 0
+        self._ticket: Ticket | None = None
+        self._to_ask: list[RestorableHost] = []
+        self.consents: dict[Ticket, set[int]] = defaultdict(set)
+        self.refusals = 0
+        """How often in a row the contract was ahead of every honest ledger."""
+
+    def tick(self) -> None:
+        world = self._world
+        world.at(world.now + _TICK_MS, self.tick)
+        statuses = {host: host.status() for host in self._hosts if host.up}
+        heights = [status.height for status in statuses.values()]
+        if heights != self._heights or sum(status.may_vote for status in statuses.values()) >= self._quorum:
+            self._heights, self._still_since_ms, self.refusals = heights, world.now, 0
+        if not self._contract.is_reachable:
+            return
+        if world.now >= self._still_since_ms + _PATIENCE_MS and len(statuses) >= self._quorum:
+            self._make_ticket(statuses)
+        elif self._ticket is not None:
+            self._pass_on(self._ticket, statuses)
+
+    def _make_ticket(self, statuses: dict[RestorableHost, ReplicaStatus]) -> None:
+        self._still_since_ms, self._ticket = self._world.now, None
+        host, status = max(statuses.items(), key=lambda pair: pair[1].height)
+        if self._contract.is_ahead_of(status):
+            is_final = len(statuses) == len(self._hosts) and all(map(self._contract.is_ahead_of, statuses.values()))
+            self.refusals += is_final
+            self._world.note("the contract is ahead")
+            return
+        time_s = max(host.local_ms(), status.time_ms) // 1000 + 1
+        self._ticket = Ticket.after(status.height, status.block_hash, time_s)
+        self._to_ask = self._rng.sample(list(statuses), self._too_few or len(statuses))
+        self._too_few = 0
+        self._world.note("ticket", self._ticket)
+
+    def _pass_on(self, ticket: Ticket, statuses: dict[RestorableHost, ReplicaStatus]) -> None:
+        for host in list(self._to_ask):
+            status = statuses.get(host)
+            if status is None or host.local_ms() < 1000 * ticket.time_s or self._rng.random() < 0.3:
+                continue
+            self._to_ask.remove(host)
+            if status.height >= ticket.height and self._contract.is_ahead_of(status):
+                continue
+            host.refusal, was_new = "", host.index not in self.consents[ticket]
+            self.consents[ticket].add(host.index)  # the step may already execute the restart block
+            host.step(Restart(ticket))
+            self._still_since_ms = self._world.now
+            self._world.note("consent", host.name, host.refusal)
+            if host.refusal and was_new:
+                self.consents[ticket].remove(host.index)
