@@ -11,7 +11,7 @@ import socket
 import sys
 import tempfile
 from collections.abc import Iterator
-from functools import cache, wraps
+from functools import cache, lru_cache, wraps
 from pathlib import Path
 
 import httpcore2
@@ -25,6 +25,7 @@ from edgora.compute.runtimes.wasi import code_cache
 from edgora.compute.sandbox import Sandbox
 from edgora.crypto.keys import SealingKey
 from edgora.gc_at_start import collect_seldom
+from edgora.lab.protocol_sim.market import actors
 from edgora.node.duties.audit_chain import AuditChains
 from support.plugins.route_fields import share_route_fields
 
@@ -119,6 +120,9 @@ Sandbox.__init__.__kwdefaults__["compiler"] = cache(Sandbox.__init__.__kwdefault
 
 # Secret numbers for 65,536 draws are a quarter of what a node's start costs. No test draws a thousand times.
 AuditChains.__init__.__defaults__ = (1_024,)
+
+# The simulated sellers of every test derive the same few chains from their names, and a chain never changes.
+actors.AuditChain = lru_cache(64)(actors.AuditChain)
 
 _RUNTIMES, _is_intact, _found_intact = RuntimeFolder().path, code_cache.is_intact, set()
 

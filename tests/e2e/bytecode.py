@@ -9,9 +9,10 @@ from pathlib import Path
 def lend_bytecode(environment: Path) -> None:
     """uv links equal files from its cache. Python checks each source's size and time, and compiles any other anew."""
     ours, [theirs] = Path(sysconfig.get_path("purelib")), environment.glob("lib/python*/site-packages")
-    for package in theirs.iterdir():
-        for compiled in (ours / package.name).glob("**/__pycache__/*.pyc"):
-            lent = theirs / compiled.relative_to(ours)
-            with suppress(OSError):  # another version has other folders, or this is another file system
-                lent.parent.mkdir(exist_ok=True)
-                os.link(compiled, lent)
+    for place, _, _ in os.walk(theirs):
+        source, target = f"{ours}{place.removeprefix(str(theirs))}/__pycache__", f"{place}/__pycache__"
+        with suppress(OSError):  # another version has other folders, or this is another file system
+            names = os.listdir(source)
+            os.makedirs(target, exist_ok=True)
+            for name in set(names).difference(os.listdir(target)):
+                os.link(f"{source}/{name}", f"{target}/{name}")

@@ -62,7 +62,10 @@ def install(release: str, folder: Path) -> Installation:
     run("tar", "-xf", str(folder / "tree.tar"), "-C", str(tree))
     uv, pins = (sys.executable, "-m", "uv"), ("--constraints", str(tree / "constraints.txt"))
     run(*uv, "venv", "--quiet", "--python", sys.executable, str(env))
-    run(*uv, "pip", "install", "--python", str(env), *pins, f"edgora[node,chain] @ {tree.as_uri()}")
+    extras = (
+        "[node,chain]" if release in {FIRST, *AT_FIRST.values(), *ON_THE_WAY} else ""
+    )  # the others are only clients
+    run(*uv, "pip", "install", "--python", str(env), *pins, f"edgora{extras} @ {tree.as_uri()}")
     lend_bytecode(env)
     # Without the variables that would show it the code of this release.
     variables = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")}

@@ -53,6 +53,7 @@ def test_a_wheel_installs_what_it_needs_and_settles_tasks(tmp_path: Path) -> Non
     [wheel] = (tmp_path / "dist").glob("*.whl")
     run("uv", "venv", "--python", sys.executable, "env")
     run("uv", "pip", "install", "--python", "env", wheel, "pytest")
+    lend_bytecode(tmp_path / "env")
     edgora = tmp_path / "env/bin/edgora"
     assert run(edgora, "--version") == run(edgora, "version")
 
