@@ -22,7 +22,7 @@ from support.checks.planted import JOBS, hunt_all, plant
 if TYPE_CHECKING:
     from edgora.lab.protocol_sim.schedules import Schedule
 
-SEED, SCENARIO, MEMBERS = "seed", "scenario", "members"
+SEED, SCENARIO, MEMBERS, ROLLBACKS = "seed", "scenario", "members", "rollbacks"
 
 
 class Found(NamedTuple):
@@ -37,7 +37,7 @@ class Found(NamedTuple):
 def schedules(mutant: Mutant) -> list[tuple[str, int]]:
     """Those that may catch it: cheap ones first, but both generators early; first of all those that suit the bug.
 
-    Validators change only for a bug that needs it.
+    Validators change, and disks are taken back, only for a bug that needs it.
     """
     from edgora.lab.protocol_sim.schedules import draw_schedule
 
@@ -47,8 +47,8 @@ def schedules(mutant: Mutant) -> list[tuple[str, int]]:
             yield from ((SEED, i) for i in range(first, last))
 
     found = list(order())
-    if mutant.first == MEMBERS:
-        return [(MEMBERS, i) for i in range(200)]
+    if mutant.first in {MEMBERS, ROLLBACKS}:
+        return [(mutant.first, i) for i in range(200)]
     if mutant.first == SEED:
         found.sort(key=lambda x: (x[1] // 40, x[0] != SEED))
     if mutant.liar:

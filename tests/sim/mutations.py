@@ -16,7 +16,7 @@ class Mutant(NamedTuple):
     name: str
     what: str
     edits: tuple[Edit, ...]
-    first: Literal["scenario", "seed", "members"] = "scenario"
+    first: Literal["scenario", "seed", "members", "rollbacks"] = "scenario"
     liar: str = ""
 
 
@@ -235,8 +235,8 @@ MUTANTS = (
         (
             Edit(
                 L + "agreement.chain",
-                "    if header.next_epoch != replica.executor",
-                "    if False and header.next_epoch != replica.executor",
+                "    if header.next_epoch != next_epoch",
+                "    if False and header.next_epoch != next_epoch",
             ),
         ),
         "seed",
@@ -253,5 +253,59 @@ MUTANTS = (
         ),
         "seed",
         "bad_blocks",
+    ),
+    *(
+        Mutant(name, what, (Edit(L + module, old, new),), "rollbacks")
+        for name, what, module, old, new in (
+            (
+                "copy_votes_at_once",
+                "a start does not look for signatures that its log lacks",
+                "recovery.signs",
+                "    for item in answer.items:\n",
+                "    for item in ():\n",
+            ),
+            (
+                "backup_votes_at_once",
+                "an imported archive, or a key that has voted, starts like any other home",
+                "recovery.boot",
+                "state.why_observing:",
+                "False:",
+            ),
+            (
+                "contract_unread",
+                "a batch in the contract that no peer knows is no sign",
+                "recovery.signs",
+                "    if _lack(replica, contract) and ",
+                "    if False and ",
+            ),
+            (
+                "never_returns",
+                "a restored validator observes for ever",
+                "recovery.returning",
+                "    if is_due and not _wait(replica):\n",
+                "    if False:\n",
+            ),
+            (
+                "returns_in_its_epoch",
+                "a restored validator votes as soon as its number is on the ledger",
+                "recovery.returning",
+                "record.epoch < replica.config.epoch:",
+                "record.epoch <= replica.config.epoch:",
+            ),
+            (
+                "restart_in_used_views",
+                "the epochs after a restart begin in view 0",
+                "execution.members",
+                "self.first_view = first_view_at(header.time_ms)",
+                "self.first_view = 0",
+            ),
+            (
+                "returns_without_limit",
+                "a validator may cause any number of epochs",
+                "execution.members",
+                "        if now_ms < record.allowed_ms:\n",
+                "        if False:\n",
+            ),
+        )
     ),
 )

@@ -1,11 +1,15 @@
-"""Validators that start without a log: new ones vote at once, one that lost its disk never again (ledger.md 12)."""
+"""Validators that start without their log: new ones vote at once, and restored ones in a new epoch (ledger.md 12)."""
+
+from itertools import product
 
 import pytest
 from msgspec.structs import replace
 
+from edgora.lab.protocol_sim import campaign
+from edgora.lab.protocol_sim.rollbacks.plans import KINDS, TRICKS, Plan, draw_plan
 from edgora.lab.protocol_sim.schedules import Fault, Schedule
 from edgora.lab.protocol_sim.world import World
-from support.plugins.sizes import sampled
+from support.plugins.sizes import sampled, sized
 
 
 def schedule(seed: int, n: int, upgrade_ms: int) -> World:
@@ -23,16 +27,36 @@ def check(world: World) -> None:
     assert not report.rule, f"{report.rule}: {report.detail}\n{report.states}"
 
 
+def check_rollbacks(seeds) -> list[str]:
+    outcomes = [campaign.run_job(job) for job in campaign.jobs_of("rollbacks", seeds)]
+    for outcome in outcomes:
+        assert not outcome.rule, f"{outcome.rule}: {outcome.detail}\nrepeat with: {outcome.job.command()}"
+    return [outcome.ending for outcome in outcomes]
+
+
+def kinds_in(plan: Plan) -> set[object]:
+    flags = {name for name in ("begins_epoch", "changes_views", "too_few_first") if getattr(plan, name)}
+    faulty = () if plan.schedule.byzantine is None else (*plan.tricks, plan.silence)
+    count, honest = len(plan.blows[0].victims), plan.schedule.n - bool(faulty)
+    return {(plan.kind, "all" if count == honest else min(count, 2)), plan.schedule.n, *faulty, *flags}
+
+
+def covering_seeds() -> list[int]:
+    """Each way to start with one, several and all validators, each trick, and each circumstance."""
+    shown = {seed: kinds_in(draw_plan(seed)) for seed in range(200)}
+    missing, seeds = set().union(*shown.values()), []
+    assert missing >= {*TRICKS, *product(KINDS, (1, 2, "all"))}
+    while missing:
+        seeds.append(max(shown, key=lambda seed: len(shown[seed] & missing)))
+        missing -= shown[seeds[-1]]
+    return seeds
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", sampled(range(4), 4))
-def test_a_validator_restored_from_its_keys_alone_contradicts_nothing_that_it_signed(seed: int) -> None:
-    world = schedule(seed, n=7, upgrade_ms=100)
-    host = world.machines[2][0]
-    for at in (1_000, 1_700, 2_500, 3_100):
-        world.at(at, host.lose_disk)
-        world.at(at + 1, host.boot)
-    check(world)
-    assert host.status().waiting.code == "lost_log"
+def test_p13_a_consortium_survives_every_kind_of_rollback() -> None:
+    endings = check_rollbacks(sized(covering_seeds(), range(200)))
+    assert {ending.partition(": ")[2] for ending in endings} >= {"went on", "restarted"}
+    assert {ending for ending in endings if ending.startswith("crash")} == {"crash: went on"}
 
 
 @pytest.mark.parametrize("seed", sampled(range(4), 4))

@@ -5,8 +5,8 @@ from typing import NamedTuple
 
 from edgora.ledger.effects import ContractSeen
 from edgora.wire.ledger import pbft
-from edgora.wire.ledger.blocks import CheckpointBody, Phase, Vote
-from edgora.wire.ledger.restarts import Ticket, split_checkpoint_epoch
+from edgora.wire.ledger.blocks import CheckpointBody, Header, Phase, Vote
+from edgora.wire.ledger.restarts import Ticket, is_restart, split_checkpoint_epoch
 
 __all__ = ["Attempt", "HighestItems", "Place", "Rank", "ReturnRequest", "Search", "place_of", "statement_of"]
 
@@ -108,3 +108,7 @@ class Attempt:
     """Our vote for the restart block, once the ticket's block is our head."""
     signatures: dict[int, bytes] = field(default_factory=dict)
     """The votes for that block, by validator index."""
+
+    def is_overtaken_by(self, header: Header) -> bool:
+        """Whether this is the restart block of a later ticket. Once that is certified, this attempt is void."""
+        return is_restart(header) and header.time_ms > 1000 * self.ticket.time_s

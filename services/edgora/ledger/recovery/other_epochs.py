@@ -55,14 +55,17 @@ def _send_handovers(replica: ReplicaState, peer: int, epoch: int) -> None:
 def on_put_handovers(replica: ReplicaState, peer: int, message: pbft.PutHandovers) -> None:
     """Verify and store handovers. Each needs a commit certificate from the validators of the epoch that it ends."""
     for handover in message.handovers:
-        epoch = handover.header.epoch
+        header = handover.header
         if not epochs.is_news(replica, handover):
             continue
-        if replica.attempt is not None and not replica.may_commit(handover.header.height, handover.header.hash):
+        ends_attempt = replica.attempt is not None and replica.attempt.is_overtaken_by(header)
+        if replica.attempt is not None and not ends_attempt and not replica.may_commit(header.height, header.hash):
             break
         if not replica.check.is_valid_handover(handover):
-            replica.fault(peer, f"a false proof of how epoch {epoch} ended")
+            replica.fault(peer, f"a false proof of how epoch {header.epoch} ended")
             return
+        if ends_attempt:
+            replica.attempt = None
         epochs.store_handover(replica, handover)
     own_handover = replica.handovers.get(replica.config.epoch)
     if own_handover is not None:  # our epoch has ended, and this certificate commits its last block

@@ -44,6 +44,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """When the faulty validator withholds what a correct one would send."""
     begins_epoch: bool = False
     """Whether the validators approve a new epoch before the first blow."""
+    changes_views: bool = False
+    """Whether most proposals are lost until the first blow, which then takes promises about views away."""
     outage_ms: tuple[int, int] = (0, 0)
     """From when until when the contract is out of reach."""
     too_few_first: bool = False
@@ -74,11 +76,13 @@ def draw_plan(seed: int) -> Plan:
     honest = [index for index in range(n) if index != faulty]
     count = {"crash": 3, "twice": 2, "after_recovery": 2}.get(kind, 1)
     outage_from_ms = rng.randrange(500, 5_000)
+    changes_views = rng.random() < 0.35
     schedule = Schedule(
         seed=seed,
         n=n,
         window=rng.choice((1, 2, 4)),
         checkpoint_every=rng.choice((4, 8, 8, 16)),
+        timeout_ms=200 if changes_views else 1_000,
         drop=rng.choice((0, 10, 50, 100)),
         duplicate=rng.choice((0, 20)),
         delay_ms=(1, rng.choice((4, 20, 40))),
@@ -95,6 +99,7 @@ def draw_plan(seed: int) -> Plan:
         tricks=tuple(trick for trick in TRICKS if rng.random() < (0.25 if trick == "returns" else 0.7)),
         silence=rng.choice(("never", "at_times", "after_blow")),
         begins_epoch=rng.random() < 0.3,
+        changes_views=changes_views,
         outage_ms=(outage_from_ms, outage_from_ms + rng.choice((0, 0, 1_500, 4_000))),
         too_few_first=rng.random() < 0.25,
     )

@@ -90,6 +90,10 @@ class Blocks:
         if record is None or record.state_root != state_root:
             raise Violation("P2", f"two states follow block {block_hash.hex()[:8]}")
 
+    def is_kept(self, block_hash: bytes) -> bool:
+        """False also for a block that its replica has executed, but not yet flushed and published."""
+        return block_hash in self.records and not self.is_dropped(block_hash)
+
     def is_dropped(self, block_hash: bytes) -> bool:
         height = self.header(block_hash).height
         return self.chain[height : height + 1] != [block_hash]

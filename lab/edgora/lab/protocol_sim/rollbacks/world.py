@@ -64,7 +64,7 @@ class RollbackWorld(World):
         """For each undeclared copy that has not signed yet, the peers that held a lost signature, with their lives."""
         self._lost: dict[int, set[bytes]] = {}
         self._blind: set[int] = set()
-        self._was_taken_back = False
+        self._was_taken_back, self._loses_proposals = False, plan.changes_views
         self._down_until: dict[int, int] = {}
         self._voted_ms: dict[int, int] = {}
         self._causes: dict[bytes, bytes] = {}
@@ -102,12 +102,19 @@ class RollbackWorld(World):
                 return
         elif (signature := own_signature(message)) and signature not in self._signatures[host.index].items:
             self._check_signature(self._homes[host.index], message)
+        if self._loses_proposals and isinstance(message, pbft.PrePrepare) and self._is_lost(message):
+            return
         self._new_views += isinstance(message, pbft.NewView) and send.dest == ALL
         if isinstance(message, (pbft.Signed, pbft.PutHandovers, pbft.NewView)):
             message = pbft.decode_message(pbft.encode_message(message))
         for target in range(self.options.n) if send.dest == ALL else (send.dest,):
             if target != host.index:
                 self._post(host.index, target, message)
+
+    @staticmethod
+    def _is_lost(proposal: pbft.PrePrepare) -> bool:
+        """Each view makes a block or two."""
+        return (proposal.header.height + proposal.view) % 3 == 0
 
     def _post(self, source: int, target: int, message: pbft.Message) -> None:
         for delay in self.network.draw_delays(self.now, source, target, message):
@@ -162,7 +169,10 @@ class RollbackWorld(World):
                 self._holders.pop(host.index, None)
         elif not self._was_taken_back and "consented" not in effects.why_observing:
             raise Violation("P13", f"no disk was taken back, but {host.name} observes: {effects.why_observing}")
-        elif "its log lacks" in effects.why_observing and signatures.items.keys() <= self._homes[host.index].marks.signatures:
+        elif (
+            "its log lacks" in effects.why_observing
+            and signatures.items.keys() <= self._homes[host.index].marks.signatures
+        ):
             raise Violation("P13", f"{host.name} has lost no signature, but observes: {effects.why_observing}")
 
     # ---- blocks ------------------------------------------------------------------------------------------------------
@@ -250,7 +260,9 @@ class RollbackWorld(World):
 
     def _operate(self) -> None:
         rng = self._load_rng
-        self._submit(self._client, Kind.TASK, encode(CounterOp(CounterAction.ADD, COUNTER, 1)), rng.choice(self._honest))
+        self._submit(
+            self._client, Kind.TASK, encode(CounterOp(CounterAction.ADD, COUNTER, 1)), rng.choice(self._honest)
+        )
         self.at(self.now + rng.randint(1, 2_000 // self.options.ops_per_s), self._operate)
 
     def _approve_epoch(self) -> None:
@@ -264,6 +276,7 @@ class RollbackWorld(World):
         self.at(self.now + _BACKUP_MS, self._back_up)
 
     def _strike(self, blow: Blow) -> None:
+        self._loses_proposals = False
         if self._adversary is not None:
             self._adversary.has_seen_blow = True
         last = len(self._honest[0].copies) - 1
@@ -323,7 +336,7 @@ class RollbackWorld(World):
             if len(statuses) < len(voters) or not all(status.may_vote for status in statuses):
                 since_ms, since_height = self.now, self.height
             elif all(self._voted_ms.get(host.index, 0) > since_ms for host in voters) and all(
-                status.height > since_height and not self._blocks.is_dropped(status.block_hash) for status in statuses
+                status.height > since_height and self._blocks.is_kept(status.block_hash) for status in statuses
             ):
                 return True
         raise Violation("P5", f"the honest validators do not all vote again within {_RECOVERY_MS} ms")
@@ -335,7 +348,9 @@ class RollbackWorld(World):
         if not host.up:
             return super()._describe_host(host)
         status = host.status()
-        dropped = " (dropped)" * (status.block_hash in self._blocks.records and self._blocks.is_dropped(status.block_hash))
+        dropped = " (dropped)" * (
+            status.block_hash in self._blocks.records and self._blocks.is_dropped(status.block_hash)
+        )
         return f"{super()._describe_host(host)}{dropped} {status.why_observing}"
 
 
