@@ -13,7 +13,7 @@ from edgora.ledger.effects import ContractSeen
 
 async def reports(urls: str, address: bytes, genesis_id: bytes) -> list[ContractSeen]:
     seen: list[ContractSeen] = []
-    await report_contract(urls, SimpleNamespace(market_address=address, id=genesis_id), seen.append)
+    await report_contract(urls, SimpleNamespace(market_address=address, id=genesis_id, chain_id=31337), seen.append)
     return seen
 
 
@@ -32,8 +32,8 @@ async def test_only_this_consortiums_contract_counts_at_any_provider_that_answer
     assert await reports(urls, bytes(20), GENESIS) == [ContractSeen(0, 0)]
 
 
-@pytest.mark.parametrize("url", ["http://127.0.0.1:{port}", "no URL", "http://[:1"])
-async def test_a_chain_out_of_reach_is_reported_at_once(url: str) -> None:
+@pytest.mark.parametrize("url", ["http://127.0.0.1:{port}", "no URL", "http://[:1", "{other_chain}"])
+async def test_a_chain_out_of_reach_is_reported_at_once_and_so_is_another_chain(url: str, anvil_url: str) -> None:
     class Enough(BaseException):
         pass
 
@@ -42,6 +42,8 @@ async def test_a_chain_out_of_reach_is_reported_at_once(url: str) -> None:
 
     with pytest.raises(Enough) as reported:
         await report_contract(
-            url.format(port=free_port()), SimpleNamespace(market_address=bytes(20), id=GENESIS), report
+            url.format(port=free_port(), other_chain=anvil_url),
+            SimpleNamespace(market_address=bytes(20), id=GENESIS, chain_id=1),
+            report,
         )
     assert reported.value.args == (ContractSeen(is_known=False),)

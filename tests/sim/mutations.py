@@ -279,6 +279,13 @@ MUTANTS = (
                 "    if False and ",
             ),
             (
+                "contract_unawaited",
+                "a start votes before the chain can have answered",
+                "recovery.signs",
+                "    return has_contract and (",
+                "    return (",
+            ),
+            (
                 "never_returns",
                 "a restored validator observes for ever",
                 "recovery.returning",

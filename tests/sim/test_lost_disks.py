@@ -35,7 +35,9 @@ def check_rollbacks(seeds) -> list[str]:
 
 
 def kinds_in(plan: Plan) -> set[object]:
-    flags = {name for name in ("begins_epoch", "changes_views", "too_few_first") if getattr(plan, name)}
+    flags = {
+        name for name in ("begins_epoch", "changes_views", "too_few_first", "has_long_logs") if getattr(plan, name)
+    }
     faulty = () if plan.schedule.byzantine is None else (*plan.tricks, plan.silence)
     count, honest = len(plan.blows[0].victims), plan.schedule.n - bool(faulty)
     return {(plan.kind, "all" if count == honest else min(count, 2)), plan.schedule.n, *faulty, *flags}

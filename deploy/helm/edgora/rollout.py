@@ -137,6 +137,8 @@ def why_needed(node: Node, statuses: Mapping[str, Any]) -> str:
     voting -= {other["server"] for other in statuses.values() if other and other["waiting"] in NOT_VOTING}
     if tolerance := status.get("tolerance"):  # links do not show that a member elsewhere only observes
         voting &= {status["server"], *tolerance["voting"]} - set(tolerance["unconfirmed"])
+        if status["server"] in voting and len(voting) > status["quorum"] and tolerance["spare"] < 1:
+            return f"the quorum needs {node.name}: {tolerance['sentence']}"
     if status["server"] not in voting or len(voting) > status["quorum"]:
         return ""
     return f"the quorum of {status['quorum']} needs {node.name}: only servers {sorted(voting)} vote"

@@ -17,6 +17,7 @@ from typing import Self, TypeVar
 
 from msgspec.structs import replace
 
+from edgora.market import urgency
 from edgora.market.audits import admission, audit, channels, engines, verdicts
 from edgora.market.mining import grants, rewards, work_rounds
 from edgora.market.model.execution import FORGIVE_MS, Execution
@@ -215,6 +216,9 @@ class Market(MarketView):
     def is_wake_urgent(self) -> bool:
         """Whether a task waits for a round. Most other timers only make a result final, or close a batch."""
         return bool(self.execution.state.open)
+
+    def is_seal_urgent(self, happened: Sequence[object], tx_count: int) -> bool:
+        return urgency.is_seal_urgent(self.execution, happened, tx_count)
 
     def snapshot(self) -> Mapping[bytes, bytes]:
         return self.execution.state.snapshot()
@@ -469,7 +473,7 @@ class Market(MarketView):
         """
         execution = self.execution
         state = execution.state
-        instants = [state.timers.next_ms(), freeze_ms, standstills.next_beat_ms(execution)]
+        instants = [urgency.next_timer_ms(execution), freeze_ms, standstills.next_beat_ms(execution)]
         if state.round is not None:
             instants.append(state.round.closes_ms)
         elif state.open:

@@ -49,7 +49,7 @@ class Unrepairable(Broken):
         super().__init__(
             f"{path} is damaged, and cannot be rebuilt: {cause}",
             fix=f"move {path.parent} away and start the node again. It fetches the ledger from the others and sells, "
-            "but a validator votes no more, so have it replaced (docs/operating.md)",
+            "and a validator votes again in a new epoch (docs/operating.md)",
         )
 
 

@@ -57,7 +57,8 @@ CONSENSUS_WAITS = {
     "no_quorum": ConsensusWait("NO_QUORUM", "{connected} of {validators} validators are connected, {need} are needed"),
     "observing": ConsensusWait("OBSERVING", "this replica observes only; height {height}"),
     "first_start": ConsensusWait(
-        "FIRST_START", "this validator has no log, and asks the others whether it voted before; height {height}"
+        "FIRST_START",
+        "this validator has no log, and asks its peers and the chain whether it voted before; height {height}",
     ),
     "checking": ConsensusWait(
         "CHECKING", "this validator asks its peers and the chain whether its disk was rolled back; height {height}"

@@ -152,6 +152,8 @@ class RuleSet:
     """A validator that is leaving or was fined may stay in the next set, so that several can be replaced in turn."""
     recovery: bool = False
     """A validator can ask for a new epoch to get its vote back. A restart moves older rules to the first that have this."""
+    lazy_blocks: bool = False
+    """A seal or a timer that nobody waits for gets no block of its own soon. Earlier backups would suspect the primary."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -287,7 +289,9 @@ _NINTH = replace(
     changes="A consortium that ends takes no task that it could not pay. "
     "A server that has been fined a tenth of its stake gets no work for a day. "
     "Several validators that are leaving can be replaced one after the other. "
-    "A restored validator gets its vote back at a new epoch.",
+    "A restored validator gets its vote back at a new epoch. "
+    "A task takes about half as many blocks.",
+    lazy_blocks=True,
     recovery=True,
     endings=True,
     daily_fine_limit=True,

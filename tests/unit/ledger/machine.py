@@ -31,11 +31,15 @@ class Registers:
     """key=value payloads set a register; "wake T" asks to be woken at T; "+key" counts executions."""
 
     is_wake_urgent = True
+    seals_are_urgent = True
 
     def __init__(self, known: Sequence[bytes]) -> None:
         self.state: dict[bytes, bytes] = {b"known/" + address: b"" for address in known}
         self.blocks: list[tuple[int, int]] = []
         self.versions: list[int] = []
+
+    def is_seal_urgent(self, _events: Sequence[object], _tx_count: int) -> bool:
+        return self.seals_are_urgent
 
     def apply(self, block: BlockContext, txs: Sequence[OrderedTx]) -> Applied:
         writes: dict[bytes, bytes | None] = {}

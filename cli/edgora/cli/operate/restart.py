@@ -66,6 +66,8 @@ def _losses(status: "ConsensusStatus") -> list[str]:
     ]
     if (known := max(status.prepared_height, *(voter.committed_height for voter in status.voters))) > height:
         losses.append(f"there are traces of blocks up to {known:,}, which this node could not fetch")
+    if not status.why_observing:
+        losses.append("this node still votes, and stops now: restart only if `edgora status` says that too few vote")
     if absent := [str(voter.index) for voter in status.voters if not voter.connected]:
         losses.append(f"validator {', '.join(absent)} is not connected, and may have later blocks")
     return losses

@@ -337,7 +337,12 @@ def _raise_stake_error(server: RegisteredServer, refused: RuleRefused) -> NoRetu
                 f"server {number} is a validator, so its stake is locked",
                 field="server",
                 fix=f"have a quorum run `edgora consortium remove {number}` or `rotate`, and try again after that"
-                + ("" if end is None else ". If no quorum is left, or all want to stop, run `edgora consortium end`"),
+                 ". If too few vote, run `edgora consortium restart`"
+                + (
+                    ""
+                    if end is None
+                    else ". If too few keys are left, or all want to stop, run `edgora consortium end`"
+                ),
             ) from None
         case "ConsortiumStakeLocked":
             raise Refused(f"server {number} is in service", field="server", fix="run `edgora server unbond`") from None

@@ -80,8 +80,8 @@ def check_contract(status: ConsensusStatus, contract: HeadView) -> None:
             raise Conflict(
                 f"the contract has {what} {there}, and this ledger only {what} {here}",
                 field="home",
-                fix="start a node with a newer ledger; if there is none, run `edgora consortium end`, which frees "
-                "all stakes, and found a new consortium",
+                fix="start a node with a newer ledger; if there is none, found a new consortium. "
+                "`edgora consortium end` frees the stakes, except in a contract of release 0.7.0 or earlier",
             )
 
 

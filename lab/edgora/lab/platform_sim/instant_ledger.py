@@ -13,6 +13,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.lab.platform_sim.idle_time import LoopClock
 from edgora.lab.platform_sim.network import OpenRequests
 from edgora.lab.platform_sim.seeds import Delays
+from edgora.ledger.agreement.proposing import LAZY_SEAL_MS
 from edgora.ledger.config import genesis_header, params_of
 from edgora.ledger.effects import SnapshotImage
 from edgora.ledger.execution.executor import Executor
@@ -130,6 +131,7 @@ class InstantLedger:
         self.changed = asyncio.Event()
         self._due = False
         self._wake: asyncio.TimerHandle | None = None
+        self._seal: asyncio.TimerHandle | None = None
 
     def submit(self, tx: SignedTx, tx_hash: bytes) -> Admission:
         if self.store.place_of(tx_hash) is not None or tx.tx.seq < self.executor.next_seq((tx.tx.sender, tx.tx.lane)):
@@ -232,17 +234,23 @@ class InstantLedger:
             listener(result.events)
         self.changed.set()
         self.changed = asyncio.Event()
-        if result.substantial:
-            asyncio.get_running_loop().call_later(0.002, self._schedule)  # a seal: the results need a header
-        if self._wake is not None:
-            self._wake.cancel()
+        self._cancel_timers()
+        if result.substantial:  # a seal: the results need a header
+            is_urgent = self.market.is_seal_urgent(result.events, len(txs))
+            self._seal = asyncio.get_running_loop().call_later(
+                0.002 if is_urgent else LAZY_SEAL_MS / 1000, self._schedule
+            )
         wake = self.market.wake_at()
         self._wake = self.clock.call_at(wake, self._schedule) if wake else None
 
     def stop(self) -> None:
         self.frozen = True
-        if self._wake is not None:
-            self._wake.cancel()
+        self._cancel_timers()
+
+    def _cancel_timers(self) -> None:
+        for timer in (self._wake, self._seal):
+            if timer is not None:
+                timer.cancel()
 
 
 class FakeConsensus:

@@ -283,8 +283,10 @@ def _commit(replica: ReplicaState, known: KnownBlock, certificate: Certificate |
                 evidence.send_primary_vote(replica, peer, replica.view.view, header.height, known.hash)
     chain.wake_at = replica.application.wake_at()
     if result.substantial:  # a later header must certify these results
-        if chain.results_height <= header.exec_height:  # no earlier results are still waiting
-            chain.results_since = replica.now
+        is_urgent = replica.urgency is None or replica.urgency.is_seal_urgent(result.events, header.tx_count)
+        is_first = chain.results_height <= header.exec_height  # no earlier results are still waiting
+        if is_first or (is_urgent and not chain.is_seal_urgent):
+            chain.results_since, chain.is_seal_urgent = replica.now, is_urgent
         chain.results_height = header.height
     replica.out.executed.append(
         Executed(known.block, certificate, result.receipts, result.events, result.state_root, result.writes)

@@ -5,8 +5,9 @@ it is longer, because many small blocks waste CPU time.
 
 Without transactions, the primary proposes an empty block to certify results (a "seal"), to advance ledger time to the
 application's next deadline (`wake_at`), or to reach the height of a decided validator change. A seal waits even
-under light load: a task's next transaction mostly comes by then, and its block does the same. A DRAW waits for that
-block too, because no user waits for it. So does a deadline that the application does not call urgent.
+under light load: a task's next transaction mostly comes by then, and its block does the same. It waits for seconds if the
+application does not call it urgent; a node that needs the certificate all the same files a NOOP. Transactions and
+deadlines that no user waits for also wait a little for another block.
 
 The head is the last block committed and executed here. A header certifies the execution results of all blocks up to its
 `exec_height`.
@@ -25,7 +26,7 @@ from edgora.wire.encoding.hashing import merkle_root
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Block, Header, Kind, Phase, SignedTx, Vote, tx_leaves
 
-__all__ = ["advance_propose", "build_pre_prepare", "seal_due"]
+__all__ = ["LAZY_SEAL_MS", "advance_propose", "build_pre_prepare", "is_seal_awaited", "seal_due"]
 
 _LATENCY_FACTOR = 4
 """The gap between two blocks, as a multiple of the last commit latency. Under heavy load it is twice that."""
@@ -36,8 +37,9 @@ It waits up to twice that if validators are near each other and overloaded.
 """
 _NEAR_MS = 12
 """Validators that have lately committed a block this quickly are near each other."""
-_DRAW_WAIT_MS = 50
-"""A DRAW waits for another transaction as long as a seal does, but at most this long, because it has a deadline."""
+_PATIENCE_MS: dict[int, int] = {Kind.DRAW: 250, Kind.CHAIN_FACT: 25, Kind.GAS: 250}
+"""How long these wait for another transaction. A DRAW has a deadline, and the other validators file a fact at once."""
+LAZY_SEAL_MS = 5_000
 _BUSY_TXS, _BUSY_GAPS = 5, 20
 """After a block with so many transactions, the load counts as heavy for so many times `block_gap_ms`.
 
@@ -51,9 +53,15 @@ def seal_due(replica: ReplicaState, above: Header) -> int | None:
     `above` is the header that the empty block would follow. The block is needed to certify results which that header
     does not cover yet, or to reach the height of a decided validator change.
     """
-    if replica.chain.results_height <= above.exec_height and replica.executor.members.next_term is None:
-        return None
-    return replica.chain.results_since + replica.params.capped(replica.params.seal_delay_ms)
+    if is_seal_awaited(replica, above):
+        return replica.chain.results_since + replica.params.capped(replica.params.seal_delay_ms)
+    return replica.chain.results_since + LAZY_SEAL_MS if replica.chain.results_height > above.exec_height else None
+
+
+def is_seal_awaited(replica: ReplicaState, above: Header) -> bool:
+    """Whether an empty block must follow `above` soon. A primary is suspected for no other seal."""
+    has_results = replica.chain.results_height > above.exec_height
+    return (has_results and replica.chain.is_seal_urgent) or replica.executor.members.next_term is not None
 
 
 def advance_propose(replica: ReplicaState) -> bool:
@@ -122,8 +130,8 @@ def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header)
     light_load = is_calm and (none_in_flight or (is_distant and awaited <= 1))
     due_times: list[int] = []
     if view.batch_since is not None:
-        draw_wait_ms = 0 if awaited else min(params.seal_delay_ms, _DRAW_WAIT_MS)
-        batch_due = view.batch_since + params.capped(max(params.batch_delay_ms, draw_wait_ms))
+        patience_ms = 0 if awaited else min(_PATIENCE_MS[entry.signed.tx.kind] for entry in selection.batch)
+        batch_due = view.batch_since + params.capped(max(params.batch_delay_ms, patience_ms))
         gap_end = view.last_batch_ms + _min_gap_ms(replica)
         due_times.append(batch_due if light_load else max(batch_due, gap_end))
     if not awaited and (seal_ms := seal_due(replica, parent)) is not None:
@@ -146,7 +154,7 @@ def _harmless_ms(replica: ReplicaState, gaps: int) -> int:
 
 def _count_awaited(txs: Iterable[SignedTx]) -> int:
     """Count the transactions that a user may wait for, up to two: more make no difference, and a batch can be long."""
-    return sum(islice((1 for signed in txs if signed.tx.kind != Kind.DRAW), 2))
+    return sum(islice((1 for signed in txs if signed.tx.kind not in _PATIENCE_MS), 2))
 
 
 def _min_gap_ms(replica: ReplicaState) -> int:

@@ -148,6 +148,8 @@ class ValidatorSets:
             request = decode(tx.payload, Return)
         except WireError:
             return None
+        if request.epoch != self.epoch:
+            return Outcome(LedgerCode.EPOCH_OTHER, encode((request.epoch, self.epoch)))
         record = self.returns.note(tx.sender, request.nonce, self.epoch, writes)
         if record.epoch < self.epoch or self.next_term is not None or self._returning is not None:
             return Outcome(LedgerCode.OK)

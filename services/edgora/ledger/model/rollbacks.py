@@ -80,6 +80,8 @@ class Search:
     """That of our questions. It changes when older answers no longer count."""
     contract_due_ms: int | None
     """Until when we wait for the chain; None if we wait however long it takes."""
+    begun_ms: int | None = None
+    """The time of the step that replayed the log, until the next one. Nobody could answer during that replay."""
     contract: ContractSeen | None = None
     """The contract's state, until the ledger has reached it."""
     heard: set[int] = field(default_factory=set)

@@ -68,7 +68,7 @@ def has_pending_work(replica: ReplicaState) -> bool:
     view, chain = replica.view, replica.chain
     return bool(
         replica.pool.ready
-        or proposing.seal_due(replica, chain.head) is not None
+        or proposing.is_seal_awaited(replica, chain.head)
         or view.pending_base is not None  # the block that the view builds on must still be proposed again
         or view.last_height > chain.head.height
     )

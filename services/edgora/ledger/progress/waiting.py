@@ -46,8 +46,8 @@ def reason(replica: ReplicaState) -> WaitReason:
             return WaitReason("snapshot", numbers)
         return WaitReason("syncing", {"behind": target - head, "target": target})
     if not replica.may_sign:
-        is_follower_with_log = replica.me < 0 and replica.voting_status is VotingStatus.CHECKING
-        code = None if is_follower_with_log else _NON_VOTING_REASONS.get(replica.voting_status)
+        only_follows = replica.me < 0 and replica.voting_status is not VotingStatus.UNKNOWN
+        code = None if only_follows else _NON_VOTING_REASONS.get(replica.voting_status)
         return WaitReason(code or "observing", {"height": head})
     return _view_reason(replica, head)
 

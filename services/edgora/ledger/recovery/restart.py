@@ -65,7 +65,7 @@ def outlook(replica: ReplicaState, attempt: Attempt) -> str:
     """Say how far the restart is."""
     ticket = attempt.ticket
     if attempt.commit is not None:
-        return f"{len(attempt.signatures)} of the {replica.q} validators that it takes have signed ticket {ticket}"
+        return f"{len(attempt.signatures)} of the {replica.q} validators that it takes have signed ticket {ticket}; to withdraw, start this node again"
     if replica.chain.head.height < ticket.height:
         return f"it fetches the blocks up to ticket {ticket}"
     return f"ticket {ticket} does not fit its ledger; {_NEW_TICKET}"

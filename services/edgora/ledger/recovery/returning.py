@@ -23,6 +23,11 @@ _MAX_PAUSE_MS = 60_000
 
 def advance_return(replica: ReplicaState) -> bool:
     """Ask for a new epoch if that is due, or vote if it has begun. Return True if we start to vote."""
+    if replica.voting_status in {VotingStatus.VOTES, VotingStatus.CHECKING}:
+        # That process will vote in the next epoch, so this one must not.
+        other = replica.executor.members.returns.records.get(replica.address)
+        if other is not None and other.epoch >= replica.voting_epoch:
+            replica.observe("another start of its key has asked to return; if that one still runs, stop one of the two")
     if replica.voting_status is not VotingStatus.LOST_LOG or replica.me < 0 or replica.attempt is not None:
         return False
     record = _own_record(replica)
@@ -74,5 +79,12 @@ def _file(replica: ReplicaState) -> None:
         return
     request.due_ms, request.pause_ms = replica.now + request.pause_ms, min(2 * request.pause_ms, _MAX_PAUSE_MS)
     valid_until = replica.chain.head.height + replica.params.validity_window // 2
-    tx = Tx(int(Kind.RECONFIG), replica.address, _LANE, seq, valid_until, encode(Return(replica.boot_nonce)))
+    tx = Tx(
+        int(Kind.RECONFIG),
+        replica.address,
+        _LANE,
+        seq,
+        valid_until,
+        encode(Return(replica.boot_nonce, replica.config.epoch)),
+    )
     gossip.on_client_tx(replica, ClientTx(SignedTx(tx, replica.sign_as_observer(tx)), tx.digest(replica.config.domain)))

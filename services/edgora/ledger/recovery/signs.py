@@ -39,7 +39,7 @@ def begin_search(replica: ReplicaState, state: DurableState) -> None:
     contract_due_ms: int | None = replica.now + (_CONTRACT_WAIT_MS if state.awaits_contract else 0)
     if state.awaits_contract and replica.voting_status is VotingStatus.UNKNOWN:
         contract_due_ms = None  # if a quorum starts from its keys alone, only the contract knows their past
-    replica.search = Search(state.boot_nonce | pbft.ASKS_FOR_SIGNED, contract_due_ms)
+    replica.search = Search(state.boot_nonce | pbft.ASKS_FOR_SIGNED, contract_due_ms, replica.now)
     if replica.voting_status is VotingStatus.VOTES:
         replica.voting_status = VotingStatus.CHECKING
 
@@ -140,7 +140,7 @@ def on_contract(replica: ReplicaState, contract: ContractSeen) -> None:
     if search is None:
         return
     if contract.is_known or search.contract_due_ms is not None:
-        search.contract_due_ms = replica.now
+        search.contract_due_ms, search.begun_ms = replica.now, None
     if _lack(replica, contract) and replica.voting_status is not VotingStatus.LOST_LOG:
         search.contract, search.nonce = contract, search.nonce ^ 1
         search.answers.clear()
@@ -171,6 +171,10 @@ def advance_search(replica: ReplicaState) -> bool:
     search, status = replica.search, replica.voting_status
     if search is None or replica.me < 0:
         return False
+    if search.begun_ms is not None and replica.now > search.begun_ms:
+        if search.contract_due_ms is not None:
+            search.contract_due_ms += replica.now - search.begun_ms
+        search.begun_ms = None
     if search.is_waiting:
         search.is_waiting = not _has_waited(replica, search)
         return not search.is_waiting

@@ -15,30 +15,30 @@ class Timers:
     """
 
     def __init__(self) -> None:
-        self._due_ms: dict[bytes, int] = {}
+        self.due_ms: dict[bytes, int] = {}
         self._heap: list[tuple[int, int, bytes]] = []
-        """Entries of (due time, order, offer id). An entry is valid if `_due_ms` has the same time."""
+        """Entries of (due time, order, offer id). An entry is valid if `due_ms` has the same time."""
 
     def set(self, offer_id: bytes, order: int, due_ms: int | None) -> None:
         """Set the task's timer, or cancel it with None. Of timers with equal times, the lower `order` fires first."""
-        if self._due_ms.get(offer_id) == due_ms:
+        if self.due_ms.get(offer_id) == due_ms:
             return
         if due_ms is None:
-            del self._due_ms[offer_id]
+            del self.due_ms[offer_id]
         else:
-            self._due_ms[offer_id] = due_ms
+            self.due_ms[offer_id] = due_ms
             heappush(self._heap, (due_ms, order, offer_id))
-            if len(self._heap) > 2 * len(self._due_ms) + _PURGE_SLACK:
+            if len(self._heap) > 2 * len(self.due_ms) + _PURGE_SLACK:
                 self._purge()
 
     def _purge(self) -> None:
-        valid = {(due, order, offer_id) for due, order, offer_id in self._heap if self._due_ms.get(offer_id) == due}
+        valid = {(due, order, offer_id) for due, order, offer_id in self._heap if self.due_ms.get(offer_id) == due}
         self._heap = sorted(valid)  # a sorted list is a heap
 
     def next_ms(self) -> int | None:
         while self._heap:
             due, _, offer_id = self._heap[0]
-            if self._due_ms.get(offer_id) == due:
+            if self.due_ms.get(offer_id) == due:
                 return due
             heappop(self._heap)
         return None
@@ -49,5 +49,5 @@ class Timers:
         if due is None or due > now:
             return None
         _, _, offer_id = heappop(self._heap)
-        del self._due_ms[offer_id]
+        del self.due_ms[offer_id]
         return offer_id

@@ -22,7 +22,8 @@ def _is_watched(execution: Execution) -> bool:
 
 def next_beat_ms(execution: Execution) -> int | None:
     # Counted from each block, the time would change the state, and the block that certifies that would change it again.
-    return (execution.now_ms // BEAT_MS + 1) * BEAT_MS if _is_watched(execution) else None
+    step_ms = BEAT_MS // 4 if execution.rules.lazy_blocks else BEAT_MS  # a short task then needs no beat
+    return (execution.now_ms + BEAT_MS) // step_ms * step_ms if _is_watched(execution) else None
 
 
 def notice(execution: Execution) -> None:

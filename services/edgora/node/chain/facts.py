@@ -260,6 +260,7 @@ class ChainFacts:
         waits_ms = [seen_ms + CONFIRM_AGE_MS - now for _, seen_ms in self._first_seen.values()]
         half_block_s = self._chain.block_ms / 2000
         interval_s = min(max(BLOCK_S, half_block_s), MAX_POLL_S)
+        interval_s -= now / 1000 % interval_s  # all validators look at the same moment, so their facts share a block
         return min([interval_s, *(wait_ms / 1000 for wait_ms in waits_ms if wait_ms > 0)])
 
     # ---- Head

@@ -16,14 +16,21 @@ from edgora.node.view.follower import AppliedBlock, SignedHeaders
 from edgora.node.view.member import Member
 from edgora.ports.store import StoredBlock
 from edgora.wire.errors import EdgoraError
-from edgora.wire.ledger.blocks import EXECUTED_PHASE, Certificate, Executed, Header, Vote, executed_header, quorum
+from edgora.wire.ledger.blocks import (
+    EXECUTED_PHASE,
+    MAX_ATTESTED_TXS,
+    Certificate,
+    Executed,
+    Header,
+    Vote,
+    executed_header,
+    quorum,
+)
 from edgora.wire.market.events import ResultFiled
 from edgora.wire.tasks import peer
 
 __all__ = ["Attestations"]
 
-_MAX_TXS = 2
-"""A larger block means that the ledger is busy. The next block then comes anyway, and serves all results at once."""
 _KEPT_HEIGHTS = 16
 _MAX_AGE_MS = 5_000
 """Nobody waits for the results of an older block, which a node executes while it catches up."""
@@ -56,6 +63,10 @@ class Attestations:
         self._signatures[server][attestation.height] = attestation.signature
         self._wake()
 
+    def come_here(self, source: int) -> bool:
+        """Whether this node gets the signatures for the results of that source's tasks."""
+        return source == self._member.index
+
     async def wait_for_change(self) -> None:
         """Wait for the next signature or block."""
         await self._changed.wait()
@@ -86,7 +97,11 @@ class Attestations:
     def _on_block(self, applied: AppliedBlock) -> None:
         self._wake()
         member, header = self._member, applied.stored.block.header
-        if self._sending is None or header.tx_count > _MAX_TXS or member.clock.now_ms() - header.time_ms > _MAX_AGE_MS:
+        if (
+            self._sending is None
+            or header.tx_count > MAX_ATTESTED_TXS
+            or member.clock.now_ms() - header.time_ms > _MAX_AGE_MS
+        ):
             return
         filed = (member.market.task(one.event.offer_id) for one in applied.events if isinstance(one.event, ResultFiled))
         sources = {task.offer.source for task in filed if task is not None}

@@ -31,6 +31,9 @@ _LOG_WITH_RESULT_S = 0.3
 """How long a result waits for its log. Without it, the client asks for the log in a request of its own."""
 _UNFILED = frozenset((TaskState.OPEN, TaskState.ASSIGNED))
 """The states before the executor has filed a result on the ledger."""
+_BLOCK_WAIT_S = 0.025
+_ATTESTATION_WAIT_S = 0.5
+"""A quorum's signatures come far sooner, unless a validator is away and another one has missed the block."""
 
 
 class Deliveries:
@@ -125,10 +128,8 @@ class Deliveries:
                     lacks_input = record.reason is not None and record.reason.code == "UNAVAILABLE"
                     if lacks_input and record.state == TaskState.ASSIGNED and record.assigned_ms != assigned_ms:
                         break
-                    if record.result and attestations:
-                        await attestations.wait_for_change()
-                    elif record.result:
-                        await self._follower.wait_for_block()  # filed already; a later block certifies it
+                    if record.result:
+                        await self._wait_for_certificate(record, attestations)
                     else:
                         await self._wait_for_change(offer_id)
                     record = archive.task(offer_id)
@@ -140,6 +141,20 @@ class Deliveries:
             with contextlib.suppress(Conflict, NotFound, Unavailable):  # the client asks another node
                 result = await self.sealed_result(record)
         return rest.TaskDelivery(task=self._queries.task(record), proofs=proofs, result=result)
+
+    async def _wait_for_certificate(self, record: TaskRecord, attestations: Attestations | None) -> None:
+        """Wait for a signature or a block. Ask for a block if nothing else is going to certify the filed result."""
+        follower = self._follower
+        change = follower.wait_for_block if attestations is None else attestations.wait_for_change
+        if record.filed_height <= follower.certified_height:  # it waits for confirmations
+            await change()
+            return
+        is_attested = attestations is not None and attestations.come_here(record.offer.source)
+        try:
+            async with asyncio.timeout(_ATTESTATION_WAIT_S if is_attested else _BLOCK_WAIT_S):
+                await change()
+        except TimeoutError:
+            await follower.ask_for_block()
 
     async def _wait_for_change(self, offer_id: bytes) -> None:
         """Wait until the task gets a result or ends, but at most POLL_S.

@@ -175,8 +175,7 @@ class Gateway:
     async def _wait_certified(self, receipt: Receipt, deadline: float) -> None:
         try:
             async with asyncio.timeout_at(deadline):
-                while self._follower.certified_height < receipt.height:
-                    await self._follower.wait_for_block()
+                await self._follower.wait_certified(receipt.height)
         except TimeoutError:
             raise Unknown(
                 f"executed at height {receipt.height}, but not certified in time",

@@ -46,6 +46,7 @@ class Services:
         earnings: Earnings | None = None,
     ) -> None:
         follower = member.follower
+        follower.ask_for_block = member.ask_for_block
         self.queries = Queries(member, runs.progress)
         self.progresses = Progresses(member, self.queries, data.peers, runs.progress_of)
         self.proofs = Proofs(follower)

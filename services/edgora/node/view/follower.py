@@ -15,7 +15,7 @@ follower restarts from the newest snapshot, and the duty `history` fetches the s
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from itertools import chain, groupby
 from typing import NamedTuple, cast
@@ -47,6 +47,7 @@ _log = logging.getLogger("edgora.follower")
 EVENTS_PER_READ = 1_024
 CHUNK_BLOCKS = 32
 """The number of blocks applied before the follower yields to the event loop."""
+READER_WAIT_S = 0.5
 KEPT_STATES = 24
 """The number of past states kept for certified reads. A header never refers to a state more blocks back than this."""
 COMPARE_EVERY = 32
@@ -94,6 +95,8 @@ class Follower:
         self._wakeups: dict[type[Event], list[tuple[Callable[[Event], bool], asyncio.Event]]] = {}
         self.certified_height = 0
         """The height up to which execution results are covered by a header that a quorum has signed."""
+        self.ask_for_block: Callable[[], Awaitable[object]] = self.wait_for_block
+        """Makes the ledger produce a block, and waits for one."""
         self._restore_snapshot()
 
     @property
@@ -340,6 +343,21 @@ class Follower:
         await self._height_changed.wait()
 
     # ---- what a quorum has signed
+
+    async def wait_certified(self, height: int, patience_s: float = 0) -> None:
+        """Wait until the results of this block are certified. Ask for a block if none comes within `patience_s`."""
+        while self.certified_height < height:
+            try:
+                async with asyncio.timeout(patience_s):
+                    await self.wait_for_block()
+            except TimeoutError:
+                await self.ask_for_block()
+
+    async def try_certify(self, height: int) -> None:
+        """Have the results of this block certified for a reader, who gets an older answer if that takes long."""
+        with suppress(TimeoutError, Unavailable):
+            async with asyncio.timeout(READER_WAIT_S):
+                await self.wait_certified(height)
 
     def signed_headers_from(self, height: int) -> SignedHeaders | None:
         """Return the headers from `height` up to the next one with a commit certificate, and that certificate.

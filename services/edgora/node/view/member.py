@@ -80,6 +80,13 @@ class Member:
         """
         return await self.outbox.send(kind, encode(payload), offer_id=offer_id)
 
+    async def ask_for_block(self) -> None:
+        """Wait for a block, and file a NOOP if the ledger might make none for seconds (ledger.md 3)."""
+        if self.market.rules.lazy_blocks and all(order.kind is not Kind.NOOP for order in self.outbox.orders):
+            await self.outbox.send(Kind.NOOP, b"")
+        else:
+            await self.follower.wait_for_block()
+
     def predict(self, kind: Kind, payload: msgspec.Struct) -> Outcome:
         """Predict the outcome of a transaction from this server if it were executed now."""
         draft = Tx(int(kind), self.signer.address, lane=int(kind), seq=0, valid_until=0, payload=encode(payload))

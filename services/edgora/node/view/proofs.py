@@ -39,6 +39,11 @@ class Proofs:
             )
         return location
 
+    async def try_certify(self, *tx_hashes: bytes | None) -> None:
+        """Have the receipts of these transactions certified, as far as they are executed, and if that is quick."""
+        receipts = (self.follower.receipt(tx_hash) for tx_hash in tx_hashes if tx_hash is not None)
+        await self.follower.try_certify(max((one.height for one in receipts if one is not None), default=0))
+
     def of_tx(self, tx_hash: str, name: ProofName = "TX") -> rest.Proof:
         """Prove that a certified block contains the transaction."""
         digest = resources.unhex(tx_hash, "hash")

@@ -88,9 +88,13 @@ class OnChain(Protocol):
 
 @runtime_checkable
 class TellsUrgency(Protocol):
-    """An application some of whose timers can wait. All timers of any other are urgent."""
+    """An application some of whose timers and seals can wait. All of any other are urgent."""
 
     @property
     def is_wake_urgent(self) -> bool:
         """False if the block for the next timer may come a little later."""
+        ...
+
+    def is_seal_urgent(self, happened: Sequence[object], tx_count: int, /) -> bool:
+        """False if nobody is likely to wait for the certificate of the block just applied, which had these events."""
         ...

@@ -17,6 +17,7 @@ from edgora.wire.units import Digest
 
 __all__ = [
     "EXECUTED_PHASE",
+    "MAX_ATTESTED_TXS",
     "Block",
     "BlockContext",
     "Certificate",
@@ -206,6 +207,8 @@ class Vote(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
         return self.view, self.height
 
 
+MAX_ATTESTED_TXS = 2
+"""Validators attest the results of no larger block. The ledger is then busy, and the next block serves all at once."""
 EXECUTED_PHASE = 3
 """The phase of a certificate whose signatures are over `Executed`. It is no `Phase`: no replica takes such a vote."""
 

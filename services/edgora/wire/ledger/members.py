@@ -73,6 +73,8 @@ class Return(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid_unkn
 
     nonce: U64
     """The random number of this start. It proves to the sender that an epoch began after that start."""
+    epoch: U64
+    """The only epoch in which it counts. Later, it would make its sender believe that a second process has its key."""
 
 
 class EpochRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):

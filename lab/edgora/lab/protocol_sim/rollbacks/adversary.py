@@ -75,7 +75,8 @@ class Adversary:
             for peer in world.correct:
                 self._send(peer.index, rng.choice(self._archive))
         if "returns" in tricks and rng.random() < 0.6:
-            tx = Tx(Kind.RECONFIG, self.host.address, 1_000 + world.now, 0, 1_000, encode(Return(rng.getrandbits(63))))
+            request = Return(rng.getrandbits(63), self.host.status().epoch)
+            tx = Tx(Kind.RECONFIG, self.host.address, 1_000 + world.now, 0, 1_000, encode(request))
             rng.choice(world.correct).submit(SignedTx(tx, self._sign(tx)), tx.digest(world.domain))
 
     def overhear(self, peer: int, message: pbft.Message) -> None:

@@ -40,7 +40,7 @@ class RestorableHost(Host):
     """The signatures that their signers have sent to this process."""
     booted_ms = 0
     told_batch = 0
-    """The contract's batch, as this process has read it."""
+    """The contract's batch, as far as this process can know it before it votes."""
     refusal = ""
     """Why the replica did not take its last ticket."""
 

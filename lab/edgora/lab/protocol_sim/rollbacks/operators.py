@@ -28,7 +28,10 @@ class Contract:
 
     @property
     def is_reachable(self) -> bool:
-        return not self._outage_ms[0] <= self._world.now < self._outage_ms[1]
+        return self.is_reachable_at(self._world.now)
+
+    def is_reachable_at(self, time_ms: int) -> bool:
+        return not self._outage_ms[0] <= time_ms < self._outage_ms[1]
 
     def tick(self) -> None:
         world, blocks = self._world, self._blocks

@@ -50,6 +50,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """From when until when the contract is out of reach."""
     too_few_first: bool = False
     """Whether the first ticket reaches fewer operators than a quorum."""
+    has_long_logs: bool = False
+    """Whether a start takes longer than it may then wait for the contract."""
 
 
 def _draw_blow(rng: random.Random, kind: str, honest: list[int], *, is_first: bool) -> Blow:
@@ -102,4 +104,5 @@ def draw_plan(seed: int) -> Plan:
         changes_views=changes_views,
         outage_ms=(outage_from_ms, outage_from_ms + rng.choice((0, 0, 1_500, 4_000))),
         too_few_first=rng.random() < 0.25,
+        has_long_logs=rng.random() < 0.3,
     )

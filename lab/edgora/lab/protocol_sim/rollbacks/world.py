@@ -4,7 +4,7 @@ A run deals the blows of its plan under load. At the end, all honest validators 
 contract is ahead of all their ledgers. No two signatures of an honest key may ever be evidence.
 
 A start is *blind* if its home is an undeclared copy, and no reachable honest peer holds a signature that the home lacks.
-Nothing can protect such a key, so evidence against it is excused. It counts as faulty, so anything else is excused only
+Nothing can protect such a key, so evidence against it is excused until it returns. It counts as faulty, so anything else is excused only
 if more than f validators are faulty or blind.
 """
 
@@ -64,6 +64,8 @@ class RollbackWorld(World):
         """For each undeclared copy that has not signed yet, the peers that held a lost signature, with their lives."""
         self._lost: dict[int, set[bytes]] = {}
         self._blind: set[int] = set()
+        """Those that have started blind, until they return."""
+        self._ever_blind: set[int] = set()
         self._was_taken_back, self._loses_proposals = False, plan.changes_views
         self._down_until: dict[int, int] = {}
         self._voted_ms: dict[int, int] = {}
@@ -158,6 +160,7 @@ class RollbackWorld(World):
             raise Violation("P13", f"the old copy {host.name} signs, although the contract has a later batch")
         self.note("blind", host.name)
         self._blind.add(host.index)
+        self._ever_blind.add(host.index)
 
     def decided(self, host: Host, effects: Effects) -> None:
         self.note("decided", host.name, effects.why_observing, effects.voting_epoch)
@@ -167,6 +170,7 @@ class RollbackWorld(World):
             if effects.voting_epoch:
                 signatures.harmless = set(signatures.items)
                 self._holders.pop(host.index, None)
+                self._blind.discard(host.index)
         elif not self._was_taken_back and "consented" not in effects.why_observing:
             raise Violation("P13", f"no disk was taken back, but {host.name} observes: {effects.why_observing}")
         elif (
@@ -232,8 +236,10 @@ class RollbackWorld(World):
     def _run(self) -> None:
         for host in self._homes:
             self.at(self.rng.randint(0, 20), self._boot, host)
-        for act in (self._back_up, self._operate, self._contract.tick, self._operators.tick):
+        for act in (self._back_up, self._operate, self._contract.tick):
             self.at(100, act)
+        if self.plan.kind != "crash":  # an ordinary start must need no operator
+            self.at(100, self._operators.tick)
         if self._adversary is not None:
             self.at(100, self._adversary.tick)
         if self.plan.begins_epoch:
@@ -246,7 +252,7 @@ class RollbackWorld(World):
                 self._strike(blow)
             self._recover()
         except Violation as violation:
-            faulty = len(self._blind) + (self._adversary is not None)
+            faulty = len(self._ever_blind) + (self._adversary is not None)
             if violation.rule == "P13" or faulty <= max_faulty(self.options.n):
                 raise
             self.note("excused", violation)
@@ -307,11 +313,19 @@ class RollbackWorld(World):
                 ]
         is_first_start = not host.disk.has_complete_log
         host.boot()
-        self.at(self.now + self.rng.choice((5, 100, 600)), self._contract.report, host, host.boots)
+        # A start waits for the chain after it has replayed its log, however long that takes.
+        replay_ms = 1_200 if self.plan.has_long_logs and self.now > _BACKUP_MS else 0
+        answer_ms = self.now + replay_ms + self.rng.choice((5, 100, 600))
+        if replay_ms:
+            host.pause(self.now + replay_ms)
+            host.booted_ms += replay_ms
+        if self._contract.is_reachable_at(answer_ms):
+            host.told_batch = self._contract.batch_id
+        self.at(answer_ms, self._contract.report, host, host.boots)
         if is_first_start:
             self._submit(host.signer, Kind.NOOP, b"", host)
         if self.plan.kind == "crash":
-            self.at(self.now + _SEARCH_MS, self._check_delay)
+            self.at(host.booted_ms + _SEARCH_MS, self._check_delay)
 
     def _check_delay(self) -> None:
         """Without the search, a quorum that runs would vote at once."""

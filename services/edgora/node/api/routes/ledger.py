@@ -55,6 +55,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             return rest.TxStatus(tx_hash=hash, level="UNKNOWN", height=None, index=None, tx=None, receipt=None)
         stored, index = location
         receipt = stored.receipts[index]
+        await follower.try_certify(receipt.height)
         return resources.build(
             rest.TxStatus,
             receipt,  # supplies the fields that are not named below
@@ -71,6 +72,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
     @routes.get("/receipt/{hash}/proof", responses=errors(404, 503))
     async def get_receipt_proof(hash: Hash) -> rest.Proof:
         """A proof that a certified header covers a transaction's receipt."""
+        await proofs.try_certify(resources.unhex(hash, "hash"))
         return proofs.of_receipt(hash)
 
     # ---- blocks
@@ -181,6 +183,10 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         if read == "certified":
             certified = follower.certified_state()
             proven = prove_value(certified.state, raw_key, certified.headers, certified.certificate)
+            if proven.value != follower.value(raw_key):
+                await follower.try_certify(follower.height)
+                certified = follower.certified_state()
+                proven = prove_value(certified.state, raw_key, certified.headers, certified.certificate)
             value = proven.value
             proof = resources.hex_of(encode(proven))
             height, root = certified.height, certified.state.root

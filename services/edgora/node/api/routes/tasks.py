@@ -143,6 +143,8 @@ def router(
     @routes.get("/tasks/{id}/proof", responses=errors(404))
     async def get_proof(id: Hash) -> rest.TaskProofs:
         """Proofs for those of the task's receipts that a certified header covers."""
+        task = proofs.follower.archive.task(resources.unhex(id, "id"))
+        await proofs.try_certify(task.tx_hash, task.result_tx)
         return proofs.of_task(id)
 
     @routes.post("/tasks/{id}/cancel", responses=errors(401, 404, 409, 413, 422, 504))
