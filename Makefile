@@ -128,7 +128,7 @@ node_modules/.ready: package.json package-lock.json
 	@wrong=$$(node -p '$(MISSING_PROGRAMS)') && { [ -z "$$wrong" ] || { echo "the registry's $$wrong is not what package-lock.json pins" >&2; exit 1; }; }
 	@touch $@
 
-demo: $(VENV)/.lab ## four nodes, a fleet, >= 24 real tasks, in one process; about a minute
+demo: $(VENV)/.lab ## four nodes, a fleet, a dozen real tasks, in one process; under a minute
 	$(BIN)/edgora demo $(DEMO_ARGS)
 
 up: $(VENV)/.vision ## a platform on this machine, until Ctrl-C; it keeps its ledgers in run

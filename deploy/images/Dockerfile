@@ -11,6 +11,22 @@ RUN groupadd --gid 10001 edgora \
  && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin edgora
 ENV PYTHONUNBUFFERED=1 HOME=/tmp
 
+# First, because an engine without BuildKit builds every stage above the one that it is asked for, and this beside `node`.
+FROM base AS keeper
+COPY deploy/images/copy_imported.py services /src/
+RUN python /src/copy_imported.py /for/chain edgora.adapters.kept_chain.keeper
+
+FROM ghcr.io/foundry-rs/foundry:v1.7.1 AS foundry
+
+# Foundry's user and home, to which the volumes of earlier releases belong.
+FROM base AS chain
+COPY --from=foundry /usr/local/bin/anvil /usr/local/bin/cast /usr/local/bin/
+RUN install -d -o 1000 -g 1000 /home/foundry
+COPY --from=keeper /for/chain /src
+ENV PYTHONPATH=/src
+USER 1000:1000
+ENTRYPOINT ["python", "-m", "edgora.adapters.kept_chain.keeper", "/home/foundry/anvil.json", "anvil"]
+
 # EXTRAS: further extras of pyproject.toml, such as trace; none by default.
 FROM base AS lists
 WORKDIR /src
@@ -22,8 +38,12 @@ FROM base AS node-packages
 COPY --from=lists /src/constraints.txt /src/install.sh /src/node.txt /lists/
 RUN sh /lists/install.sh node
 
+# No image keeps this stage. Debian's npm has hundreds of packages, and dpkg would take several times as long for them.
 FROM node-packages AS npm
-RUN apt-get update -qq && apt-get install -y -qq --no-install-recommends npm >/dev/null
+RUN apt-get update -qq && mkdir -p /tmp/debs/partial \
+ && apt-get install -y -qq --no-install-recommends --download-only -o Dir::Cache::archives=/tmp/debs npm >/dev/null \
+ && for deb in /tmp/debs/*.deb; do dpkg-deb --fsys-tarfile $deb | tar -x -C / --keep-directory-symlink --exclude=./usr/share/doc; done \
+ && rm -rf /tmp/debs /var/lib/apt/lists/*
 
 # Each slow step below gets only the modules that it runs, so an edit of any other does not repeat it.
 FROM node-packages AS builders
@@ -32,7 +52,6 @@ RUN copy="python /src/copy_imported.py" runtimes=edgora/compute/runtimes \
  && $copy /for/runtimes edgora.compute.runtimes.installed.installer edgora.outbound.npm \
  && $copy /for/science edgora.compute.runtimes.environments.folder \
  && $copy /for/contracts edgora.contracts.build \
- && $copy /for/chain edgora.adapters.kept_chain.keeper \
  && cd /src \
  && cp --parents $runtimes/installed/python/*.* /for/runtimes \
  && cp --parents $runtimes/installed/python/*.* $runtimes/children/*.py /for/science \
@@ -40,23 +59,12 @@ RUN copy="python /src/copy_imported.py" runtimes=edgora/compute/runtimes \
  && cp --parents edgora/contracts/artifacts/* /for/contracts \
  && cp --recursive src bench tools /for/contracts
 
-FROM ghcr.io/foundry-rs/foundry:v1.7.1 AS foundry
-
-# Foundry's user and home, to which the volumes of earlier releases belong.
-FROM base AS chain
-COPY --from=foundry /usr/local/bin/anvil /usr/local/bin/cast /usr/local/bin/
-RUN install -d -o 1000 -g 1000 /home/foundry
-COPY --from=builders /for/chain /src
-ENV PYTHONPATH=/src
-USER 1000:1000
-ENTRYPOINT ["python", "-m", "edgora.adapters.kept_chain.keeper", "/home/foundry/anvil.json", "anvil"]
-
-# The runtimes `python` and `onnx`, compiled, so that a node starts with them and needs no network. Every build gives
-# the same bytes.
+# The runtime `python`, compiled, so that a node starts with it. A node builds `onnx` at its first use, from the package
+# that is kept here, so neither needs a network. Every build gives the same bytes.
 FROM npm AS runtimes
 COPY --from=builders /for/runtimes /src
 RUN EDGORA_RUNTIMES_DIR=/opt/runtimes PYTHONPATH=/src PIP_NO_CACHE_DIR=1 python -c \
-    "from edgora.compute.runtimes.installed.installer import install; install('python'); install('onnx')" \
+    "from edgora.compute.runtimes.installed.installer import *; install('python'); keep_packages('onnx')" \
  && chmod -R a+rX,a-w /opt/runtimes
 
 # Compiles the Solidity that has changed since its artifacts were written. Of npm's tools, it takes only solc.
@@ -89,7 +97,7 @@ RUN install -d -o edgora -g edgora /genesis /nodes /models \
 
 FROM folders AS node-base
 COPY --from=runtimes /opt/runtimes /opt/runtimes
-ENV EDGORA_RUNTIMES_DIR=/opt/runtimes
+ENV EDGORA_RUNTIMES_DIR=/opt/runtimes EDGORA_INSTALL_ON_REQUEST=true
 
 FROM node-base AS node
 COPY --from=wheel /installed /
@@ -119,7 +127,7 @@ COPY --from=wheel /installed /
 USER 10001:10001
 ENTRYPOINT ["edgora"]
 
-# Last, because an engine without BuildKit builds every stage above the one that it is asked for.
+# The images that are built only on request come last.
 FROM node-base AS native-packages
 COPY --from=lists /src/native.txt /lists/
 RUN HOME=/root sh /lists/install.sh native
@@ -146,7 +154,7 @@ ENTRYPOINT ["edgora"]
 FROM torch AS chat
 COPY --from=lists /src/native.txt /src/chat.txt /lists/
 COPY --from=runtimes /opt/runtimes /opt/runtimes
-ENV ORT_DISABLE_TELEMETRY=1 EDGORA_RUNTIMES_DIR=/opt/runtimes
+ENV ORT_DISABLE_TELEMETRY=1 EDGORA_RUNTIMES_DIR=/opt/runtimes EDGORA_INSTALL_ON_REQUEST=true
 RUN HOME=/root pip install --quiet --no-cache-dir --constraint /lists/constraints.txt --requirement /lists/native.txt \
  && HOME=/root pip install --quiet --no-cache-dir --no-compile --constraint /lists/constraints.txt --requirement /lists/chat.txt
 # This compiles the part of torch and transformers that each conversion imports.

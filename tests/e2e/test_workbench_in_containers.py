@@ -142,7 +142,9 @@ async def test_sellers_come_and_go_servers_move_and_rest_an_edit_takes_effect_an
     edited = re.sub(r"(?m)^policy = .*", 'policy = "example:Soonest"', scenario.read_text(), count=1)
     scenario.write_text(edited.replace("round_ms = 400", "round_ms = 500"))
     stack.env |= FEW_TASKS
+    servers = [stack.container(f"node{index}").id for index in range(4)]
     stack.compose("up", "--detach", *sized(PLATFORM, ()))  # the devices would send all their tasks again
+    assert [stack.container(f"node{index}").id for index in range(4)] == servers
     assert re.search(
         r"market.round_ms = 400\s.*docker compose down --volumes", stack.typed("docker compose logs genesis")
     )

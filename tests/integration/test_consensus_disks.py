@@ -118,10 +118,10 @@ async def test_a_lost_log_is_a_refusal_to_start(embedded: Cluster) -> None:
     with pytest.raises(Broken, match="no log") as refused:
         await embedded.start(3)
     assert f"move {embedded.folder / '3'} away" in refused.value.fix
-    assert "votes no more" in refused.value.fix
+    assert "votes again in a new epoch" in refused.value.fix
 
 
-async def test_a_node_restored_from_its_keys_alone_follows_and_never_votes(embedded: Cluster) -> None:
+async def test_a_node_restored_from_its_keys_alone_follows_and_votes_again_in_a_new_epoch(embedded: Cluster) -> None:
     """ledger.md 12: its key is known from the transaction that every node files as it starts."""
     await embedded.start(0, 1, 2, 3)
     domain, key = embedded.consortium.domain, embedded.consortium.signing[3]
@@ -129,15 +129,19 @@ async def test_a_node_restored_from_its_keys_alone_follows_and_never_votes(embed
     name = tx.digest(domain)
     await embedded.send(3, SignedTx(tx, key.sign(name)), name)
     await embedded.stored(3, name)
-    for _ in range(2):
+    for epoch in (1, 2):
         await embedded.stop(3)
         shutil.rmtree(embedded.folder / "3")
         await embedded.start(3)
         await embedded.stored(3, name)
         async with asyncio.timeout(LIMIT_S):
-            while (await embedded.nodes[3].consensus.status()).waiting != "LOST_LOG":
-                await asyncio.sleep(0.01)  # it has to hear two others first, and no event tells of that
-    embedded.agree(0, 1, 2, 3)
+            while (told := await embedded.nodes[3].consensus.status()).epoch < epoch or told.waiting != "IDLE":
+                await asyncio.sleep(0.01)  # no event tells of that
+    await embedded.stop(0)  # now a quorum needs its vote
+    tx, tx_hash = embedded.consortium.tx(0)
+    await embedded.send(1, tx, tx_hash)
+    await embedded.stored(3, tx_hash)
+    embedded.agree(1, 2, 3)
 
 
 async def test_a_failed_sync_stops_one_node_and_the_others_go_on(

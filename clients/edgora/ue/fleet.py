@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import logging
 import time
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
@@ -59,6 +60,7 @@ async def run_fleet(
     enough: asyncio.Event | None = None,
     on_done: Callable[[Done], None] | None = None,
     roaming: Roaming | None = None,
+    in_turn: bool = False,
 ) -> FleetRun:
     """Send a task for each arrival, and return when every task has ended.
 
@@ -73,6 +75,8 @@ async def run_fleet(
     submission and each delivery.
 
     With `roaming`, the UEs move, hand over and drain their batteries as its city says. The tasks of workloads need it.
+
+    With `in_turn`, a task is sent only once its plan is made and the last one is answered.
     """
     if fleet.allocation and planner is None:
         raise Refused(f"the fleet has the policy {fleet.allocation} and no allocator to ask", field="fleet.allocation")
@@ -142,7 +146,11 @@ async def run_fleet(
     for ue in ues:
         ue.on_puzzle = decisions.note_puzzle
 
+    answered = defaultdict[int, asyncio.Event](asyncio.Event)
+
     def changed(record: TaskRecord) -> None:
+        if in_turn and (record.done or "delivered" in record.seen_ms):
+            answered[record.number].set()
         decisions.note_task(record, waves.made if waves else [])
         if on_change is not None:
             on_change(record)
@@ -180,12 +188,16 @@ async def run_fleet(
                 planned = None  # or the number of the UE's newest plan, and what that plan gives the UE
                 if waves is not None:
                     waves.replan_if_due(number)
+                    if in_turn:
+                        await waves.finish(enough)
                     planned = waves.latest_share(arrival.ue)
                 at_ms = int(1000 * (time.monotonic() - start))
                 record = TaskRecord(number=number, ue=arrival.ue, kernel=arrival.kernel, fate=arrival.fate, at_ms=at_ms)
                 record.device = nickname(addresses[arrival.ue])
                 records.append(record)
                 group.create_task(ues[arrival.ue].play(arrival, record, planned, changed, awaits_end=awaits_end))
+                if in_turn and arrival.fate == "settle":
+                    await answered[number].wait()
         await asyncio.gather(*(ue.close_channels() for ue in ues))
         if not awaits_end:
             await asyncio.gather(*(ues[record.ue].learn_end(record) for record in records))

@@ -1,7 +1,6 @@
 """`edgora demo`: the whole platform in one process, with simulated devices that send tasks."""
 
 from collections import Counter
-from contextlib import nullcontext
 from pathlib import Path
 from typing import Annotated
 
@@ -104,17 +103,13 @@ def demo(
 
 
 def _run_once(scenario: Path | None, settings: list[str], keep: Path | None, *, verbose: bool) -> CommandResult:
-    from edgora.deploy.setup.runtimes import python_meanwhile
+    from edgora.allocator import papers
+    from edgora.cli.operate.report import format_report
+    from edgora.cli.operate.summary import format_summary
+    from edgora.lab.demo import run_demo
 
-    # A user's scenario may measure times, so nothing is installed beside it. The imports take seconds at a first run.
-    with python_meanwhile(progress) if scenario is None and not settings else nullcontext() as python:
-        from edgora.allocator import papers
-        from edgora.cli.operate.report import format_report
-        from edgora.cli.operate.summary import format_summary
-        from edgora.lab.demo import run_demo
-
-        papers.add_cwd_to_path()
-        report = run_demo(scenario, settings, keep, progress, verbose=verbose, python=python)
+    papers.add_cwd_to_path()
+    report = run_demo(scenario, settings, keep, progress, verbose=verbose)
     parts = format_report(report) if verbose else format_summary(report)
     return CommandResult({**msgspec.structs.asdict(report), "good": report.good}, *parts, success=report.good)
 

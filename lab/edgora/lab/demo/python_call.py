@@ -1,48 +1,23 @@
 """The demo's call of a Python function: as a task, and in a channel."""
 
-import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from concurrent.futures import Future
 from functools import partial
 from statistics import median
-
-from rich.console import Console
 
 from edgora.client import AsyncClient, Wallet
 from edgora.client.account.sellers import advertisers
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.reports.run import CallLine
-from edgora.deploy.setup.runtimes import tell_missing
-from edgora.timeouts import within
-from edgora.wire.errors import Broken, Unavailable
+from edgora.wire.errors import Broken
 from edgora.wire.tasks.runtimes import PYTHON
 from edgora.wire.versions import rules_of
 
-__all__ = ["await_python", "call_function", "collatz"]
+__all__ = ["call_function", "collatz"]
 
 _PLAIN_CALLS, _CHANNEL_CALLS = 5, 51
 _COLLATZ_START = 27
-_ADVERTISED_S = 120.0
 _DEPOSIT_WEI = 10**17
-
-
-async def await_python(cluster: Cluster, installed: Future[None], progress: Console) -> None:
-    """Wait until all servers offer the runtime that is being installed, or say why they will not."""
-
-    async def advertised() -> None:
-        async with AsyncClient(list(cluster.urls.values())) as edge:
-            while not all(seller.terms.engine(PYTHON) for seller in advertisers(await edge.servers())):  # noqa: ASYNC110 - REST
-                await asyncio.sleep(0.2)
-
-    try:
-        await asyncio.wrap_future(installed)
-        if rules_of(cluster.setup.genesis.version).long_forms:  # earlier adverts list no runtimes
-            await within(advertised(), _ADVERTISED_S)
-    except Unavailable as error:
-        tell_missing(PYTHON, error, progress)
-    except TimeoutError:
-        tell_missing(PYTHON, Unavailable(f"not every server offers it after {_ADVERTISED_S:.0f} s"), progress)
 
 
 def collatz(n: int) -> int:

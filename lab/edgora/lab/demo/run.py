@@ -10,7 +10,6 @@ import asyncio
 import signal
 import time
 from collections.abc import Callable, Sequence
-from concurrent.futures import Future
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 from pathlib import Path
@@ -31,11 +30,11 @@ from edgora.deploy.reports.outcome import outcome_of
 from edgora.deploy.reports.run import Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.environments import await_environments, science_offered
-from edgora.deploy.setup.runtimes import install_offered, runtimes_offered
+from edgora.deploy.setup.runtimes import runtimes_offered
 from edgora.lab.demo.all_papers import SERVED_SETTINGS, grants_policy, paper_settings, with_few_slots
 from edgora.lab.demo.pricing import with_pricing
 from edgora.lab.demo.progress import TaskProgress
-from edgora.lab.demo.python_call import await_python, call_function
+from edgora.lab.demo.python_call import call_function
 from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.timeouts import within
 from edgora.ue.fleet import run_fleet
@@ -69,10 +68,17 @@ Proposals get more time than usual, because four nodes share one interpreter.
 """
 _MINING_SETTINGS = ("fleet.mining.policy=ddqn-vec",)
 """Makes one UE mine (solve puzzles or offload them), so that the report can show what its choices reveal about it."""
-_BRISK_SETTINGS = ("fleet.rate_per_s=3", "fleet.mining.slot_ms=600")
-"""The plain demo is brisk, but not so brisk that its tasks are gone before the second planner has answered.
+_PACED_SETTINGS = (
+    "fleet.tasks=12",
+    "fleet.long_tasks=0",
+    "fleet.rate_per_s=10",
+    "fleet.planning.tasks=6",
+    "fleet.mining.slots=5",
+    "fleet.mining.slot_ms=600",
+)
+"""The plain demo sends each task once the last one is answered, because all nodes and phones share one event loop.
 
-A user's settings start from the scenario's own pace."""
+A user's settings start from the scenario's own load."""
 _LIVE_S = 120.0
 """How long to wait for all servers to go live."""
 SERVED_PER_MINUTE = 30.0
@@ -105,11 +111,16 @@ async def _announce_when_live(cluster: Cluster, progress: Console, *, with_urls:
 
 
 async def _new_wallets(count: int) -> list[Wallet]:
-    return [await asyncio.to_thread(Wallet.generate) for _ in range(count)]
+    return await asyncio.gather(*(asyncio.to_thread(Wallet.generate) for _ in range(count)))
 
 
 async def _run_load(
-    cluster: Cluster, tasks: Load, on_change: Callable[[TaskRecord], None], wallets: Sequence[Wallet] = ()
+    cluster: Cluster,
+    tasks: Load,
+    on_change: Callable[[TaskRecord], None],
+    wallets: Sequence[Wallet] = (),
+    *,
+    in_turn: bool = False,
 ) -> FleetRun:
     """Send the tasks. Raises PolicyError as soon as the scenario's sole policy or a pricing policy fails."""
     if cluster.policy is not None:
@@ -129,6 +140,7 @@ async def _run_load(
         planner=cluster.planner,
         on_done=cluster.on_done,
         roaming=tasks.roaming,
+        in_turn=in_turn,
     )
     if tasks.roaming is not None and tasks.accounts.prices.deciders:
         sending = with_pricing(sending, [node.api for node in cluster.nodes], tasks.roaming, tasks.scenario.city)
@@ -143,14 +155,14 @@ async def run_scenario(
     with_call: bool = False,
     verbose: bool = False,
     is_study: bool | None = None,
-    python: Future[None] | None = None,
+    in_turn: bool = False,
 ) -> Report:
     """Run a scenario once, in this process, and report. `keep` is the folder for the ledgers; None is temporary.
 
     `with_call` adds the call of a Python function to the scenario's tasks, and tells one task's story.
     `verbose` prints a line for each task.
     `is_study` says whether a missed deadline is a result and not a problem; by default the scenario does.
-    `python` is the end of an installation of that runtime, which overlaps only the start of the platform.
+    `in_turn` is as for `run_fleet`.
     """
     began = time.monotonic()
     tasks = Load(scenario)
@@ -165,10 +177,6 @@ async def run_scenario(
         caller = wallets.pop() if with_call else None
         if scenario.workloads:  # else the tasks of the first second would wait for it
             await within(asyncio.gather(*(node.api.see_chain() for node in cluster.nodes)), _LIVE_S)
-        if python is not None:  # its compiler takes every core, and the tasks' times would show that
-            progress.out("the tasks start once the runtime is installed; only a first run waits here", highlight=False)
-            await await_python(cluster, python, progress)
-            began = time.monotonic()
         display = TaskProgress(progress, len(tasks.arrivals), verbose=verbose)
 
         async def until_idle() -> None:
@@ -177,12 +185,14 @@ async def run_scenario(
         calling = asyncio.create_task(until_idle() if caller is None else call_function(cluster, caller, until_idle))
         try:
             with display.status, short_gc_pauses():
-                run = await _run_load(cluster, tasks, display.update, wallets)
+                run = await _run_load(cluster, tasks, display.update, wallets, in_turn=in_turn)
             display.all_answered.set()
             call = await calling
         finally:
             calling.cancel()
             await asyncio.gather(calling, return_exceptions=True)
+        if with_call and call is None:
+            progress.out("after `edgora runtime install python`, this demo also calls a function", highlight=False)
         if with_call and (paid := next((record for record in run.records if record.state == "SETTLED"), None)):
             async with AsyncClient(list(cluster.urls.values()), wallets[0]) as reader:
                 for line in ("", *await story_of(reader, paid), ""):
@@ -220,7 +230,7 @@ def load_demo_scenario(path: Path | None, settings: Sequence[str]) -> Scenario:
 def load_city_with_papers(settings: Sequence[str], *, is_served: bool = False) -> Scenario:
     """Load the built-in city with all five papers at work, for one run or for `--serve`. Raises Refused."""
     plain = load_demo_scenario(None, settings)
-    pace = ("faults.allowed=true", *SERVED_SETTINGS) if is_served else () if settings else _BRISK_SETTINGS
+    pace = ("faults.allowed=true", *SERVED_SETTINGS) if is_served else () if settings else _PACED_SETTINGS
     if is_served and plain.is_study:
         return load(None, [*DEMO_SETTINGS, "faults.allowed=true", *settings])
     city = load_demo_scenario(None, [*paper_settings(plain, settings, is_served=is_served), *pace, *settings])
@@ -233,27 +243,25 @@ def load_city_with_papers(settings: Sequence[str], *, is_served: bool = False) -
 
 
 def run_demo(
-    scenario: Path | None,
-    settings: Sequence[str],
-    keep: Path | None,
-    progress: Console,
-    *,
-    verbose: bool = False,
-    python: Future[None] | None = None,
+    scenario: Path | None, settings: Sequence[str], keep: Path | None, progress: Console, *, verbose: bool = False
 ) -> Report:
-    """Run `edgora demo`. `settings` are overrides of the scenario, each as a.b=value. `python` is as for `run_scenario`."""
+    """Run `edgora demo`. `settings` are overrides of the scenario, each as a.b=value."""
     loaded = load_demo_scenario(scenario, settings)
     is_study = loaded.is_study  # the papers' policies do not make the city one: each of its tasks must end as planned
     if scenario is None:
         loaded = load_city_with_papers(settings)
     if keep is not None:
         keep.mkdir(parents=True, exist_ok=True)
-    if python is None:
-        install_offered(progress)
     progress.out(f"starting a chain, {loaded.consortium.nodes} nodes and their allocators", highlight=False)
     report = asyncio.run(
         run_scenario(
-            loaded, keep, progress, with_call=scenario is None, verbose=verbose, is_study=is_study, python=python
+            loaded,
+            keep,
+            progress,
+            with_call=scenario is None,
+            verbose=verbose,
+            is_study=is_study,
+            in_turn=scenario is None and not settings,
         )
     )
     report.problems += report.failures

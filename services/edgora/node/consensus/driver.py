@@ -340,7 +340,8 @@ class Driver:
             self._on_voting_status(effects.voting_status)
         for member in effects.members:
             self.later_members.add(member.server)
-            self._transport.add_peer(member)
+            if member.link_key:  # a founder keeps its link, even if the application does not know the key
+                self._transport.add_peer(member)
         self._record_history(effects)
         self._record_phases(event, effects, now_ms)
         if effects.send or effects.executed or effects.answers or effects.snapshot or effects.compacted:

@@ -288,8 +288,8 @@ class NodeSettings(BaseSettings):
         return None if text is None else bytes.fromhex(text.removeprefix("0x"))
 
     install_on_request: bool = False
-    """Whether any user can have the node download and build one of its `runtimes` that it lacks. `edgora up` and
-    `edgora demo --serve` set it.
+    """Whether any user can have the node download and build one of its `runtimes` that it lacks. `edgora up`,
+    `edgora demo --serve` and our images set it.
     """
 
     @property

@@ -1,7 +1,8 @@
 """Keeps this server on the build of each installed runtime that its consortium converges on (engines.md).
 
 A build that is not on this machine is fetched from the validators that list it, checked against its digest, and
-compiled here. The server advertises it only then. The node of a local platform also builds a runtime that a user asks for.
+compiled here. The server advertises it only then. With `install_on_request`, a node also builds a runtime that a user
+asks for, or that another validator has built for one.
 """
 
 import asyncio
@@ -36,10 +37,11 @@ class Builds:
         self._names = settings.runtime_names
         self._shared = RuntimeFolder(settings.runtimes_dir, portable=in_use.is_portable)
         self._private = RuntimeFolder(settings.data_dir / "runtimes", portable=in_use.is_portable)
-        """For fetched builds, if the shared folder is read-only, as in a container."""
+        """For further builds, if the shared folder is read-only, as in a container."""
         self.says = "not started"
         self._installs = settings.install_on_request
         self._requested: dict[str, Installation] = {}
+        self._tried: set[str] = set()
 
     def request(self, name: str) -> Installation | None:
         """Begin to install a runtime unless it is there, and return how far that is. None if this node does not."""
@@ -53,7 +55,8 @@ class Builds:
         def report(step: str) -> None:
             self._requested[name], self.says = Installation(step=step), f"installs {name}: {step}"
 
-        installer = ChildInstaller(name, self._shared.path)
+        self._tried.add(name)
+        installer = ChildInstaller(name, (self._shared if self._shared.is_writable() else self._private).path)
         try:
             await asyncio.to_thread(installer.wait, report)
         except Unavailable as error:
@@ -72,6 +75,8 @@ class Builds:
         loaded: set[Build] = set()
         while True:
             for name in self._names:
+                if name not in self._tried and any(self._listed(name)):  # users ask only one node
+                    self.request(name)
                 if name in self._requested:
                     await self._install(name)
                 if (in_use := self._in_use.get(name)) and not in_use[0].has(name, in_use[1]):  # a cleared cache
@@ -90,7 +95,8 @@ class Builds:
         return [Build.parse(terms.engine(name) or "") for terms in listed if terms is not None]
 
     def _wanted(self, name: str) -> Build | None:
-        return preferred_build(self._shared.installed(name), self._listed(name), self._member.market.execution.f)
+        own = self._shared.installed(name) or self._private.installed(name)
+        return preferred_build(own, self._listed(name), self._member.market.execution.f)
 
     def _holder(self, name: str, build: Build) -> RuntimeFolder | None:
         return next((folder for folder in (self._private, self._shared) if folder.has(name, build)), None)

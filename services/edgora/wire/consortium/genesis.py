@@ -7,6 +7,7 @@ A document may also set a gas price that users pay, enable work rounds (proof-of
 settle), or make the consortium a region: one of several that share a contract.
 """
 
+from functools import cached_property
 from typing import Self
 
 import msgspec
@@ -104,7 +105,7 @@ class LinkEndpoint(msgspec.Struct, frozen=True, array_like=True):
         return cls(host.strip("[]"), int(port))
 
 
-class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, dict=True):
     version: U8
     """The version of the rules that the consortium starts with (`wire.versions`)."""
     consortium_id: U64
@@ -143,7 +144,7 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         # The priced class serves only for decoding. The plain one keeps the gas price in its `market`.
         return plain_class(**msgspec.structs.asdict(genesis))
 
-    @property
+    @cached_property
     def id(self) -> Digest:
         return keccak(encode(self))
 

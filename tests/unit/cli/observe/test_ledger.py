@@ -91,4 +91,4 @@ def test_two_of_four_without_their_logs() -> None:
     assert "2 of 4 validators can vote, 3 are needed" in found.sentence
     assert all("its log is gone" in cause for cause in found.causes)
     assert found.fix is not None
-    assert "a new key" in found.fix
+    assert "edgora consortium restart" in found.fix

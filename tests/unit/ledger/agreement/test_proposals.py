@@ -362,12 +362,25 @@ def test_a_draw_shares_the_next_block_and_does_not_delay_the_one_after():
 
 
 @pytest.mark.parametrize("params", [{}, {"block_gap_ms": 1_000, "seal_delay_ms": 1_000}])
-def test_a_draw_goes_alone_after_50_ms(params):
+def test_a_draw_goes_alone_after_250_ms(params):
     cluster = Cluster(**params)
     cluster.run(100)
     cluster.submit(0, cluster.tx(1, b"r=1", kind=Kind.DRAW))
-    cluster.run(51)
+    cluster.run(251)
     assert proposed_kinds(cluster) == [[Kind.DRAW]]
+
+
+def test_a_seal_that_nobody_waits_for_comes_late_and_no_backup_suspects_the_primary():
+    cluster = Cluster()
+    for node in cluster.nodes.values():
+        node.app.seals_are_urgent = False
+    cluster.order_all(1)
+    cluster.run(4_900)
+    assert cluster.heights() == [1] * 4
+    cluster.run(10_000)
+    assert [(node.status().certified, node.height, node.status().view) for node in cluster.nodes.values()] == [
+        (1, 2, 0)
+    ] * 4
 
 
 def test_a_draw_does_not_delay_a_seal():

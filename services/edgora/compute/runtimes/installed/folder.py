@@ -2,6 +2,7 @@
 
 NAME/DIGEST.wasm      a build, made here or fetched from a member of the consortium
 NAME/FINGERPRINT      the label of the build that is installed for this release's recipe
+packages/SHA256       what a runtime is built from, if an image has left that build for later
 code/                 machine code. It is always compiled here, because a peer's could not be checked
 """
 

@@ -5,6 +5,7 @@ npm downloads its packages for the same reason.
 """
 
 import hashlib
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -21,7 +22,7 @@ from edgora.compute.stop import Stop
 from edgora.outbound.environment import child_environment
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["install"]
+__all__ = ["install", "keep_packages"]
 
 _PIP_OPTIONS: Final = (
     "--quiet --no-input --no-deps --disable-pip-version-check --only-binary :all: --retries 1 --timeout 10"
@@ -68,7 +69,22 @@ def install(
         raise Unavailable(f"{error.filename or folder.path}: {error.strerror}", fix=fix) from None
 
 
+def keep_packages(name: str) -> None:
+    """Download what a runtime is built from, so that a later `install` needs neither npm nor a network."""
+    with tempfile.TemporaryDirectory(prefix="edgora-packages-") as into:
+        for pin in RECIPES[name].packages:
+            archive = _download(name, Path(into), pin)
+            _kept_path(pin).parent.mkdir(parents=True, exist_ok=True)
+            shutil.move(archive, _kept_path(pin))
+
+
+def _kept_path(pin: Wheel | NpmPackage) -> Path:
+    return RuntimeFolder().path / "packages" / pin.sha256
+
+
 def _download(name: str, parent: Path, pin: Wheel | NpmPackage) -> Path:
+    if (kept := _kept_path(pin)).is_file() and hashlib.sha256(kept.read_bytes()).hexdigest() == pin.sha256:
+        return kept
     return _download_wheel(name, parent, pin) if isinstance(pin, Wheel) else _download_from_npm(name, parent, pin)
 
 
