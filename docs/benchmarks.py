@@ -14,11 +14,13 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import psutil
 from matplotlib.figure import Figure
 from ranges import widened
 
 from edgora import __version__
+from edgora.lab.benchmarks.machine import Machine
 
 DOCS = Path(__file__).parent
 PAGE, KEPT = DOCS / "benchmarks.md", DOCS.parent / "run/benchmarks"
@@ -229,6 +231,7 @@ def measure(name: str, command: str) -> None:
     if all(psutil.cpu_percent(2) > BUSY_PERCENT for _ in range(10)):
         sys.exit(f"the machine is busy; end other work, and go on with `python docs/benchmarks.py {name}`")
     print(f"edgora {command}", flush=True)
+    machine = Machine.measure()
     with (KEPT / f"{name}.log").open("w") as log:
         words = [str(Path(sys.executable).with_name("edgora")), *command.split(), "--json"]
         printed = subprocess.run(
@@ -237,13 +240,15 @@ def measure(name: str, command: str) -> None:
     if not printed or "error" in json.loads(printed):
         sys.exit(f"it failed: see {log.name}")
     (KEPT / f"{name}.json").write_bytes(printed)
+    (KEPT / f"{name}.machine.json").write_bytes(msgspec.json.encode(machine))
 
 
 def section(name: str, command: str) -> str:
     found = json.loads((KEPT / f"{name}.json").read_bytes())
     source = f"`edgora {command}`, version {__version__}"
-    if "machine" in found:
-        source += ", on {what}, where a signature check took {check_us:.0f} us".format_map(found["machine"])
+    if not command.startswith("gas"):
+        machine = json.loads((KEPT / f"{name}.machine.json").read_bytes())
+        source += ", on {what}, where a signature check took {check_us:.0f} us".format_map(machine)
     return "\n\n".join([f"<!-- {name}: edgora {command} -->\n{source}:", *TABLES[name](found), "<!-- end -->"])
 
 

@@ -24,7 +24,7 @@ from edgora.compute.limits import Limits
 from edgora.compute.runtimes.classic.engine import assemble
 from edgora.compute.runtimes.installed.builds import Build, NpmPackage, Recipe, Wheel, preferred_build
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
-from edgora.compute.runtimes.installed.installer import install
+from edgora.compute.runtimes.installed.installer import install, keep_packages
 from edgora.compute.runtimes.installed.recipes import RECIPES
 from edgora.compute.sandbox import Sandbox
 from edgora.deploy.setup.runtimes import install_offered, python_meanwhile
@@ -122,6 +122,14 @@ def test_a_package_comes_by_npms_own_settings(registry, monkeypatch):
         with pytest.raises(Unavailable, match=r"npm, .* is not installed"):
             install(ONNX)
     assert (install(ONNX), RuntimeFolder().is_ready(ONNX)) == (Build.of(1, TINY), True)
+
+
+@pytest.mark.slow
+def test_a_kept_package_is_built_into_another_folder_without_npm(registry, tmp_path, monkeypatch):
+    keep_packages(ONNX)
+    monkeypatch.setenv("PATH", "")
+    assert install(ONNX, tmp_path / "own") == Build.of(1, TINY)
+    assert (RuntimeFolder(tmp_path / "own").is_ready(ONNX), RuntimeFolder().installed(ONNX)) == (True, None)
 
 
 @pytest.mark.slow
