@@ -36,6 +36,7 @@ from e2e.stack import (
 from edgora.client import Program
 from edgora.client.kernels import order_for_kernel, order_for_module
 from edgora.compute.runtimes.environments.guest.confinement import lack
+from edgora.deploy.scenario import load
 from edgora.kernels.bundled import verify_output
 from edgora.kernels.images import photo
 from edgora.wire import rest
@@ -398,3 +399,8 @@ async def test_what_a_task_is_about_is_found_nowhere(stack: Stack) -> None:
     assert told(dump, control)
     assert not told(dump, marker)
     assert set(re.findall(rb"^type=(\w+)$", dump, re.MULTILINE)) == {b"stream"}
+
+
+def test_an_image_has_the_scenario_that_a_trial_on_kubernetes_names(stack: Stack) -> None:
+    program = "from pathlib import Path; from edgora.deploy.scenario import load; print(load(Path('compose')))"
+    assert run_container("edgora-node", "-c", program, entrypoint="python").strip() == str(load(Path("compose")))

@@ -29,7 +29,7 @@ class PacedLedger(InstantLedger):
         super().__init__(*arguments)
         self._handed, self._timers, self._happened, self.snapshot = {}, {}, [], dict
         self.knows, self.may_validate, self.wake_at = self.executor.knows, None, self.market.wake_at
-        self.is_seal_urgent = self.market.is_seal_urgent
+        self.is_seal_urgent, self.draw_patience_ms = self.market.is_seal_urgent, self.market.draw_patience_ms
         self.listeners.append(self._happened.append)
         config = LedgerConfig(
             validators=(self.keys[0].address,),
@@ -124,3 +124,19 @@ def test_whoever_needs_a_certificate_gets_a_block_at_once(paced):
         proofs, waited_ms = platform.run(use())
     assert "RESULT_HASH" in proofs
     assert waited_ms < 200
+
+
+def test_a_reader_that_asks_for_each_new_transaction_keeps_no_ledger_busy(paced):
+    async def use():
+        async with platform.async_client() as edge, httpx2.AsyncClient(base_url=platform.urls[0]) as http:
+            await edge.finish((await edge.run("matmul", PRODUCT)).tasks[0])
+            first, levels = ledger.head.height, []
+            for _ in range(10):
+                blocks = map(ledger.store.block, range(ledger.head.height, 0, -1))
+                newest = next(block.receipts[-1].tx_hash for block in blocks if block.receipts)
+                levels.append((await http.get(f"/v1/tx/0x{newest.hex()}")).json()["level"])
+            return ledger.head.height - first, levels[0]
+
+    with paced(QUICK_MS) as platform:
+        ledger = platform.simulated.ledger
+        assert platform.run(use()) == (1, "CERTIFIED")

@@ -217,6 +217,10 @@ class Market(MarketView):
         """Whether a task waits for a round. Most other timers only make a result final, or close a batch."""
         return bool(self.execution.state.open)
 
+    @property
+    def draw_patience_ms(self) -> int:
+        return min(urgency.MAX_DRAW_PATIENCE_MS, self.execution.params.draw_ms // 8)
+
     def is_seal_urgent(self, happened: Sequence[object], tx_count: int) -> bool:
         return urgency.is_seal_urgent(self.execution, happened, tx_count)
 

@@ -7,7 +7,7 @@ from edgora.wire.ledger.blocks import MAX_ATTESTED_TXS
 from edgora.wire.market import events
 from edgora.wire.market.transactions import BatchSettled
 
-__all__ = ["is_seal_urgent", "next_timer_ms"]
+__all__ = ["MAX_DRAW_PATIENCE_MS", "is_seal_urgent", "next_timer_ms"]
 
 _ROUTINE = (
     events.AccountChanged,
@@ -26,6 +26,7 @@ _ROUTINE = (
     events.BatchClosed,
 )
 """What an ordinary task causes, and nobody needs a certificate for. Whoever wants one all the same asks for a block."""
+MAX_DRAW_PATIENCE_MS = 250
 _LATE_FINAL_MS = 1_000
 _FEW_TASKS = 16
 """With more unfinished tasks, blocks come often enough anyway."""

@@ -32,6 +32,7 @@ class Registers:
 
     is_wake_urgent = True
     seals_are_urgent = True
+    draw_patience_ms = 250
 
     def __init__(self, known: Sequence[bytes]) -> None:
         self.state: dict[bytes, bytes] = {b"known/" + address: b"" for address in known}

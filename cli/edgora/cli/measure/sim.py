@@ -262,7 +262,12 @@ def _summarise_outcomes(outcomes: "list[SeedResult]", seconds: float) -> Command
 
     document: dict[str, object] = {}
     lines = []
-    for kind, name in (("seed", "seeds"), ("scenario", "scenarios"), ("members", "members"), ("rollbacks", "rollbacks")):
+    for kind, name in (
+        ("seed", "seeds"),
+        ("scenario", "scenarios"),
+        ("members", "members"),
+        ("rollbacks", "rollbacks"),
+    ):
         part = [outcome for outcome in outcomes if outcome.job.generator == kind]
         if part:
             # The schedules ran in parallel, so each kind gets its share of the total wall time.

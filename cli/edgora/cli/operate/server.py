@@ -337,7 +337,7 @@ def _raise_stake_error(server: RegisteredServer, refused: RuleRefused) -> NoRetu
                 f"server {number} is a validator, so its stake is locked",
                 field="server",
                 fix=f"have a quorum run `edgora consortium remove {number}` or `rotate`, and try again after that"
-                 ". If too few vote, run `edgora consortium restart`"
+                ". If too few vote, run `edgora consortium restart`"
                 + (
                     ""
                     if end is None

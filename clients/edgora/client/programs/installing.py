@@ -20,12 +20,12 @@ _PATIENCE_MS = 20 * 60_000
 
 def with_runtime(session: Session, platform: Listing, runtime: str, deadline_ms: int | None) -> Flow[Listing]:
     """Return a listing in which servers have the runtime. Raises NoRuntime. Nothing is paid meanwhile."""
-    if not kind_of(runtime).is_installed or platform.offers(runtime):
-        return platform
 
     def is_offered(listing: Listing) -> bool:
         return listing.offers(runtime) and any(one.name == runtime and one.engine for one in listing.info.runtimes)
 
+    if not kind_of(runtime).is_installed:
+        return platform
     platform = yield from _await_installation(session, platform, runtime, deadline_ms, is_offered)
     if not platform.offers(runtime):
         fix = f"ask their operators to run `edgora runtime install {runtime}`"

@@ -150,8 +150,7 @@ def _placed_plan(session: Session, program: Program, platform: Listing, budget: 
 
 def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     runtime, wanted = program.runtime, program.wanted
-    if not platform.offers(runtime):
-        platform = yield from with_runtime(session, platform, runtime, program.patience_ms)
+    platform = yield from with_runtime(session, platform, runtime, program.patience_ms)
     sellers = [seller for seller in live_sellers(advertisers(platform.servers)) if seller.terms.engine(runtime)]
     sellers = [seller for seller in sellers if seller.terms.has_cores(program.cores)]
     for_members = program.verify or program.servers is not None

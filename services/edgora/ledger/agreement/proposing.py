@@ -37,8 +37,8 @@ It waits up to twice that if validators are near each other and overloaded.
 """
 _NEAR_MS = 12
 """Validators that have lately committed a block this quickly are near each other."""
-_PATIENCE_MS: dict[int, int] = {Kind.DRAW: 250, Kind.CHAIN_FACT: 25, Kind.GAS: 250}
-"""How long these wait for another transaction. A DRAW has a deadline, and the other validators file a fact at once."""
+_PATIENCE_MS: dict[int, int] = {Kind.DRAW: 50, Kind.CHAIN_FACT: 25, Kind.GAS: 250}
+"""How long these wait for another transaction. The other validators file the same fact at the same moment."""
 LAZY_SEAL_MS = 5_000
 _BUSY_TXS, _BUSY_GAPS = 5, 20
 """After a block with so many transactions, the load counts as heavy for so many times `block_gap_ms`.
@@ -61,7 +61,9 @@ def seal_due(replica: ReplicaState, above: Header) -> int | None:
 def is_seal_awaited(replica: ReplicaState, above: Header) -> bool:
     """Whether an empty block must follow `above` soon. A primary is suspected for no other seal."""
     has_results = replica.chain.results_height > above.exec_height
-    return (has_results and replica.chain.is_seal_urgent) or replica.executor.members.next_term is not None
+    if (is_urgent := replica.chain.is_seal_urgent) is None:
+        is_urgent = replica.is_primary or replica.urgency is None
+    return (has_results and is_urgent) or replica.executor.members.next_term is not None
 
 
 def advance_propose(replica: ReplicaState) -> bool:
@@ -130,7 +132,7 @@ def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header)
     light_load = is_calm and (none_in_flight or (is_distant and awaited <= 1))
     due_times: list[int] = []
     if view.batch_since is not None:
-        patience_ms = 0 if awaited else min(_PATIENCE_MS[entry.signed.tx.kind] for entry in selection.batch)
+        patience_ms = 0 if awaited else min(_patience_ms(replica, entry.signed.tx.kind) for entry in selection.batch)
         batch_due = view.batch_since + params.capped(max(params.batch_delay_ms, patience_ms))
         gap_end = view.last_batch_ms + _min_gap_ms(replica)
         due_times.append(batch_due if light_load else max(batch_due, gap_end))
@@ -145,6 +147,12 @@ def _next_block_due(replica: ReplicaState, selection: Selection, parent: Header)
             wake_ms += _harmless_ms(replica, _MAX_GAP_FACTOR)
         due_times.append(max(wake_ms, earliest_ms))
     return min(due_times, default=None)
+
+
+def _patience_ms(replica: ReplicaState, kind: int) -> int:
+    if kind == Kind.DRAW and replica.urgency is not None:  # it has a deadline
+        return replica.urgency.draw_patience_ms
+    return _PATIENCE_MS[kind]
 
 
 def _harmless_ms(replica: ReplicaState, gaps: int) -> int:

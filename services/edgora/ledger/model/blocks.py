@@ -56,8 +56,8 @@ class ChainState:
     """The height of the last executed block with results, such as receipts. Only a later header can certify them."""
     results_since: int = 0
     """Since when results have been waiting for such a header, in ms on our clock."""
-    is_seal_urgent: bool = True
-    """Whether somebody is likely to wait for it. If so, `results_since` is the time of the first such results."""
+    is_seal_urgent: bool | None = None
+    """Whether somebody is likely to wait for it; None after a snapshot. If so, `results_since` is the time of the first such results."""
     wake_at: int | None = None
     """The ledger time at which the application next changes without any transaction."""
     committed_ms: int = 0

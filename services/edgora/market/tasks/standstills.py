@@ -22,7 +22,8 @@ def _is_watched(execution: Execution) -> bool:
 
 def next_beat_ms(execution: Execution) -> int | None:
     # Counted from each block, the time would change the state, and the block that certifies that would change it again.
-    step_ms = BEAT_MS // 4 if execution.rules.lazy_blocks else BEAT_MS  # a short task then needs no beat
+    # A lazy seal comes only after seconds, so the steps can be so small that a short task needs no beat.
+    step_ms = BEAT_MS // 4 if execution.rules.lazy_blocks else BEAT_MS
     return (execution.now_ms + BEAT_MS) // step_ms * step_ms if _is_watched(execution) else None
 
 

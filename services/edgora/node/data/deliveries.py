@@ -8,7 +8,7 @@ from edgora.node.data.bulk import Bulk
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view import resources
 from edgora.node.view.archive import TaskRecord
-from edgora.node.view.follower import AppliedBlock, Follower
+from edgora.node.view.follower import BLOCK_WAIT_S, AppliedBlock, Follower
 from edgora.node.view.member import wait_at_most
 from edgora.node.view.proofs import Proofs
 from edgora.node.view.queries import Queries
@@ -31,7 +31,6 @@ _LOG_WITH_RESULT_S = 0.3
 """How long a result waits for its log. Without it, the client asks for the log in a request of its own."""
 _UNFILED = frozenset((TaskState.OPEN, TaskState.ASSIGNED))
 """The states before the executor has filed a result on the ledger."""
-_BLOCK_WAIT_S = 0.025
 _ATTESTATION_WAIT_S = 0.5
 """A quorum's signatures come far sooner, unless a validator is away and another one has missed the block."""
 
@@ -151,7 +150,7 @@ class Deliveries:
             return
         is_attested = attestations is not None and attestations.come_here(record.offer.source)
         try:
-            async with asyncio.timeout(_ATTESTATION_WAIT_S if is_attested else _BLOCK_WAIT_S):
+            async with asyncio.timeout(_ATTESTATION_WAIT_S if is_attested else BLOCK_WAIT_S):
                 await change()
         except TimeoutError:
             await follower.ask_for_block()

@@ -25,6 +25,8 @@ __all__ = ["Builds"]
 _log = logging.getLogger("edgora.duty.runtimes")
 _FAILURE_S = 3.0
 """A failed installation is reported for so long, so that all who wait hear of it."""
+_RETRY_MS = 120_000
+"""The pause after a failed installation that no user has asked this node for."""
 _POLL_S = 1.0
 """Both the ledger and the folder are looked at: `edgora runtime install` needs no restart."""
 
@@ -41,21 +43,24 @@ class Builds:
         self.says = "not started"
         self._installs = settings.install_on_request
         self._requested: dict[str, Installation] = {}
-        self._tried: set[str] = set()
+        self._next_try_ms: dict[str, int] = {}
 
     def request(self, name: str) -> Installation | None:
         """Begin to install a runtime unless it is there, and return how far that is. None if this node does not."""
-        if not self._installs or name not in self._names:
+        # No validator would take a build from a seller's own folder.
+        is_validator = self._member.market.execution.validator_index(self._member.index) is not None
+        if not self._installs or name not in self._names or not (is_validator or self._shared.is_writable()):
             return None
         if self._wanted(name) is not None:
-            return Installation(step="the servers take it up")
+            return Installation(
+                step=f"the servers take it up; validators that have it: {sum(map(bool, self._listed(name)))}"
+            )
         return self._requested.setdefault(name, Installation(step="starting"))
 
     async def _install(self, name: str) -> None:
         def report(step: str) -> None:
             self._requested[name], self.says = Installation(step=step), f"installs {name}: {step}"
 
-        self._tried.add(name)
         installer = ChildInstaller(name, (self._shared if self._shared.is_writable() else self._private).path)
         try:
             await asyncio.to_thread(installer.wait, report)
@@ -66,6 +71,7 @@ class Builds:
         finally:
             installer.end()
             del self._requested[name]
+            self._next_try_ms[name] = self._member.clock.now_ms() + _RETRY_MS
 
     async def run(self) -> None:
         for name in self._names:  # before anything is awaited, so that the first advert lists what is ready
@@ -75,7 +81,8 @@ class Builds:
         loaded: set[Build] = set()
         while True:
             for name in self._names:
-                if name not in self._tried and any(self._listed(name)):  # users ask only one node
+                is_due = self._member.clock.now_ms() >= self._next_try_ms.get(name, 0)
+                if self._installs and is_due and any(self._listed(name)):  # users ask only one node
                     self.request(name)
                 if name in self._requested:
                     await self._install(name)

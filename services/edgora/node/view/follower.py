@@ -37,17 +37,19 @@ from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Broken, Unavailable, Unknown
 from edgora.wire.ledger.application import LEDGER_KEY_PREFIX, Outcome
-from edgora.wire.ledger.blocks import Certificate, Header, OrderedTx, Receipt
+from edgora.wire.ledger.blocks import Certificate, Header, Kind, OrderedTx, Receipt
 from edgora.wire.ledger.members import Handover
 from edgora.wire.market.events import BatchCertified, BatchFrozen, Event, ResultFiled, TaskOpened
 
-__all__ = ["COMPARE_EVERY", "AppliedBlock", "CertifiedState", "Follower"]
+__all__ = ["BLOCK_WAIT_S", "COMPARE_EVERY", "AppliedBlock", "CertifiedState", "Follower"]
 
 _log = logging.getLogger("edgora.follower")
 EVENTS_PER_READ = 1_024
 CHUNK_BLOCKS = 32
 """The number of blocks applied before the follower yields to the event loop."""
 READER_WAIT_S = 0.5
+BLOCK_WAIT_S = 0.025
+"""How long a node waits for a block that comes anyway, before it asks for one."""
 KEPT_STATES = 24
 """The number of past states kept for certified reads. A header never refers to a state more blocks back than this."""
 COMPARE_EVERY = 32
@@ -97,6 +99,8 @@ class Follower:
         """The height up to which execution results are covered by a header that a quorum has signed."""
         self.ask_for_block: Callable[[], Awaitable[object]] = self.wait_for_block
         """Makes the ledger produce a block, and waits for one."""
+        self._news_height = 0
+        """The last block with more than NOOPs. A reader gets no block for a later one, or each would lead to the next."""
         self._restore_snapshot()
 
     @property
@@ -214,6 +218,8 @@ class Follower:
         self.store.remember(stored)
         if stored.certificate is not None:
             self.certified_height = header.exec_height
+        if raw_events or any(signed.tx.kind != Kind.NOOP for signed in stored.block.txs):
+            self._news_height = header.height
         first_id = header.height * EVENTS_PER_BLOCK
         events = [
             ArchivedEvent(first_id + index, header.height, header.time_ms, event)
@@ -344,11 +350,11 @@ class Follower:
 
     # ---- what a quorum has signed
 
-    async def wait_certified(self, height: int, patience_s: float = 0) -> None:
-        """Wait until the results of this block are certified. Ask for a block if none comes within `patience_s`."""
+    async def wait_certified(self, height: int) -> None:
+        """Wait until the results of this block are certified. Ask for a block if none comes soon."""
         while self.certified_height < height:
             try:
-                async with asyncio.timeout(patience_s):
+                async with asyncio.timeout(BLOCK_WAIT_S):
                     await self.wait_for_block()
             except TimeoutError:
                 await self.ask_for_block()
@@ -357,7 +363,7 @@ class Follower:
         """Have the results of this block certified for a reader, who gets an older answer if that takes long."""
         with suppress(TimeoutError, Unavailable):
             async with asyncio.timeout(READER_WAIT_S):
-                await self.wait_certified(height)
+                await self.wait_certified(min(height, self._news_height))
 
     def signed_headers_from(self, height: int) -> SignedHeaders | None:
         """Return the headers from `height` up to the next one with a commit certificate, and that certificate.

@@ -95,12 +95,16 @@ class Outbox:
 
     async def send(self, kind: Kind, payload: bytes, *, offer_id: bytes = b"") -> Receipt:
         """Submit a payload and wait for its receipt. There is no timeout; cancel the call to stop waiting."""
+        # Shielded: the transaction may still be executed after a cancellation, so the order must keep its number.
+        return await shielded(await self.post(kind, payload, offer_id=offer_id))
+
+    async def post(self, kind: Kind, payload: bytes, *, offer_id: bytes = b"") -> asyncio.Future[Receipt]:
+        """Submit a payload, and return its future receipt."""
         order = _Order(kind, lane_of(kind, offer_id), payload, asyncio.get_running_loop().create_future())
         self.orders.append(order)
         self._assign_seq(order)
         await self._submit(order)
-        # Shielded: the transaction may still be executed after a cancellation, so the order must keep its number.
-        return await shielded(order.done)
+        return order.done
 
     def _assign_seq(self, order: _Order) -> None:
         """Give the order the lane's next free number and sign it."""

@@ -95,6 +95,11 @@ class TellsUrgency(Protocol):
         """False if the block for the next timer may come a little later."""
         ...
 
+    @property
+    def draw_patience_ms(self) -> int:
+        """How long a DRAW may wait for another transaction."""
+        ...
+
     def is_seal_urgent(self, happened: Sequence[object], tx_count: int, /) -> bool:
         """False if nobody is likely to wait for the certificate of the block just applied, which had these events."""
         ...

@@ -77,7 +77,7 @@ class Disk:
 
     def copy(self) -> "Disk":
         """Return a disk that durably holds all that is written to this one."""
-        twin = copy.copy(self)
+        twin: Disk = copy.copy(self)
         twin._segments = [_Segment(first, list(records)) for first, records in self._segments]
         twin._snapshots, twin._synced_index = list(self._snapshots), self._next_index
         twin._unsynced, twin._compactions, twin._delayed_snapshots = [], [], []
