@@ -265,11 +265,11 @@ class Effects(msgspec.Struct):
     """Why the replica stops voting for good, e.g. because its results differ from those that a quorum certified."""
     voting_status: VotingStatus | None = None
     """VOTES or LOST_LOG, if the replica has decided so. It must be durable before this step sends anything."""
+    members: list[Member] = []
+    """Validators of epochs after the first. The driver opens links to them."""
     why_observing: str = ""
     """With LOST_LOG, the cause."""
     voting_epoch: int = 0
     """With VOTES, the first epoch of which the log holds all votes. A boot may still begin in an earlier one."""
     refusal: str = ""
     """Why the replica did not take a `Restart`."""
-    members: list[Member] = []
-    """Validators of epochs after the first. The driver opens links to them."""

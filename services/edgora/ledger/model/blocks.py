@@ -56,8 +56,6 @@ class ChainState:
     """The height of the last executed block with results, such as receipts. Only a later header can certify them."""
     results_since: int = 0
     """Since when results have been waiting for such a header, in ms on our clock."""
-    is_seal_urgent: bool | None = None
-    """Whether somebody is likely to wait for it; None after a snapshot. If so, `results_since` is the time of the first such results."""
     wake_at: int | None = None
     """The ledger time at which the application next changes without any transaction."""
     committed_ms: int = 0
@@ -70,6 +68,8 @@ class ChainState:
     """Size of the committed blocks in memory."""
     recent_latencies_ms: deque[int] = field(default_factory=lambda: deque(maxlen=256))
     """The commit latencies of the latest blocks that we committed as the primary."""
+    is_seal_urgent: bool | None = None
+    """Whether somebody is likely to wait for a waiting result; None after a snapshot. `results_since` is then its time."""
 
     def keep(self, known: KnownBlock) -> None:
         """Add a block that is not known yet."""
