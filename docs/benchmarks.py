@@ -27,6 +27,7 @@ PAGE, KEPT = DOCS / "benchmarks.md", DOCS.parent / "run/benchmarks"
 SECTION = re.compile(r"<!-- (\w+): edgora (.+?) -->\n.*?<!-- end -->", re.DOTALL)
 MOST_ROWS = 8
 BUSY_PERCENT = 15
+CODE = f"{'after ' * ('## Unreleased' in (DOCS.parent / 'CHANGELOG.md').read_text())}version {__version__}"
 
 
 def cell(value: object) -> str:
@@ -245,7 +246,7 @@ def measure(name: str, command: str) -> None:
 
 def section(name: str, command: str) -> str:
     found = json.loads((KEPT / f"{name}.json").read_bytes())
-    source = f"`edgora {command}`, version {__version__}"
+    source = f"`edgora {command}`, {CODE}"
     if not command.startswith("gas"):
         machine = json.loads((KEPT / f"{name}.machine.json").read_bytes())
         source += ", on {what}, where a signature check took {check_us:.0f} us".format_map(machine)
@@ -265,7 +266,7 @@ def main() -> None:
             if not options.again:
                 measure(*old.groups())
             new = section(*old.groups())
-            if f"`edgora {old[2]}`, version {__version__}" in old[0]:
+            if f"`edgora {old[2]}`, {CODE}" in old[0]:
                 new = widened(old[0], new)
             PAGE.write_text(PAGE.read_text().replace(old[0], new))
 

@@ -8,8 +8,6 @@ from pathlib import Path
 
 import pytest
 
-_AT_START = pytest.StashKey[float]()
-
 
 def pytest_addoption(parser):
     parser.addoption("--events", type=Path, metavar="FILE", help="append a line of JSON for each event of a test")
@@ -43,14 +41,14 @@ def _processor_s():
 class Meter:
     """Gives each test the property `processor_s`, which includes its fixtures and child processes."""
 
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_runtest_protocol(self, item):
-        item.stash[_AT_START] = _processor_s()
+    def pytest_collection_finish(self):
+        self._before_s = _processor_s()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_makereport(self, item, call):
         if call.when == "teardown":  # an orphan takes its time with it, so the sum can fall
-            item.user_properties.append(("processor_s", round(max(0, _processor_s() - item.stash[_AT_START]), 3)))
+            before_s, self._before_s = self._before_s, _processor_s()
+            item.user_properties.append(("processor_s", round(max(0, self._before_s - before_s), 3)))
 
 
 class Writer:
