@@ -38,7 +38,7 @@ FROM base AS node-packages
 COPY --from=lists /src/constraints.txt /src/install.sh /src/node.txt /lists/
 RUN sh /lists/install.sh node
 
-# No image keeps this stage. Debian's npm has hundreds of packages, and dpkg would take several times as long for them.
+# No image keeps this stage. So the hundreds of packages of Debian's npm are only unpacked, not installed.
 FROM node-packages AS npm
 RUN apt-get update -qq && mkdir -p /tmp/debs/partial \
  && apt-get install -y -qq --no-install-recommends --download-only -o Dir::Cache::archives=/tmp/debs npm >/dev/null \
