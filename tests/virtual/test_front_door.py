@@ -381,6 +381,32 @@ def test_embeddings_take_other_servers_fields_and_tell_what_is_cut(http):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("path", "start", "item", "said"),
+    [
+        ("/v1/embeddings", b'{"input": [', b'"a",', "at most 2,048 texts"),
+        ("/v1/embeddings", b'{"input": [[', b"17,", "check_embedding_ctx_length"),
+        ("/v1/embeddings", b'{"input": "a", ', b'"b": 1,', "values"),
+        ("/v1/run/embed", b"[", b'"a",', "at most 2,048 texts"),
+        ("/v1/run/embed", b"", b"ab\r", "at most 2,048 texts"),
+        ("/v1/chat/completions", b'{"messages": [', b"{},", "shorter conversation"),
+    ],
+)
+def test_too_many_values_are_refused_unparsed(http, path, start, item, said):
+    before = spent(http)
+    refused = http.post(path, content=start + item * 500_000)  # a parser would say that it ends early
+    assert (refused.status_code, said in refused.text) == (413, True)
+    assert spent(http) <= before
+
+
+@pytest.mark.slow
+def test_the_marks_inside_a_text_are_no_values(http):
+    texts = ["red \\", 'blue ",[{' * 70_000]
+    assert len(http.post("/v1/embeddings", json={"input": texts}).json()["data"]) == 2
+    assert len(http.post("/v1/run/embed", json=texts).json()) == 2
+
+
+@pytest.mark.slow
 def test_json_is_never_embedded_as_a_text(http):
     assert http.post("/v1/run/embed", content='["red", "blue\\nblue"]').json() == [[0, 1, 0, 0], [0, 0, 0, 2]]
     assert http.post("/v1/run/embed", content="[1] red").json() == [[3, 1, 0, 0]]

@@ -1,6 +1,7 @@
 """OpenAI's protocol for embeddings."""
 
 import asyncio
+import re
 from base64 import b64encode
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -11,11 +12,11 @@ from starlette.datastructures import QueryParams
 
 from edgora.gateway.answers import ACCEPTED, answer
 from edgora.gateway.catalogue import Catalogue
-from edgora.gateway.fields import mended_json, sort_fields
+from edgora.gateway.fields import check_count, mended_json, sort_fields
 from edgora.gateway.generation import generating_names
 from edgora.gateway.jobs import JobPlan, JobRequest, Jobs, Output
 from edgora.gateway.jobs.preferences import PreferencesFromHeaders
-from edgora.gateway.models import Models, TextOptions, keep_json
+from edgora.gateway.models import TEXTS_FIX, Models, TextOptions, keep_json
 from edgora.gateway.options import Limits
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
 from edgora.gateway.spool import MAX_JSON_BYTES, Part
@@ -32,6 +33,10 @@ _ONLY: dict[str, object] = {
     "late_chunking": False,
 }
 """Fields of other servers that ask for other vectors, and the value with which they do not."""
+_HAS_TOKENS = re.compile(rb'"input"\s*:\s*\[[\s\[]*\d')
+_TOKENS_FIX = (
+    "send texts: OpenAI's tokens mean nothing to this model. In LangChain, set check_embedding_ctx_length=False"
+)
 
 
 class _Embedding(TextOptions, extra="allow"):
@@ -102,14 +107,13 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
 
 
 def _read_request(file: Path) -> _Embedding:
-    asked = _Embedding.model_validate_json(mended_json(file.read_bytes()))
+    body = file.read_bytes()
+    check_count(body, _TOKENS_FIX if _HAS_TOKENS.search(body) else TEXTS_FIX)
+    asked = _Embedding.model_validate_json(mended_json(body))
     if isinstance(asked.input, str):
         asked.input = [asked.input]
     if not (isinstance(asked.input, list) and all(isinstance(text, str) for text in asked.input)):
-        fix = (
-            "send texts: OpenAI's tokens mean nothing to this model. In LangChain, set check_embedding_ctx_length=False"
-        )
-        raise Refused("the input is neither a text nor a list of texts", field="input", fix=fix)
+        raise Refused("the input is neither a text nor a list of texts", field="input", fix=_TOKENS_FIX)
     for key, value in (asked.model_extra or {}).items():
         if value is not None and _ONLY.get(key, value) != value:
             fix = "leave it out; there are prompt, prompt_name, truncate and normalize"

@@ -15,7 +15,7 @@ from pydantic import ConfigDict
 from edgora.client import ChatReply
 from edgora.gateway.answers import ACCEPTED, answer
 from edgora.gateway.document import EVENTS
-from edgora.gateway.fields import IGNORED_HEADER, listed, mended_json
+from edgora.gateway.fields import IGNORED_HEADER, check_count, listed, mended_json
 from edgora.gateway.jobs import GatewayJob, JobPlan, JobRequest, Jobs, Output
 from edgora.gateway.jobs.channel_use import ChannelUse
 from edgora.gateway.jobs.preferences import Preferences, PreferencesFromHeaders
@@ -186,4 +186,5 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
 
 
 def _read_object(file: Path) -> dict[str, Any]:
-    return parse_json(mended_json(file.read_bytes()), dict[str, Any], "the body", "body", "a JSON object")
+    check_count(body := file.read_bytes(), "send a shorter conversation, or fewer tools")
+    return parse_json(mended_json(body), dict[str, Any], "the body", "body", "a JSON object")

@@ -15,23 +15,24 @@ from pydantic import AliasChoices, BaseModel, ConfigDict, Field, field_validator
 from edgora.client import AsyncClient
 from edgora.client.tools import read_card, require_libraries
 from edgora.gateway.catalogue import Entry
-from edgora.gateway.fields import TRUNCATED_HEADER, NullAsAbsent, listed, mended_json
+from edgora.gateway.fields import MOST_VALUES, TRUNCATED_HEADER, NullAsAbsent, check_count, listed, mended_json
 from edgora.gateway.jobs import JobPlan, Jobs, Output
 from edgora.gateway.jobs.channel_use import JobChannels
 from edgora.gateway.options import Limits, RunOptions
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE, only_file, picture_memory
 from edgora.gateway.spool import Part
-from edgora.wire.errors import Conflict, Refused
+from edgora.wire.errors import Conflict, Refused, TooLarge
 from edgora.wire.text import decode_text, parse_json
 
 if TYPE_CHECKING:
     from edgora.client.model_tools import AsyncModel, Vectors
 
-__all__ = ["MAX_TEXTS", "RUNTIME_HEADER", "Models", "TextOptions", "keep_answer", "keep_json"]
+__all__ = ["MAX_TEXTS", "RUNTIME_HEADER", "TEXTS_FIX", "Models", "TextOptions", "keep_answer", "keep_json"]
 
 RUNTIME_HEADER = "Edgora-Runtime"
 MAX_TEXTS = 2_048
 """As at OpenAI. Their vectors are megabytes of JSON."""
+TEXTS_FIX = f"send at most {MAX_TEXTS:,} texts at once"
 _KEPT_LIMITS = 4
 _LIKE_JSON = re.compile(r'\s*(\[\s*["{\[]|\{\s*"|\[\s*\]\s*$)')
 
@@ -194,9 +195,12 @@ def _read_texts(file: Path) -> list[str]:
     """The body itself shows whether it is JSON, because curl and fetch each send that under another Content-Type."""
     text = decode_text(file.read_bytes(), "the body", "body")
     if not _LIKE_JSON.match(text):
-        return text.replace("\r\n", "\n").replace("\r", "\n").removesuffix("\n").split("\n") if text else []
+        if text.count("\n") > MOST_VALUES:
+            raise TooLarge(f"the body has more than {MOST_VALUES:,} lines", field="body", fix=TEXTS_FIX)
+        return text.removesuffix("\n").split("\n") if text else []
+    check_count(body := text.encode(), TEXTS_FIX)
     try:
-        return msgspec.json.decode(mended_json(text.encode()), type=list[str])
+        return msgspec.json.decode(mended_json(body), type=list[str])
     except msgspec.DecodeError as error:
         fix = 'send ["a text", "another"], or a text on each line; /v1/embeddings takes {"input": ...}'
         raise Refused(f"the body looks like JSON, and is no list of texts: {error}", field="body", fix=fix) from None
