@@ -1,9 +1,11 @@
 """Notices that a variable, a setting or a file has changed at home since it was sent, within a small share of the caller's time."""
 
 import heapq
+import os
 import pickle
 import threading
 from collections.abc import Callable, Iterable
+from functools import partial
 from pathlib import Path
 from time import perf_counter
 from types import FunctionType, MethodType, ModuleType
@@ -58,8 +60,10 @@ class ChangeWatch:
             self._add(f"the content of {file.label}", file.has_changed, file.size / _READ_BYTES_PER_S)
 
     def add_paths(self, paths: Iterable[Path]) -> None:
-        # SQLite itself must read an open database, or the user's connections would lose their locks.
-        self.add_files(LocalFile.open(path, databases="open").current() for path in paths)
+        for path in paths:
+            self._add(f"the place of {path}", partial(_leads_elsewhere, path, os.path.realpath(path)), 0)
+            # SQLite itself must read an open database, or the user's connections would lose their locks.
+            self.add_files([LocalFile.open(path, databases="open").current()])
 
     def _add(self, label: str, has_changed: Callable[[], bool], cost_s: float) -> None:
         heapq.heappush(self._queue, (cost_s, len(self._checks)))
@@ -104,6 +108,14 @@ class WatchedValue:
         if (digest := _digest(value)) == self._digest:
             return False
         return value is not self._first or digest == _digest(value)  # some objects never pickle alike twice
+
+
+def _leads_elsewhere(path: Path, first: str) -> bool:
+    """As after `os.chdir`, or when a link has got another target."""
+    try:
+        return os.path.realpath(path) != first
+    except OSError:  # the working directory is gone
+        return True
 
 
 def _digest(value: object) -> object:
