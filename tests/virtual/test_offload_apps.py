@@ -5,6 +5,7 @@ import decimal
 import functools
 import io
 import logging
+import os
 import runpy
 import sysconfig
 import tempfile
@@ -182,3 +183,20 @@ def test_the_examples_frames_leave_and_match_those_at_home_through_a_tunnel(plat
     places = [each.decision.place for each in seen]
     assert places[10:12] == ["here"] * 2
     assert min(places[:10].count("edge"), places[12:].count("edge")) >= 5
+
+
+def test_a_variable_that_is_set_after_the_first_calls_warns(platform, monkeypatch):
+    def rate(n):
+        return os.environ.get("SHOP_RATE", n)
+
+    async def shop():
+        async with phone_on(platform) as phone, phone.edge.offload(rate) as fast:
+            for number in range(12):
+                await fast(number)
+                await asyncio.sleep(1)
+            assert away(fast)
+            monkeypatch.setenv("SHOP_RATE", "7")
+            with pytest.warns(UserWarning, match="SHOP_RATE, which is not sent"):
+                await fast(0)
+
+    platform.run(shop())

@@ -42,6 +42,7 @@ from edgora.client.functions.classes import (
     registrations,
 )
 from edgora.client.functions.conventions import is_windows_path, reduce_windows_function
+from edgora.client.functions.environment_uses import reader_name
 from edgora.client.functions.guest import calls, classes, diagnostics, pickles, states
 from edgora.client.functions.guest.instances import fields_of
 from edgora.client.functions.handed import Handed, is_of_sklearn
@@ -75,7 +76,7 @@ from edgora.client.functions.settings import (
 )
 from edgora.client.functions.sharing import SentObjects
 from edgora.client.functions.sources import Definition, Source, definition_of, with_callers_maxsize, without_salted_hash
-from edgora.client.functions.surroundings import check_surroundings, warn
+from edgora.client.functions.surroundings import UNKNOWN_VARIABLES, differences, report, warn
 from edgora.client.raising import contextmanager
 from edgora.systems import IS_WINDOWS
 from edgora.wire.errors import Refused
@@ -301,6 +302,8 @@ class Capture(pickle.Pickler):
         """Like `variables`, for the settings of Python and of libraries, in groups."""
         for label, read in self._settings(lambda _: None).items():
             yield label, functools.partial(_values_of, read)
+        # These are not sent. But one that has begun to matter brings its warning or refusal with the next capture.
+        yield "a setting of the process", lambda: list(differences(self.mentions, self.libraries, self.texts))
 
     def _settings(self, warn: Callable[[str], object]) -> dict[str, _Settings]:
         """Return what reads each group of the settings that go along, by the group's label."""
@@ -344,7 +347,7 @@ class Capture(pickle.Pickler):
         for name, refusal in self._sent.left_out.items():
             if name not in self.spared and self.mentions.may_reach(name):
                 raise refusal
-        check_surroundings(self.mentions, self.libraries, label)
+        report(differences(self.mentions, self.libraries, self.texts), label)
         if self._has_shared_memory and self.mentions.has_call(
             "__setitem__", "fill", "put", "shuffle", "sort", "copyto"
         ):
@@ -447,6 +450,8 @@ class Capture(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
         if id(value) in self._sent.keys and 0 <= (key := self._key(value)) < self._earlier_keys:
             return calls.known, (key,)
+        if (word := reader_name(value)) and not self.mentions.has_name(word):  # it is held under another name
+            report([UNKNOWN_VARIABLES], self._user)
         is_code = IS_WINDOWS and isinstance(value, type | FunctionType | BuiltinFunctionType)
         if is_code and (reduced := reduce_windows_function(value)):
             return reduced

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from edgora.client.functions.array_uses import names_used_as_numpy
+from edgora.client.functions.environment_uses import variables_read
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -114,6 +115,8 @@ class Mentions:
     """The paths of files that are written, and named nowhere else."""
     text_defaults: set[str] = field(default_factory=set)
     """What the code leaves to the system when it opens text: "encoding", and "newline" if it writes."""
+    environment: set[str] = field(default_factory=set)
+    """The environment variables that are read."""
 
     def add(self, other: "Mentions") -> None:
         for name, words in vars(other).items():
@@ -170,6 +173,7 @@ def uses_of(tree: ast.AST, *, may_skip_functions: bool = False) -> Uses:
             if isinstance(node, ast.Name):
                 paths.append((node.id, *reversed(path)))
     mentions.saved = {path for path in mentions.saved if _texts_in(tree).count(path) == 1}
+    mentions.environment = variables_read(tree)
     dotted = dict.fromkeys(".".join((aliases.get(first, first), *rest)) for first, *rest in paths)
     return Uses(tuple(imports), tuple(dotted), mentions, names_used_as_numpy(tree), tuple(_first_imports(tree)))
 

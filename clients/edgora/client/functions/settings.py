@@ -19,7 +19,7 @@ from edgora.client.functions.guest.diagnostics import Loggers, set_filters, set_
 from edgora.client.functions.imports import origin_of
 from edgora.client.functions.reducers import Call
 from edgora.client.functions.science.sending import is_rc_params
-from edgora.client.functions.surroundings import warn
+from edgora.client.functions.surroundings import USUAL_DEPTH, warn
 
 __all__ = [
     "assigned_settings",
@@ -87,7 +87,7 @@ class _Statements(NamedTuple):
 
 def known_settings(libraries: Collection[str]) -> Iterator[tuple[str, Call]]:
     """Yield a name and a call for each setting that is not Python's default. `libraries` are those that go along."""
-    if (depth := sys.getrecursionlimit()) > 1000:
+    if (depth := sys.getrecursionlimit()) > USUAL_DEPTH:
         yield "the recursion limit", Call(sys.setrecursionlimit, (depth,))
     if (digits := sys.get_int_max_str_digits()) != sys.int_info.default_max_str_digits:
         yield "the digits of an int", Call(sys.set_int_max_str_digits, (digits,))
