@@ -62,7 +62,13 @@ def check_count(body: bytes, fix: str) -> None:
 
 def mended_json(body: bytes) -> bytes:
     """Return JSON without a byte order mark. Half of an emoji becomes a question mark, as it does in the SDK."""
-    return _ESCAPES.sub(lambda found: b"?" if found[1] else found[0], body.removeprefix(b"\xef\xbb\xbf"))
+    body = body.removeprefix(b"\xef\xbb\xbf")
+    mended, end = bytearray(), 0  # `sub` would keep an object for each escape, sixty times the body's size
+    for found in _ESCAPES.finditer(body) if b"\\ud" in body or b"\\uD" in body else ():
+        if found[1]:
+            mended += body[end : found.start()] + b"?"
+            end = found.end()
+    return bytes(mended) + body[end:]
 
 
 def refuse_repeats(query: QueryParams) -> None:
