@@ -42,7 +42,6 @@ from edgora.client.functions.classes import (
     registrations,
 )
 from edgora.client.functions.conventions import is_windows_path, reduce_windows_function
-from edgora.client.functions.environment_uses import reader_name
 from edgora.client.functions.guest import calls, classes, diagnostics, pickles, states
 from edgora.client.functions.guest.instances import fields_of
 from edgora.client.functions.handed import Handed, is_of_sklearn
@@ -58,6 +57,7 @@ from edgora.client.functions.imports import (
 )
 from edgora.client.functions.opaque import Opaque, part_of
 from edgora.client.functions.packages import Packages
+from edgora.client.functions.process_uses import reader_name
 from edgora.client.functions.reducers import Call, by_name, needs_taking_apart, reduce_instance, reduce_known
 from edgora.client.functions.science.sending import (
     changed_numpy_settings,
@@ -303,7 +303,7 @@ class Capture(pickle.Pickler):
         for label, read in self._settings(lambda _: None).items():
             yield label, functools.partial(_values_of, read)
         # These are not sent. But one that has begun to matter brings its warning or refusal with the next capture.
-        yield "a setting of the process", lambda: list(differences(self.mentions, self.libraries, self.texts))
+        yield "a setting of the process", lambda: list(differences(self.mentions, self.libraries))
 
     def _settings(self, warn: Callable[[str], object]) -> dict[str, _Settings]:
         """Return what reads each group of the settings that go along, by the group's label."""
@@ -347,7 +347,7 @@ class Capture(pickle.Pickler):
         for name, refusal in self._sent.left_out.items():
             if name not in self.spared and self.mentions.may_reach(name):
                 raise refusal
-        report(differences(self.mentions, self.libraries, self.texts), label)
+        report(differences(self.mentions, self.libraries), label)
         if self._has_shared_memory and self.mentions.has_call(
             "__setitem__", "fill", "put", "shuffle", "sort", "copyto"
         ):

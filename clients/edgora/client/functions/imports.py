@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from edgora.client.functions.array_uses import names_used_as_numpy
-from edgora.client.functions.environment_uses import variables_read
+from edgora.client.functions.process_uses import folders_used, formats_used, last_word, variables_read
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -117,6 +117,9 @@ class Mentions:
     """What the code leaves to the system when it opens text: "encoding", and "newline" if it writes."""
     environment: set[str] = field(default_factory=set)
     """The environment variables that are read."""
+    folders: set[str] = field(default_factory=set)
+    """Those of the process that are used."""
+    formats: set[str] = field(default_factory=set)
 
     def add(self, other: "Mentions") -> None:
         for name, words in vars(other).items():
@@ -158,7 +161,7 @@ def uses_of(tree: ast.AST, *, may_skip_functions: bool = False) -> Uses:
         if isinstance(node, ast.Call):
             called.add(node.func)
             mentions.keywords.update(keyword.arg for keyword in node.keywords if keyword.arg)
-        elif (word := _last_word(node)) == "type" or (word and node not in called and node not in before_a_dot):
+        elif (word := last_word(node)) == "type" or (word and node not in called and node not in before_a_dot):
             mentions.values.add(word)
         if isinstance(node, ast.Import):
             imports += [Import(alias.name, (), is_optional) for alias in node.names]
@@ -174,6 +177,7 @@ def uses_of(tree: ast.AST, *, may_skip_functions: bool = False) -> Uses:
                 paths.append((node.id, *reversed(path)))
     mentions.saved = {path for path in mentions.saved if _texts_in(tree).count(path) == 1}
     mentions.environment = variables_read(tree)
+    mentions.folders, mentions.formats = folders_used(tree), formats_used(tree)
     dotted = dict.fromkeys(".".join((aliases.get(first, first), *rest)) for first, *rest in paths)
     return Uses(tuple(imports), tuple(dotted), mentions, names_used_as_numpy(tree), tuple(_first_imports(tree)))
 
@@ -191,18 +195,14 @@ def _first_imports(tree: ast.AST) -> Iterator[str]:
                 return
 
 
-def _last_word(node: ast.AST) -> str:
-    return node.id if isinstance(node, ast.Name) else node.attr if isinstance(node, ast.Attribute) else ""
-
-
 def _note_words(node: ast.AST, mentions: Mentions, before_a_dot: set[ast.AST]) -> None:
-    if node not in before_a_dot and (word := _last_word(node)):
+    if node not in before_a_dot and (word := last_word(node)):
         mentions.names.add(word)
     match node:
         case ast.Attribute(value, attribute):
             before_a_dot.add(value)
             mentions.attributes.add(attribute)
-            mentions.members.add((_last_word(value), attribute))
+            mentions.members.add((last_word(value), attribute))
         case ast.ImportFrom(module, names):
             mentions.attributes.update(alias.name for alias in names)
             mentions.members.update(((module or "").rpartition(".")[2], alias.name) for alias in names)
@@ -219,7 +219,7 @@ def _note_words(node: ast.AST, mentions: Mentions, before_a_dot: set[ast.AST]) -
         case ast.AugAssign(target) | ast.Subscript(target, _, ast.Store()) | ast.keyword("out", target):
             while isinstance(target, ast.Subscript):
                 target = target.value
-            mentions.written.add(_last_word(target))
+            mentions.written.add(last_word(target))
             mentions.calls.add(("__setitem__", 2))
         case ast.Call():
             _note_call(node, mentions)
@@ -230,7 +230,7 @@ def _texts_in(node: ast.AST) -> list[str]:
 
 
 def _note_call(call: ast.Call, mentions: Mentions) -> None:
-    word, args = _last_word(call.func), call.args
+    word, args = last_word(call.func), call.args
     mentions.calls.add((word, len(args) + len(call.keywords)))
     mentions.text_defaults |= _text_defaults(call)
     if args and isinstance(args[0], ast.Constant) and _TAKES_A_PATH.fullmatch(ast.unparse(call.func)):
@@ -245,23 +245,23 @@ def _note_call(call: ast.Call, mentions: Mentions) -> None:
         case _, [ast.Constant(str(path)), *_] if _SAVES.fullmatch(word):
             mentions.saved.add(path)
         case (ast.Attribute(_, "copyto"), [target, *_]) | (ast.Attribute(target, "fill" | "flush"), _):
-            mentions.written.add(_last_word(target))
+            mentions.written.add(last_word(target))
         case ((ast.Name("eval") | ast.Attribute(ast.Call(ast.Name("globals")), "get")), [first, *_]):
             mentions.evaluated.update(_texts_in(first))
         case ast.Name("getattr" | "hasattr"), [owner, name, *_]:
-            mentions.members.update((_last_word(owner), text) for text in _texts_in(name))
+            mentions.members.update((last_word(owner), text) for text in _texts_in(name))
         case _, [first, *_] if word == "defaultdict":
-            mentions.factories.add(_last_word(first))
+            mentions.factories.add(last_word(first))
 
 
 def _text_defaults(call: ast.Call) -> set[str]:
-    word, keywords = _last_word(call.func), {each.arg: each.value for each in call.keywords if each.arg}
+    word, keywords = last_word(call.func), {each.arg: each.value for each in call.keywords if each.arg}
     if word == "savetxt" or (word == "to_csv" and "lineterminator" not in keywords):
         return {"newline"}
     if word not in _OPENS_TEXT:
         return set()
     mode, parameters = _OPENS_TEXT[word]
-    if word == "open" and isinstance(call.func, ast.Attribute) and _last_word(call.func.value) != "io":
+    if word == "open" and isinstance(call.func, ast.Attribute) and last_word(call.func.value) != "io":
         if not call.args or re.fullmatch("'[rwaxbt+]+'|.*mode", ast.unparse(call.args[0])):  # of a Path
             parameters = parameters.removeprefix("file ")
         elif not any(re.fullmatch("[rwax]t", text) for text in _texts_in(call)):  # of gzip, say, or Pillow

@@ -12,12 +12,11 @@ import time
 import warnings
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from glob import iglob
-from itertools import chain
 from pathlib import Path, PurePath
 from typing import NamedTuple
 
-from edgora.client.functions.environment_uses import ANY_VARIABLE
 from edgora.client.functions.imports import Mentions
+from edgora.client.functions.process_uses import COMPUTED
 from edgora.wire.errors import Refused
 
 __all__ = [
@@ -40,15 +39,11 @@ _QUIET_QUERIES = frozenset((*_LISTINGS, "exists", "isfile", "isdir", "is_file", 
 _LONGEST_PATH = 1024
 _IN_LOCAL_TIME = frozenset((("fromtimestamp", 1), ("localtime", 1), ("ctime", 1), ("mktime", 1), ("astimezone", 0)))
 _MAYBE_IN_LOCAL_TIME = frozenset((("now", 0), ("today", 0), ("localtime", 0), ("timestamp", 0)))
-"""Each with its number of arguments, as in the next five."""
+"""Each with its number of arguments, as in the next three."""
 _METHODS_OF_TIMES = frozenset((("astimezone", 0), ("timestamp", 0)))
 """Code can call these on an argument, without an import."""
 _GET_USER = frozenset((("getuser", 0), ("getlogin", 0)))
-_USE_FOLDER = frozenset((("getcwd", 0), ("getcwdb", 0), ("cwd", 0), ("chdir", 1)))
-_MAKE_ABSOLUTE = frozenset((("abspath", 1), ("realpath", 1), ("relpath", 1), ("absolute", 0), ("resolve", 0)))
-_GET_HOME = frozenset((("expanduser", 0), ("expanduser", 1), ("home", 0)))
-_FORMATTERS = ("format", "format_map", "strftime", "strptime")
-"""An f-string counts as the first."""
+_PARSE_ARGV = frozenset((("parse_args", 0), ("parse_known_args", 0)))
 _NAMES_IN_DATES = re.compile(r"%[-^#]?[aAbBchprxX]")
 _LOCAL_NUMBER = re.compile(r"^(.?[<>=^])?[-+ z#\d.]*n$|:(.?[<>=^])?[-+ z#\d.]*(\{\w*\}[.\d]*)*n\}")
 """The format `n`, alone or in a field."""
@@ -77,27 +72,32 @@ def report(found: Iterable[Difference], user: str) -> None:
         warn(f"{user} {use}; {fix}")
 
 
-def differences(code: Mentions, libraries: Collection[str], texts: Iterable[str]) -> Iterator[Difference]:
-    """`texts` are those in the code's variables. `offload` asks before each call, so what is usual must be quick."""
+def differences(code: Mentions, libraries: Collection[str]) -> Iterator[Difference]:
+    """`offload` asks before each call, so what is usual must be quick."""
     if time.timezone or time.altzone:
         yield from _of_time_zone(code, libraries)
     if locale.setlocale(locale.LC_ALL) != "C":
-        yield from _of_locale(code, libraries, texts)
+        yield from _of_locale(code, libraries)
     if not FILE_LIBRARIES.isdisjoint(libraries):
         yield from _of_variables(code)
-        yield from _of_folders(code)
-    if not code.calls.isdisjoint(_GET_USER):
+        for folder in sorted(code.folders):
+            yield Difference(f"may depend on {folder}, and a task has its own", "work out such paths at home")
+    if ("getpass" in libraries or "os" in libraries) and not code.calls.isdisjoint(_GET_USER):
         yield Difference("asks for its user, and a task has another", "pass what it needs as an argument")
     if (depth := sys.getrecursionlimit()) < USUAL_DEPTH:  # the guest's own code may need more than that
         yield Difference(f"gets a recursion limit of {USUAL_DEPTH}, not {depth}", "lower it inside the function")
     if not code.members.isdisjoint((("plt", "show"), ("pyplot", "show"))):
         yield Difference("shows a plot, and a server has no screen", "return the bytes of savefig(io.BytesIO())")
-    if ("sys", "argv") in code.members:
+    if ("sys", "argv") in code.members or not code.calls.isdisjoint(_PARSE_ARGV):
         yield Difference("reads sys.argv, which is not sent", "pass it as an argument")
 
 
+def _has_times(libraries: Collection[str]) -> bool:
+    return "time" in libraries or "datetime" in libraries
+
+
 def _of_time_zone(code: Mentions, libraries: Collection[str]) -> Iterator[Difference]:
-    has_times = "time" in libraries or "datetime" in libraries
+    has_times = _has_times(libraries)
     calls = code.calls if has_times else code.calls & _METHODS_OF_TIMES
     why, fix = f"a task's time zone is UTC, not {time.tzname[0]}", "name the zone, as by tz=ZoneInfo(...)"
     for name, _ in sorted(calls & _IN_LOCAL_TIME):
@@ -106,16 +106,17 @@ def _of_time_zone(code: Mentions, libraries: Collection[str]) -> Iterator[Differ
         yield Difference(f"calls {name}, and {why}", fix)
 
 
-def _of_locale(code: Mentions, libraries: Collection[str], texts: Iterable[str]) -> Iterator[Difference]:
-    has_locale = "locale" in libraries or "_locale" in libraries
-
+def _of_locale(code: Mentions, libraries: Collection[str]) -> Iterator[Difference]:
     def formats(pattern: re.Pattern[str]) -> bool:
-        return code.has_name(*_FORMATTERS) and any(map(pattern.search, chain(code.texts, texts)))
+        return COMPUTED in code.formats or any(map(pattern.search, code.formats))
 
     def is_used(category: int) -> bool:
-        if category == locale.LC_TIME and ("calendar" in libraries or formats(_NAMES_IN_DATES)):
+        if "locale" in libraries or "_locale" in libraries:
             return True
-        return has_locale or (category == locale.LC_NUMERIC and formats(_LOCAL_NUMBER))
+        if category == locale.LC_TIME:
+            is_passed_on = _has_times(libraries) and any(map(_NAMES_IN_DATES.search, code.texts))
+            return is_passed_on or "calendar" in libraries or formats(_NAMES_IN_DATES)
+        return category == locale.LC_NUMERIC and formats(_LOCAL_NUMBER)
 
     for category in (locale.LC_NUMERIC, locale.LC_COLLATE, locale.LC_MONETARY, locale.LC_TIME):
         if (chosen := locale.setlocale(category)).partition(".")[0] not in {"C", "POSIX"} and is_used(category):
@@ -125,21 +126,11 @@ def _of_locale(code: Mentions, libraries: Collection[str], texts: Iterable[str])
 
 def _of_variables(code: Mentions) -> Iterator[Difference]:
     for name in sorted(code.environment):
-        if name == ANY_VARIABLE:
+        if name == COMPUTED:
             yield UNKNOWN_VARIABLES
         elif name in os.environ:
             use = f"reads the environment variable {name}, which is not sent"
             yield Difference(use, "pass its value as an argument")
-
-
-def _of_folders(code: Mentions) -> Iterator[Difference]:
-    # `__file__` is absolute, so what is made absolute beside it is most likely a neighbour of the script.
-    makes_absolute = not (code.calls.isdisjoint(_MAKE_ABSOLUTE) or "__file__" in code.names)
-    if makes_absolute or not code.calls.isdisjoint(_USE_FOLDER):
-        use = "may depend on the working directory, and a task has its own"
-        yield Difference(use, "use relative paths, and make them absolute at home")
-    if not code.calls.isdisjoint(_GET_HOME):
-        yield Difference("may depend on the home folder, and a task has another", "pass the path as an argument")
 
 
 def looks_for_files(code: Mentions, libraries: Collection[str]) -> bool:

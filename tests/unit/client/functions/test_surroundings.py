@@ -13,7 +13,7 @@ from unit.client.functions.test_same_results import pytestmark, script  # noqa: 
 # ruff: noqa: F811 - the fixtures
 
 START = """
-import getpass, os
+import argparse, getpass, os
 from os import environ, getenv, environ as variables, getenv as read
 from pathlib import Path
 NAME, PRICE = "SHOP_RATE", "{:>9n} euros"
@@ -53,6 +53,10 @@ def choose_german(monkeypatch):
         ("return os.getcwd()", "working directory"),
         ("return os.path.abspath(x)", "working directory"),
         ("return Path(x).resolve()", "working directory"),
+        ("return Path(x).resolve(strict=False)", "working directory"),
+        ("return list(map(os.path.abspath, x))", "working directory"),
+        ("return os.path.abspath(__file__), os.path.abspath(x)", "working directory"),
+        ("return argparse.ArgumentParser().parse_known_args()", "sys.argv"),
         ("return Path.home()", "home folder"),
         ("return os.path.expanduser('~/a')", "home folder"),
         ("return getpass.getuser()", "its user"),
@@ -62,8 +66,9 @@ def test_a_use_of_the_process_warns(warned, body, words):
     assert words in warned(body)
 
 
-def test_the_environment_warns_as_a_default_too(warned):
-    assert "environment variables" in warned("return x['SHOP_RATE']", "x=os.environ")
+@pytest.mark.parametrize("name", ["x", "environ"])
+def test_the_environment_warns_as_a_default_too(warned, name):
+    assert "environment variable" in warned(f"return {name}['SHOP_RATE']", f"{name}=environ")
 
 
 @pytest.mark.parametrize(
@@ -71,9 +76,11 @@ def test_the_environment_warns_as_a_default_too(warned):
     [
         ("return os.environ.get('SHOP_UNSET', 'SHOP_RATE')", ""),
         ("os.environ['SHOP_RATE'] = '1'", ""),
+        ("os.environ.update(SHOP_RATE='1')", ""),
+        ("return os.path.dirname(os.path.abspath(__file__))", ""),
         ("return os.path.basename(dict(environ)['PATH_INFO'])", "environ"),
         ("return (Path(__file__).resolve().parent / 'a').name", ""),
-        ("return resolver.resolve(), resolver.home()", "resolver"),
+        ("return resolver.resolve(), resolver.home(), resolver.getuser()", "resolver"),
         ("return f'{x:n}', PRICE.format(x), x.strftime('%B')", "x"),
     ],
 )
@@ -90,9 +97,14 @@ def test_what_cannot_notice_gives_no_warning(warned, body, parameters):
         ("PRICE.format(x)", True),
         ("x.strftime('%d %B')", True),
         ("f'{x:%A}'", True),
+        ("x.day.strftime(x.formats['long'])", True),
+        ("x.strptime('1 Mai', x.form)", True),
+        ("f'{x:{x.form}}'", True),
+        ("'{0:n}'.format(x)", True),
+        ("f'{x:>{x.width}}'", False),
         ("f'{x:,.2f} in Berlin'", False),
         ("x.strftime('%Y-%m-%d')", False),
-        ("x['n']", False),
+        ("f\"{x['n']} like '%a'\"", False),
     ],
 )
 def test_a_format_warns_if_it_depends_on_the_locale(warned, monkeypatch, body, depends):
