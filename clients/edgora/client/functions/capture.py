@@ -76,7 +76,7 @@ from edgora.client.functions.settings import (
 )
 from edgora.client.functions.sharing import SentObjects
 from edgora.client.functions.sources import Definition, Source, definition_of, with_callers_maxsize, without_salted_hash
-from edgora.client.functions.surroundings import UNKNOWN_VARIABLES, differences, report, warn
+from edgora.client.functions.surroundings import UNKNOWN_VARIABLES, Difference, differences, report, warn
 from edgora.client.raising import contextmanager
 from edgora.systems import IS_WINDOWS
 from edgora.wire.errors import Refused
@@ -143,6 +143,8 @@ class _Sent:
     """The files of those that can be written."""
     loggers: set[str] = field(default_factory=set)
     """The names of those among the values."""
+    differences: set[Difference] = field(default_factory=set)
+    """Those that have been reported."""
 
     def copy(self) -> "_Sent":
         return _Sent(*(each.copy() for each in vars(self).values()))
@@ -347,7 +349,9 @@ class Capture(pickle.Pickler):
         for name, refusal in self._sent.left_out.items():
             if name not in self.spared and self.mentions.may_reach(name):
                 raise refusal
-        report(differences(self.mentions, self.libraries), label)
+        found = [each for each in differences(self.mentions, self.libraries) if each not in self._sent.differences]
+        self._sent.differences.update(found)
+        report(found, label)
         if self._has_shared_memory and self.mentions.has_call(
             "__setitem__", "fill", "put", "shuffle", "sort", "copyto"
         ):

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from edgora.client.functions.calls import Function
+from edgora.client.functions.calls import Function, single_call
 from edgora.client.functions.changes import ChangeWatch
 from unit.client.functions.test_same_results import pytestmark, script  # noqa: F401 - fixtures
 
@@ -110,6 +110,11 @@ def test_what_cannot_notice_gives_no_warning(warned, body, parameters):
 def test_a_format_warns_if_it_depends_on_the_locale(warned, monkeypatch, body, depends):
     choose_german(monkeypatch)
     assert ("not de_DE" in warned(f"return {body}")) == depends
+
+
+def test_a_call_with_an_argument_warns_once(script, recwarn):
+    single_call(script(f"{START}def f(x): return os.getcwd()").f, ([1],), {})
+    assert len(recwarn) == 1
 
 
 def test_a_lowered_recursion_limit_warns(warned):
