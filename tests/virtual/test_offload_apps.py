@@ -193,7 +193,7 @@ def test_a_variable_that_is_set_after_the_first_calls_warns(platform, monkeypatc
         async with phone_on(platform) as phone, phone.edge.offload(rate) as fast:
             for number in range(12):
                 await fast(number)
-                await asyncio.sleep(1)
+                await asyncio.sleep(1)  # of virtual time, in which the first trial ends
             assert away(fast)
             monkeypatch.setenv("SHOP_RATE", "7")
             with pytest.warns(UserWarning, match="SHOP_RATE, which is not sent"):

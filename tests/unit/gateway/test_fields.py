@@ -26,6 +26,10 @@ def test_only_half_an_emoji_is_replaced(text):
     assert json.loads(mended_json(json.dumps(text).encode())) == text.encode(errors="replace").decode()
 
 
+def test_escapes_may_be_in_capitals_as_java_writes_them():
+    assert json.loads(mended_json(rb'"\uD83D\uDE00 \uD83D"')) == "😀 ?"
+
+
 def test_escapes_take_little_memory():
     body = json.dumps("\\😀\ud83d" * 20_000).encode()
     tracemalloc.start()

@@ -3,27 +3,18 @@
 import ast
 import os
 
-__all__ = [
-    "COMPUTED",
-    "HOME_FOLDER",
-    "WORKING_FOLDER",
-    "folders_used",
-    "formats_used",
-    "last_word",
-    "reader_name",
-    "variables_read",
-]
+__all__ = ["COMPUTED", "folders_used", "formats_used", "last_word", "reader_name", "variables_read"]
 
 COMPUTED = "\0"
 """It stands for a name or a format that the source does not show."""
-WORKING_FOLDER, HOME_FOLDER = "the working directory", "the home folder"
+_WORKING_FOLDER, _HOME_FOLDER = "the working directory", "the home folder"
 _READERS = {id(os.environ): "environ", id(os.getenv): "getenv", id(os.path.expandvars): "expandvars"}
 _READER_NAMES = frozenset((*_READERS.values(), "environb", "getenvb"))
 _FOLDER_FUNCTIONS = {
-    **dict.fromkeys(("getcwd", "getcwdb", "chdir", "abspath", "realpath", "relpath"), WORKING_FOLDER),
-    "expanduser": HOME_FOLDER,
+    **dict.fromkeys(("getcwd", "getcwdb", "chdir", "abspath", "realpath", "relpath"), _WORKING_FOLDER),
+    "expanduser": _HOME_FOLDER,
 }
-_FOLDER_METHODS = {**dict.fromkeys(("cwd", "absolute", "resolve"), WORKING_FOLDER), "home": HOME_FOLDER}
+_FOLDER_METHODS = {**dict.fromkeys(("cwd", "absolute", "resolve"), _WORKING_FOLDER), "home": _HOME_FOLDER}
 """Other classes than `Path` have these names too, but mostly take arguments."""
 
 

@@ -13,7 +13,7 @@ from unit.client.functions.test_same_results import pytestmark, script  # noqa: 
 # ruff: noqa: F811 - the fixtures
 
 START = """
-import argparse, getpass, os
+import argparse, calendar, getpass, os, time
 from os import environ, getenv, environ as variables, getenv as read
 from pathlib import Path
 NAME, PRICE = "SHOP_RATE", "{:>9n} euros"
@@ -97,6 +97,8 @@ def test_what_cannot_notice_gives_no_warning(warned, body, parameters):
         ("PRICE.format(x)", True),
         ("x.strftime('%d %B')", True),
         ("f'{x:%A}'", True),
+        ("calendar.month_name[x]", True),
+        ("time.gmtime(), x.to_csv(date_format='%b')", True),
         ("x.day.strftime(x.formats['long'])", True),
         ("x.strptime('1 Mai', x.form)", True),
         ("f'{x:{x.form}}'", True),
