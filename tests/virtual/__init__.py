@@ -5,6 +5,7 @@
         platform.run(platform.simulated.reboot(1, 30))
 
 platform  `edgora.testing.VirtualPlatform`, with access to its parts
+distant   a platform with real consensus, whose servers and users are far apart
 users     how a test acts as a user
 
 The tests in this folder use it.
