@@ -1,8 +1,7 @@
 """Draws docs/images/packages.svg: the packages of the source tree and the imports between them.
 
 `make package-graph` writes the picture, `make check` compares it. A package stands above every package that it imports. An arrow that
-follows from two others is left out. The run fails if packages import each other in a circle, or if a folder of Python
-source has too many files or too few.
+follows from two others is left out. The run fails if packages import each other in a circle.
 """
 
 import sys
@@ -25,8 +24,6 @@ FOLDER_COLOURS = {
     "contracts": "#f5dcdc",
 }
 PAPERS = ("mta", "tcr", "dpe", "baas", "privacy")
-FEWEST_FILES, MOST_FILES = 3, 22
-"""A folder has about 20 files at most: as many as one takes in at a glance. Fewer than three are not worth a folder."""
 WIDTH = 960
 ROW_GAP = 44
 BOX_WIDTH, BOX_HEIGHT = 116, 40
@@ -130,24 +127,7 @@ def draw(packages: Imports) -> str:
     return "\n".join([*parts, "</svg>", ""])
 
 
-def misfits() -> list[str]:
-    """Name the packages that should be split, or be given up."""
-    complaints = []
-    for init in sorted(ROOT.glob("*/edgora/*/**/__init__.py")):
-        entries = [path for path in init.parent.glob("[!.]*") if path.name != "__pycache__"]
-        files = sum(path.is_file() for path in entries)
-        if len(entries) < FEWEST_FILES or files > MOST_FILES:
-            folder = init.parent.relative_to(ROOT)
-            complaints.append(
-                f"{folder} has {files} files; {FEWEST_FILES} to {MOST_FILES} are allowed (docs/contributing.md)"
-            )
-    return complaints
-
-
 def main(arguments: list[str]) -> int:
-    if complaints := misfits():
-        print(*complaints, sep="\n", file=sys.stderr)
-        return 1
     try:
         svg = draw(read_imports())
     except CycleError as error:

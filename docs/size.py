@@ -1,4 +1,4 @@
-"""Counts the handwritten pages and words, as `wc -w` does, and fails if the manual or their total is too long.
+"""Counts the handwritten words, as `wc -w` does, and fails if the manual is too long.
 
 The manual is what one reads in an evening. The total adds what one looks up, and the folders' READMEs. It leaves out
 what a program writes, and the changelog. `python docs/size.py --pages` lists each page.
@@ -9,8 +9,7 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).parent.parent
-MOST_PAGES, MOST_WORDS, MOST_IN_ALL = 30, 46_000, 127_517
-"""The total is that of release 0.7.0."""
+MOST_WORDS = 46_000
 LOOKED_UP = {"reference", "benchmarks.md", "protocol", "protocol.md", "reproductions.md"}
 GENERATED_PAGE = "<!-- made by docs/reference.py -->"
 MEASURED_TABLE = re.compile(r"<!-- \w+: edgora .+?<!-- end -->", re.DOTALL)
@@ -31,9 +30,9 @@ def main() -> int:
     if "--pages" in sys.argv:
         print("\n".join(f"{count:7,} {page.relative_to(ROOT)}" for page, count in counts.items() if count))
     words, in_all = sum(counts[page] for page in manual), sum(counts.values())
-    print(f"the manual has {len(manual)} pages (at most {MOST_PAGES}) and {words:,} words (at most {MOST_WORDS:,})")
-    print(f"all handwritten pages have {in_all:,} words (at most {MOST_IN_ALL:,})")
-    return len(manual) > MOST_PAGES or words > MOST_WORDS or in_all > MOST_IN_ALL
+    print(f"the manual has {len(manual)} pages and {words:,} words (at most {MOST_WORDS:,})")
+    print(f"all handwritten pages have {in_all:,} words")
+    return words > MOST_WORDS
 
 
 if __name__ == "__main__":

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from chain.conftest import GENESIS
+from edgora.adapters.chain.contract_head import report_contract
 from edgora.adapters.chain.rpc_chain import RpcChain
-from edgora.adapters.net.contract_head import report_contract
 from edgora.adapters.net.loopback import free_port
 from edgora.ledger.effects import ContractSeen
 

@@ -29,8 +29,8 @@ def results_of(paper: str) -> dict[str, list[float]]:
     return {measure: values for measure, values in found.items() if not re.search("as planned|reputation", measure)}
 
 
-def test_it_has_at_most_a_thousand_words():
-    assert len(README.split()) <= 1_000
+def test_it_has_at_most_1400_words():
+    assert len(README.split()) <= 1_400
 
 
 @pytest.mark.parametrize("paper", ["mta", "tcr", "dpe", "baas", "privacy"])

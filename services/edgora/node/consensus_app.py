@@ -123,7 +123,7 @@ def _contract_reporter(genesis: Genesis) -> ReportContract | None:
     """The chain's URL may hold a secret, so it is in no file."""
     if not (urls := os.environ.get("EDGORA_CHAIN_RPC")):
         return None
-    from edgora.adapters.net.contract_head import report_contract
+    from edgora.adapters.chain.contract_head import report_contract
 
     return partial(report_contract, urls, genesis)
 
