@@ -69,3 +69,24 @@ def test_a_call_in_an_open_channel_takes_the_round_trip_of_the_moment():
 
     with python_offered():
         run_in_virtual_time(main())
+
+
+@pytest.mark.slow
+def test_a_nodes_own_delays_hold_for_the_files_that_servers_fetch(tmp_path):
+    (path := tmp_path / "w.bin").write_bytes(bytes(range(256)) * 12_000)
+
+    def size(name):
+        with open(name, "rb") as file:
+            return len(file.read())
+
+    async def main():
+        # The platform adds no delay itself, so the pauses between a server's requests come from its settings.
+        async with Distant(settings={"delays_ms": [200] * 4}) as platform:
+            edge = platform.user(0)
+            await edge.fund(10**17)
+            assert await edge.call(size, "w.bin", files={"w.bin": path}, verify=True) == path.stat().st_size
+            return [[sent for sent in place.requests if "/files/" in sent.path] for place in platform.server_places]
+
+    with python_offered():
+        manifest, chunk, *_ = max(run_in_virtual_time(main()), key=len)
+    assert chunk.start_s - manifest.end_s == pytest.approx(2 * 0.2, abs=0.01)

@@ -104,7 +104,7 @@ class LaunchConfig:
     faults: bool = False
     """Whether the node can be made to lie: to act as a Byzantine node on request (`node.lies`)."""
     delays_ms: Sequence[float] = ()
-    """The one-way delay that the node keeps to each validator."""
+    """The one-way delay that the node keeps to each validator, on its links and for files."""
     settings_file: Path | None = None
     """The operator's TOML file of settings. `environment` overrides it."""
     later_validators: Sequence[Member] = ()
@@ -165,6 +165,8 @@ def node_children(plan: LaunchConfig) -> list[Child]:
         "EDGORA_REDIS_URL": plan.redis_url,
         **plan.environment,
     }
+    if any(plan.delays_ms):
+        environment["EDGORA_DELAYS_MS"] = msgspec.json.encode(list(plan.delays_ms)).decode()
     if plan.faults:
         environment["EDGORA_LIE_FILE"] = str(lie_file(plan.home))
     if plan.faucet_key is not None or (plan.home / FAUCET_KEY).exists():

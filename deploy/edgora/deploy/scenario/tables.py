@@ -159,7 +159,7 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     radio: bool = True
     """Whether phones connect to it. A cloud has no radio, and gets its tasks from other servers."""
     delay_ms: Annotated[int, msgspec.Meta(ge=0, le=10_000)] | Annotated[float, msgspec.Meta(ge=0, le=10_000)] = 0
-    """Its one-way delay to the other servers' network. The link between two servers has the sum of theirs."""
+    """Its one-way delay to the other servers' network. Messages and files between two servers take the sum of theirs."""
     compute_w: Annotated[float, msgspec.Meta(gt=0)] | None = None
     """Its power with all slots busy, in watts. If unset, `fleet.planning.server_compute_w`."""
     policy: str = "greedy-global"  # how its allocator assigns tasks to servers

@@ -67,8 +67,19 @@ class _Holder:
 
 
 class Downloads:
-    def __init__(self, files: Files, http: PeerApi, url_of: Callable[[int], str | None], clock: Clock) -> None:
-        """`url_of` returns the URL in a server's certified key document, if that is known."""
+    def __init__(
+        self,
+        files: Files,
+        http: PeerApi,
+        url_of: Callable[[int], str | None],
+        clock: Clock,
+        delays_ms: Sequence[float] = (),
+    ) -> None:
+        """`url_of` returns the URL in a server's certified key document, if that is known.
+
+        `delays_ms` has the one-way delay that a scenario adds to each server, by its id.
+        """
+        self._round_trips_s = {server: 2 * ms / 1000 for server, ms in enumerate(delays_ms) if ms}
         self._files, self._http, self._url_of, self._clock = files, http, url_of, clock
         self._fetching = WeakValueDictionary[bytes, asyncio.Lock]()
         """By id. Tasks that need the same file wait for one download."""
@@ -77,6 +88,8 @@ class Downloads:
         url = self._url_of(server)
         if url is None:
             raise Unavailable("its key document is not known here")
+        if server in self._round_trips_s:
+            await asyncio.sleep(self._round_trips_s[server])
         return await self._http.get(url, path, limit, timeout_s, headers)
 
     async def begin(

@@ -56,7 +56,7 @@ class DataParts:
         file_quota = settings.limits.file_bytes or min(
             settings.limits.disk_octets, chunks.total_bytes() // _DISK_DIVISOR
         )
-        self.files = TaskFiles(member, self.directory, chunks, peer_api, file_quota)
+        self.files = TaskFiles(member, self.directory, chunks, peer_api, file_quota, settings.delays_ms)
         self.bulk = Bulk(member, self.storage, peers, self.files, self.content_keys)
         call_backs = CallBacks(member.genesis.id, self.directory, peer_api)
         self.peer_answers = PeerAnswers(

@@ -30,11 +30,19 @@ _HOLD_WAIT_S = 2.0
 
 
 class TaskFiles:
-    def __init__(self, member: Member, directory: Directory, disk: ChunkStore, http: PeerApi, quota_bytes: int) -> None:
+    def __init__(
+        self,
+        member: Member,
+        directory: Directory,
+        disk: ChunkStore,
+        http: PeerApi,
+        quota_bytes: int,
+        delays_ms: Sequence[float] = (),
+    ) -> None:
         self._member, self._directory = member, directory
         self._http = http
         self.kept = Files(disk, quota_bytes, member.clock, self)
-        self.downloads = Downloads(self.kept, self._http, self._url_of, member.clock)
+        self.downloads = Downloads(self.kept, self._http, self._url_of, member.clock, delays_ms)
         self._holds: dict[tuple[bytes, int], tuple[Envelope, asyncio.Task[None]]] = {}
         """Results that are being fetched from their executors, by offer id and executor."""
         self._named = frozenset[bytes]()

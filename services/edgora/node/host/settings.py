@@ -234,6 +234,10 @@ class NodeSettings(BaseSettings):
     """For fault injection: the file that selects this node's Byzantine behaviour (`node.lies`). If unset, the node is
     always honest.
     """
+    delays_ms: tuple[Annotated[float, Field(ge=0, le=60_000)], ...] = ()
+    """For experiments: an added one-way delay to each founder, as a JSON list, for the files that this node fetches.
+    A scenario sets it from its servers' `delay_ms`.
+    """
     measured_speed: Annotated[int, Field(ge=0, lt=2**48)] = 0
     """For a paced server: the speed in fuel per second that each slot sustains for any module, as `edgora doctor`
     reports it. With 0 the node measures the speed at startup.

@@ -12,6 +12,7 @@ from edgora.deploy.launch.supervise import LaunchConfig, node_children
 from edgora.deploy.setup.joining import check_answer, check_entry, private_url_warning, save_answer, saved_answer
 from edgora.deploy.setup.run_folder import Endpoint, NodeKeys, write_home
 from edgora.node.consensus_app import read_config
+from edgora.node.host.settings import read_settings
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, Unavailable
@@ -49,6 +50,15 @@ def test_a_seller_dials_the_founders_and_the_later_validators_of_a_saved_answer(
     assert [(m.server, m.endpoint, m.link_key) for m in config.later_validators] == [
         (9, "n9:7000", LinkKey.derived("9").spki)
     ]
+
+
+def test_both_processes_of_a_node_get_its_delays(tmp_path, monkeypatch):
+    write_home(tmp_path, NodeKeys.generate(), Endpoint("http://s:8100", "http://s:8100"))
+    where = {"links": ["n:7000"] * 4, "link_bind": "127.0.0.1:0", "listen": ":8100", "chain_rpc": ""}
+    _, api = node_children(LaunchConfig(home=tmp_path, genesis=tmp_path, index=0, delays_ms=(0, 0.5, 9, 80), **where))
+    for name, value in api.environment.items():
+        monkeypatch.setenv(name, value)
+    assert read_settings().delays_ms == read_config(tmp_path / "consensus.toml").delays_ms == (0, 0.5, 9, 80)
 
 
 @pytest.mark.parametrize(
