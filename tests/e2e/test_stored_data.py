@@ -20,7 +20,7 @@ from edgora.client.kernels import order_for_kernel
 from edgora.kernels.images import photo
 from edgora.wire.errors import Refused
 from edgora.wire.versions import NEWEST_VERSION
-from released.consortia import EIGHTH, FIFTH, FOURTH, SECOND, SEVENTH, SIXTH, STORED, THIRD, Stored
+from released.consortia import EIGHTH, FIFTH, FOURTH, NINTH, SECOND, SEVENTH, SIXTH, STORED, THIRD, Stored
 from support.platforms.embedded import binary
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found")]
@@ -64,7 +64,7 @@ def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path:
     (folder / "scenario.json").write_text(json.dumps(scenario))
     for proof in (tmp_path / "proof.json", *tmp_path.glob("*.proof.json")):
         assert edgora("verify", str(proof), "--genesis-id", stored.genesis_id)["ok"]
-    if stored in (FIFTH, SIXTH, SEVENTH, EIGHTH):  # one node rebuilds its databases, and still knows its earnings
+    if stored in (FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH):  # a node rebuilds its databases, and knows its earnings
         for name in ("archive", "journal", "small"):
             with (folder / f"node1/api/{name}.sqlite").open("r+b") as file:
                 file.seek(4096)
@@ -77,7 +77,7 @@ def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path:
         if stored.version == NEWEST_VERSION:
             assert submit_here(urls, tmp_path)["state"] == "SETTLED"
             return
-        if stored in (FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH):
+        if stored in (FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH):
             upgrade_while_a_channel_is_open(stored, urls, tmp_path)
             return
         if stored is THIRD:

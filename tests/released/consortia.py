@@ -130,4 +130,16 @@ EIGHTH = Stored(
     earned=[67_546_800, 116_909_000, 214_200, 58_599_000],
 )
 """It audits every other task. Under a preferred policy, it ran two kernels, a verified program, a map and a channel."""
-STORED = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH)
+NINTH = Stored(
+    release="e13d645c",
+    version=9,
+    genesis_id="0xe0458703a1e756d6bca6b9acf57c3f4ddd42a0f9acd5cecabfe4cefbc8bf01eb",
+    height=33,
+    ue="0x55407e862cf91d7382dcee82490f6a6c51874298",
+    tasks=5,
+    balance=99_999_999_917_891_000,
+    spent=82_109_000,
+    earned=[51_430_800, 0, 17_000, 30_661_200],
+)
+"""It audits every other task. It ran a kernel, a verified program, a map and a channel."""
+STORED = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH)

@@ -8,7 +8,12 @@ Since 94eb407c, these have the keys "finished" and "queued".
 import tarfile
 from pathlib import Path
 
-WRITTEN_MS = {"74022987": 1_798_766_813_403, "94eb407c": 1_798_898_828_567, "f68a0def": 1_798_980_250_038}
+WRITTEN_MS = {
+    "74022987": 1_798_766_813_403,
+    "94eb407c": 1_798_898_828_567,
+    "f68a0def": 1_798_980_250_038,
+    "e13d645c": 1_799_086_470_826,
+}
 
 
 def unpack(release: str, home: Path) -> Path:

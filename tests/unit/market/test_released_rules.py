@@ -1,4 +1,4 @@
-"""Under versions 1 to 8 of the rules the market computes what the releases did, to the byte."""
+"""Under versions 1 to 9 of the rules the market computes what the releases did, to the byte."""
 
 import pytest
 
@@ -22,6 +22,8 @@ from unit.market.released_blocks import record
         (7, 1, "cd466d341905812a"),
         (8, 0, "08d2691ed1ddd706"),  # by f68a0def, as the next
         (8, 1, "7b5850d1776ccb4d"),
+        (9, 0, "5f21431f92c91fd7"),  # by e13d645c, as the next
+        (9, 1, "5abb8c06a0c9453f"),
     ],
 )
 def test_receipts_and_writes_are_those_of_the_releases(version, seed, digest):
