@@ -16,7 +16,6 @@ import httpx2
 import msgspec
 
 from edgora.client.account import exits, funding, holds, quoting, session
-from edgora.client.account.nearness import survey_if_due
 from edgora.client.account.session import Session
 from edgora.client.channels.asynchronous import AsyncChannel
 from edgora.client.channels.dispatch import Dispatcher
@@ -47,6 +46,7 @@ from edgora.client.network.steps import (
     UnixTime,
     Unreachable,
 )
+from edgora.client.network.surveys import survey_if_due
 from edgora.client.offload.asynchronous import AsyncOffloaded
 from edgora.client.offload.settings import OffloadSettings
 from edgora.client.operations import Items, Operations
@@ -228,6 +228,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
             self._run,
             partial(Socket.open, self._http, self._logins.arguments),
             partial(self._perform_common, UnixTime()),
+            self._survey,
         )
 
     def _new_maps(self) -> AsyncMaps:
@@ -331,10 +332,13 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
+    def _survey(self) -> None:
+        if not self.session.is_closing and (survey := survey_if_due(self.session, loop_ms())):
+            self._maps.start_beside(survey)
+
     async def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
         """Send hedged requests, and return the answers by request index."""
-        if survey := survey_if_due(self.session, loop_ms()):
-            self._maps.start_beside(survey)
+        self._survey()
         schedule = RaceSchedule(race, loop_ms(), self.session.link, self.session.witnesses())
         in_flight: dict[asyncio.Task[Reply | Unreachable], int] = {}  # the index of each task's request
         try:

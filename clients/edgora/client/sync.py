@@ -32,7 +32,6 @@ import httpx2
 import msgspec
 
 from edgora.client.account import exits, funding, holds, quoting, session
-from edgora.client.account.nearness import survey_if_due
 from edgora.client.account.session import Session
 from edgora.client.channels.blocking import Channel, in_own_thread
 from edgora.client.channels.dispatch import Dispatcher
@@ -66,6 +65,7 @@ from edgora.client.network.steps import (
     UnixTime,
     Unreachable,
 )
+from edgora.client.network.surveys import survey_if_due
 from edgora.client.offload.blocking import Offloaded
 from edgora.client.offload.settings import OffloadSettings
 from edgora.client.operations import Items, Operations
@@ -277,9 +277,8 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
             fix = "use AsyncClient with an httpx2.AsyncClient, or leave http= out"
             raise Refused("a channel cannot connect through a blocking HTTP client", field="http", fix=fix)
         connect = partial(Socket.open, http, self._logins.arguments)
-        return ClientAccess(
-            self.session, partial(in_own_thread, self._run), connect, partial(self._perform_common, UnixTime())
-        )
+        unix_ms = partial(self._perform_common, UnixTime())
+        return ClientAccess(self.session, partial(in_own_thread, self._run), connect, unix_ms, self._survey)
 
     def _new_maps(self) -> Maps:
         maps = Maps(self._run, self.session, lambda: self._http.is_closed)
@@ -378,13 +377,16 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
             threading.Thread(target=copy_context().run, args=(run, *pair), name="edgora flow", daemon=True).start()
         return [result.result() for result in results]
 
+    def _survey(self) -> None:
+        if not self.session.is_closing and (survey := survey_if_due(self.session, now_ms())):
+            self._maps.start_beside(survey)
+
     def _race(self, race: Race) -> Mapping[int, Reply | Unreachable | None]:
         """Send hedged requests, each in its own thread, and return the answers by request index.
 
         The thread of an abandoned request stops when more bytes arrive.
         """
-        if survey := survey_if_due(self.session, now_ms()):
-            self._maps.start_beside(survey)
+        self._survey()
         schedule = RaceSchedule(race, now_ms(), self.session.link, self.session.witnesses())
         answers = SimpleQueue[tuple[int, Reply | Unreachable | Exception]]()
 

@@ -145,6 +145,7 @@ class Equipment:
             on_progress=self._on_progress if follows_events else None,
             on_done=on_done,
         )
+        self.client.session.follows_nearest = False
 
     def _calls(self, roaming: Roaming, workload: str, server: int) -> Calls:
         if (workload, server) not in self._channels:

@@ -19,6 +19,7 @@ from edgora.client.keys.file_memory import FileMemory
 from edgora.client.keys.trust import Untrusted, hex0x
 from edgora.client.keys.wallet import Wallet
 from edgora.client.network.checkups import MAX_SKEW_MS, check_clocks
+from edgora.client.network.nearness import TIE_MS
 from edgora.client.network.nodes import (
     SILENCE_MESSAGE,
     Nodes,
@@ -26,16 +27,18 @@ from edgora.client.network.nodes import (
     ask_several,
     connect,
     decode_reply,
+    demote_node,
     enlist_standby,
     get,
     weak_quorum_size,
 )
 from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Tell, TimeOnline, Together, UnixTime
 from edgora.client.network.tunnels import learn_tunnels
+from edgora.client.network.turns import Turns
 from edgora.crypto.seal import ContentKey, Envelope, SharedKey
 from edgora.wire import errors, rest
 from edgora.wire.ledger.state_proof import StateProof
-from edgora.wire.market.state_records import ServerAdmission, admission_key, read_record, server_key
+from edgora.wire.market.state_records import ServerAdmission, account_key, admission_key, read_record, server_key
 from edgora.wire.market.transactions import Offer
 from edgora.wire.versions import RuleSet, rules_of
 
@@ -68,6 +71,8 @@ _WAIT_PER_PAUSE = 4
 """A pause is a quarter of the wait so far, so a short outage is not made much longer."""
 _LISTING_LOOKS, _LISTING_PAUSE_MS = 50, 20
 _CONTACT_CHECK_MS = 3_000
+_FRESH_ROUND_TRIPS, _MAX_FRESH_MS = 8, 2_000
+"""A listing from far nodes counts as new for so many of their round trips. Another would hardly be newer."""
 CACHE_TTL_MS = 60_000
 """How long the client relies on cached data."""
 
@@ -149,8 +154,10 @@ class Session(Nodes):
     """Whether the tasks of interrupted operations go on (`Shell.detach`)."""
     member_tasks: set[bytes] = field(default_factory=set)
     """The tasks in `sealed_inputs` that have the limit `servers`. Under older rules, their offers do not show it."""
-    next_survey_ms: int = 0
-    """When the client may next look for a nearer node (`Now`)."""
+    fresh_ms: int = 0
+    """How long the listing counts as new."""
+    early_account: StateProof | None = None
+    """The proof of the account that came with the first listing, until a voucher uses it."""
     cancelling: set[bytes] = field(default_factory=set)
     """The tasks that nobody waits for, and that are not cancelled yet."""
     is_closing: bool = False
@@ -179,7 +186,7 @@ def get_listing(session: Session, max_age_ms: int = 0) -> Flow[Listing]:
     """Return the platform's description and servers, from the cache if that is younger than `max_age_ms`."""
     now_ms = yield UnixTime()
     current = session.listing
-    if current is not None and 0 <= now_ms - current.fetched_ms < max_age_ms:
+    if current is not None and 0 <= now_ms - current.fetched_ms < max(max_age_ms, session.fresh_ms):
         return current
     for _ in range(_LISTING_LOOKS):  # calls that begin together would each fetch and verify the same
         if not session.is_fetching:
@@ -199,16 +206,18 @@ def _fetch_listing(session: Session) -> Flow[Listing]:
         yield from connect(session)
     session.responsive.clear()
     asked_ms = yield UnixTime()
-    infos = yield from ask_several(
-        session, Http("GET", "/v1/info"), partial(decode_reply, kind=rest.Info), enough=weak_quorum_size(session)
-    )
-    at_ms = yield UnixTime()
+    if session.has_choice:  # each of these waits for a node that may be far
+        early = [_fetch_early_account(session)] if session.is_new and not session.max_owed_wei else []
+        (infos, at_ms), listed, *_ = yield from _all_of(_fetch_infos(session), _fetch_servers(session), *early)
+    else:
+        (infos, at_ms), listed = (yield from _fetch_infos(session)), (yield from _fetch_servers(session))
+    session.is_new = False
     # One node's clock may be off, so take the answer whose time is closest to ours.
     _, info = min(infos, key=lambda each: (each[0] in session.shunned, abs(each[1].time_ms - at_ms)))
     oldest = min((info for _, info in infos), key=_version_of)
     if not rules_of(_version_of(oldest)).measured_time and rules_of(_version_of(info)).measured_time:
         info = replace(info, rules=oldest.rules)  # one node must not make us sign generously where all is paid
-    certified = yield from _certified_servers(session, info.time_ms)
+    certified = yield from _certified_servers(session, listed, info.time_ms)
     if claimed := sorted({server.id for server in certified if server.admitted}):
         proven = dict(zip(claimed, (yield Together([_is_admitted(session, each) for each in claimed])), strict=True))
         certified = [replace(server, admitted=proven.get(server.id, False)) for server in certified]
@@ -221,8 +230,39 @@ def _fetch_listing(session: Session) -> Flow[Listing]:
     published = {server.id: url for server in certified if (url := published_url(session, server))}
     yield from learn_tunnels(session, infos, published)
     current = session.listing = Listing(at_ms, info, certified)
+    far_ms = max(session.link.round_trip_ms(url) for url, _ in infos) if session.has_choice else 0
+    session.fresh_ms = min(_FRESH_ROUND_TRIPS * far_ms, _MAX_FRESH_MS) if far_ms >= 2 * TIE_MS else 0
     session.shared_keys.clear()
     return current
+
+
+def _all_of(*flows: Flow[Any]) -> Flow[list[Any]]:
+    """Run flows at once, and raise the first one's error in this flow. `Together` would raise it past all handlers."""
+
+    def outcome(flow: Flow[Any]) -> Flow[Any]:
+        try:
+            return (yield from flow)
+        except errors.EdgoraError as error:
+            return error
+
+    outcomes: list[Any] = yield Together([outcome(flow) for flow in flows])
+    if error := next((each for each in outcomes if isinstance(each, errors.EdgoraError)), None):
+        raise error
+    return outcomes
+
+
+def _fetch_infos(session: Session) -> Flow[tuple[Sequence[tuple[str, rest.Info]], int]]:
+    """Return what up to f + 1 nodes say of the platform, and when they had said it."""
+    accept = partial(decode_reply, kind=rest.Info)
+    infos = yield from ask_several(session, Http("GET", "/v1/info"), accept, enough=weak_quorum_size(session))
+    for url, info in infos:
+        session.identify(url, info)
+    return infos, (yield UnixTime())
+
+
+def _fetch_early_account(session: Session) -> Flow[None]:
+    with suppress(errors.EdgoraError):  # a voucher that needs it asks again
+        session.early_account = yield from fetch_state_proof(session, account_key(session.wallet.address))
 
 
 def _is_admitted(session: Session, server: int) -> Flow[bool]:
@@ -270,27 +310,32 @@ class _ListedServers(NamedTuple):
 
     height: int
     servers: Sequence[rest.Server]
-    proven: bool
+    proofs: Sequence[StateProof] | None
 
 
-def _certified_servers(session: Session, now_ms: int) -> Flow[Sequence[rest.Server]]:
+def _fetch_servers(session: Session) -> Flow[_ListedServers]:
     """Fetch the servers from up to f + 1 nodes, verify them against state proofs, and return the newest list."""
     trust, _ = session.known()  # `session.trust`, checked not to be None
 
     def check(reply: Reply) -> _ListedServers:
         listed = decode_reply(reply, rest.ServerList)
         if listed.proof is None:
-            return _ListedServers(height=0, servers=listed.items, proven=False)
+            return _ListedServers(height=0, servers=listed.items, proofs=None)
         proofs = list(trust.verify_states(listed.proof))
-        certified = trust.verify_servers(listed.items, proofs, now_ms)
+        trust.verify_servers(listed.items, proofs, now_ms=0)
         trust.add_terms(listed.items, proofs)
-        return _ListedServers(listed.height, certified, proven=True)
+        return _ListedServers(listed.height, listed.items, proofs)
 
     request = Http("GET", "/v1/servers?read=certified")
     replies = yield from ask_several(session, request, check, enough=weak_quorum_size(session))
-    newest = max((answer for _, answer in replies), key=lambda answer: answer.height)
-    if newest.proven:  # a node that left out the terms would have us pay asks that are rounded up
-        return [trust.with_terms(server) for server in newest.servers]
+    return max((answer for _, answer in replies), key=lambda answer: answer.height)
+
+
+def _certified_servers(session: Session, newest: _ListedServers, now_ms: int) -> Flow[Sequence[rest.Server]]:
+    """Return the listed servers as a quorum certified them, and whether they are live at `now_ms`."""
+    trust, _ = session.known()
+    if newest.proofs is not None:  # a node that left out the terms would have us pay asks that are rounded up
+        return [trust.with_terms(server) for server in trust.verify_servers(newest.servers, newest.proofs, now_ms)]
     proofs: list[StateProof] = []  # old nodes (the first release) prove one value at a time
     for server in trust.genesis.servers:
         proofs += [(yield from fetch_state_proof(session, server_key(server.id)))]
@@ -314,11 +359,15 @@ def fetch_state_proof(session: Session, key: bytes) -> Flow[StateProof]:
 
 def require_quorum(session: Session) -> Flow[None]:
     """Raise NoQuorum if every node that answers reports no quorum. The message is the last node's explanation."""
+    turns, cut_off = Turns(session), set[str]()
     for _ in session.nodes:
-        status = yield from get(session, "/v1/status", rest.Status)
+        status = yield from turns.run(get(session, "/v1/status", rest.Status))
         if status.waiting != "NO_QUORUM":
+            for url in cut_off - {turns.last_node}:
+                yield from demote_node(session, url)
             return None
-        session.prefer_next()  # perhaps only this node is cut off
+        cut_off.add(turns.last_node)
+        turns.next()
     if session.standby:
         yield from enlist_standby(session)
         return (yield from require_quorum(session))
@@ -350,17 +399,17 @@ def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patien
     ever answered, raise at once.
     """
     began_ms = yield TimeOnline()
-    last_message = ""
+    last_message, turns = "", Turns(session)
     while True:
         try:
-            return (yield from make_flow())
+            return (yield from turns.run(make_flow()))
         except errors.Unavailable as error:
             cause = error
         if session.trust is None:  # `connect` has never succeeded
             raise cause
         if isinstance(cause, errors.NoServers):  # the cached listing would say the same again
             session.listing = None
-        session.prefer_next()
+        turns.next()
         try:
             if not isinstance(cause, errors.NoQuorum):
                 yield from require_quorum(session)

@@ -9,15 +9,35 @@ from edgora.client.account.sellers import Seller
 from edgora.client.account.session import Session, server_url, source_url
 from edgora.client.network.nodes import ask_several
 from edgora.client.network.steps import Entropy, Flow, Http
+from edgora.client.network.surveys import await_nearest
 from edgora.wire.errors import EdgoraError, NoSource, Unavailable
 from edgora.wire.market.terms import TOKEN_CAPACITY
 from edgora.wire.urls import shown_url
 
-__all__ = ["choose_source"]
+__all__ = ["choose_source", "nearest_first"]
+
+
+def nearest_first(session: Session, sellers: Sequence[Seller]) -> Flow[list[Seller]]:
+    """Return the sellers that are among the given nodes, in the order of their round trips.
+
+    One of several given URLs may be another name of a server. It then stands for the server that it says it is.
+    """
+    yield from await_nearest(session)
+    by_url = {server_url(session, seller.server): seller for seller in sellers}
+    by_id = {seller.id: seller for seller in sellers}
+    listed = {server_url(session, server) for server in session.listing.servers} if session.listing else set()
+    found: dict[int, Seller] = {}
+    for url in session.by_nearness() if session.has_choice else [session.nearest_node]:
+        seller = by_url.get(url.rstrip("/"))
+        if url not in listed and url not in session.demoted and session.has_choice and session.is_own(url):
+            seller = seller or by_id.get(session.identities[url].server)
+        if seller is not None:
+            found.setdefault(seller.id, seller)
+    return list(found.values())
 
 
 def choose_source(session: Session, live: Sequence[Seller], order: Order) -> Flow[Seller]:
-    """Choose the source: the server that the order names, else the nearest one, else the least busy one.
+    """Choose the source: the server that the order names, else the nearest given one, else the least busy one.
 
     A server that has just died is still listed, so the client probes its choice unless that server answered last time.
     """
@@ -45,18 +65,19 @@ def choose_source(session: Session, live: Sequence[Seller], order: Order) -> Flo
         reachable = able_to_run(session, reachable, order) or reachable
     reachable = sources_among(session, reachable, for_members=order.is_for_members)
     urls = {s.id: server_url(session, s.server) or "" for s in reachable}
-    nearest = session.nearest_node
-    if nearest in session.demoted or nearest not in urls.values():
-        nearest = session.nodes[0].rstrip("/")
+    places = {seller.id: place for place, seller in enumerate((yield from nearest_first(session, reachable)))}
+    chosen_url = session.nodes[0].rstrip("/")
     if order.at_source and order.spread:  # the ledger cannot spread such tasks
-        nearest = list(urls.values())[int.from_bytes((yield Entropy(2))) % len(urls)]
+        drawn = reachable[int.from_bytes((yield Entropy(2))) % len(reachable)]
+        places, chosen_url = {drawn.id: 0}, urls[drawn.id]
 
-    def rank(seller: Seller) -> tuple[bool, bool, bool, int, int]:
+    def rank(seller: Seller) -> tuple[bool, bool, int, int, int]:
         url = urls[seller.id]
         # A record is one of runs, so it does not overrule the user's choice of a node that only passes the input on.
-        is_last = seller.server.last and (url != nearest or order.at_source or order.channel)
+        is_last = seller.server.last and (url != chosen_url or order.at_source or order.channel)
         is_sick = seller.advert.capacity <= TOKEN_CAPACITY
-        return url in session.demoted, is_last or is_sick, url != nearest, seller.server.tasks, seller.id
+        place = places.get(seller.id, len(places))
+        return url in session.demoted, is_last or is_sick, place, seller.server.tasks, seller.id
 
     ranked = sorted(reachable, key=rank)
     ranked_urls = [urls[server.id] for server in ranked]

@@ -40,6 +40,10 @@ class _ProvenAccount(AccountTotals, frozen=True):
     voucher: VoucherPart | None
 
 
+def _owed(account: _ProvenAccount) -> int:
+    return from_u96(account.spent) + from_u96(account.reserved)
+
+
 @dataclass(slots=True)
 class VoucherCaps:
     """What one order has signed, over all its offers."""
@@ -68,7 +72,7 @@ class VoucherCaps:
         """
         self.has_just_raised = False
         if owed > self.base and owed + cost > session.max_owed_wei:
-            proven = yield from self._prove_owed(session)
+            proven = yield from self._prove_owed(session, owed)
             would_be_refused = self.raises > 0 and (proven != owed or proven > self.base)
             if would_be_refused or not may_raise:
                 return session.max_owed_wei
@@ -78,9 +82,11 @@ class VoucherCaps:
             session.max_owed_wei = owed + cost
         return min(owed + cost, session.max_owed_wei)
 
-    def _prove_owed(self, session: Session) -> Flow[int]:
+    def _prove_owed(self, session: Session, claimed: int) -> Flow[int]:
         """Return what a quorum certifies as spent and reserved, and learn from the voucher that it holds."""
-        proof = yield from fetch_state_proof(session, account_key(session.wallet.address))
+        proof, session.early_account = session.early_account, None
+        if proof is None or proof.value is None or _owed(read_record(proof.value, _ProvenAccount)) != claimed:
+            proof = yield from fetch_state_proof(session, account_key(session.wallet.address))
         if proof.value is None:
             return 0
         proven = read_record(proof.value, _ProvenAccount)
@@ -92,7 +98,7 @@ class VoucherCaps:
                 session.max_owed_wei = max(session.max_owed_wei, cap)
                 if not self.saw_own_voucher:
                     self.base = max(self.base, cap)
-        owed = from_u96(proven.spent) + from_u96(proven.reserved)
+        owed = _owed(proven)
         if owed > session.max_owed_wei:
             raise Untrusted(
                 f"a quorum certifies that your account has spent and reserved {format_money(owed)}, "

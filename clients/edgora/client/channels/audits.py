@@ -12,6 +12,7 @@ from edgora.client.account.session import task as task_state
 from edgora.client.channels.pack import Pack
 from edgora.client.channels.packs import Packs
 from edgora.client.keys.trust import Untrusted, hex0x
+from edgora.client.network.turns import Turns
 from edgora.client.tasks.delivery import Delivery, NoResult
 from edgora.client.tasks.losses import confirm_loss
 from edgora.client.tasks.transactions import post_task_action
@@ -205,10 +206,11 @@ async def dispute(packs: Packs, pack: Pack, after_s: float = 0) -> None:
 async def is_overturned(packs: Packs, task: bytes) -> bool:
     """Wait until a certified pack stands, or has lost its audit."""
     session, run = packs.client.session, packs.client.run
+    turns = Turns(session)
     while True:
         await asyncio.sleep(_POLL_INTERVAL_S)
         with suppress(Unavailable):
-            state = await run(task_state(session, task))
+            state = await run(turns.run(task_state(session, task)))
             if state.state != "DONE":
                 is_confirmed = has_ended_empty(state) and bool(await run(confirm_loss(session, task)))
                 if has_ended_empty(state) and not is_confirmed:
@@ -216,7 +218,7 @@ async def is_overturned(packs: Packs, task: bytes) -> bool:
                         "a node says that task %s has lost its audit, but too few validators confirm it", hex0x(task)
                     )
                 return is_confirmed
-        session.prefer_next()
+        turns.next()
 
 
 def wrong_answers(pack: Pack, consequence: str) -> Untrusted:

@@ -94,9 +94,8 @@ class Dispatcher:
                 units = [await self._sized(unit) for unit in units]
         self._raise_failure()
         self.require_open()
-        if (nearer := self.packs.nearer_server()) is not None:
-            self.packs.near = nearer
-            self._schedule.move(nearer)
+        if self.packs.has_nearer_node():
+            self._schedule.move(None)
         loop = asyncio.get_running_loop()
         calls = [
             PendingCall(unit, self._sizings[unit.kind], loop.create_future(), on_piece, trace=trace) for unit in units

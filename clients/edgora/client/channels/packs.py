@@ -17,6 +17,7 @@ from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import demote_node
 from edgora.client.network.outages import probe
 from edgora.client.network.steps import Flow
+from edgora.client.network.surveys import await_nearest
 from edgora.client.tasks.delivery import Delivery, NoResult, confirmed_most_cost, deliver_patiently, most_cost
 from edgora.client.tasks.flow import submit_with_files
 from edgora.client.tasks.losses import confirm_loss
@@ -49,6 +50,8 @@ class ClientAccess(NamedTuple):
     run: Callable[[Flow[Any]], Awaitable[Any]]
     connect: Callable[..., Awaitable[Socket]]
     unix_ms: Callable[[], int]
+    survey: Callable[[], None] = lambda: None
+    """Lets the client look for a nearer node if that is due, as it does before each request."""
 
 
 @dataclass(slots=True)
@@ -57,11 +60,13 @@ class Packs:
     name: str
     budget: int | None
     near: int | None = None
-    """The server to ask first. None leaves that to the order of the client's nodes."""
+    """The server that the user has moved the channel to. None leaves that to the order of the client's nodes."""
     is_pinned: bool = False
     """Whether the user has chosen the server, so that the channel does not follow the nearest node."""
     spending: Spending = field(init=False)
     tasks: list[bytes] = field(default_factory=list)
+    _nearest_node: str | None = None
+    """The client's nearest node when the channel last chose a source."""
     _avoided_until: dict[int, float] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -70,13 +75,13 @@ class Packs:
     def avoid(self, server: int) -> None:
         self._avoided_until[server] = asyncio.get_running_loop().time() + _AVOID_S
 
-    def nearer_server(self) -> int | None:
-        """Return the server to move to, if the client has found a nearer node since the last move."""
-        session = self.client.session
-        if self.is_pinned or session.measured_nearest is None or session.listing is None:
-            return None
-        found = (each.id for each in session.listing.servers if server_url(session, each) == session.measured_nearest)
-        return None if (server := next(found, None)) == self.near else server
+    def has_nearer_node(self) -> bool:
+        """Return True once each time that the client has found a nearer node, so that a new pack should be ordered."""
+        if self.is_pinned or self._nearest_node is None:
+            return False
+        self.client.survey()
+        known, self._nearest_node = self._nearest_node, self.client.session.nearest_node
+        return known != self._nearest_node
 
     async def answers(self, server: int) -> bool:
         """Return whether a server answers a probe. While the client is offline, this waits."""
@@ -111,7 +116,8 @@ class Packs:
         session, now_s, source = self.client.session, asyncio.get_running_loop().time(), self.near
         self.is_pinned |= order.source is not None
         if avoided := {*without, *(server for server, until_s in self._avoided_until.items() if until_s > now_s)}:
-            places = {url.rstrip("/"): place for place, url in enumerate(session.nodes)}
+            await self.client.run(await_nearest(session))
+            places = {url.rstrip("/"): place for place, url in enumerate(session.urls_in_order())}
 
             def rank(seller: Seller) -> tuple[bool, bool, bool, bool, bool, int]:
                 url = server_url(session, seller.server) or ""
@@ -134,6 +140,7 @@ class Packs:
         brought: tuple[Quote, Sequence[Uploaded]] = await self.client.run(
             bring_files(session, source, files, order, _PATIENCE_MS)
         )
+        self._nearest_node = session.nearest_node
         return brought
 
     async def submit(self, terms: PackTerms, quote: Quote) -> Pack:

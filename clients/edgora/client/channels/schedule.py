@@ -161,7 +161,8 @@ class Schedule(Generic[C]):
         for call in self.calls:
             call.fail(self.failure)
 
-    def move(self, server: int) -> None:
+    def move(self, server: int | None) -> None:
+        """Renew the current pack unless it is at `server`. None is whichever server the next order chooses."""
         if (current := self._in(PackState.CURRENT)) is not None and current.carrier.server != server:
             self.renew(current)
 

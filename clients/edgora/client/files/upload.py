@@ -24,7 +24,7 @@ from edgora.wire.rest.files import StoredFile
 from edgora.wire.tasks.files import CHUNK_BYTES, MEDIA_TYPE, Manifest, chunk_count, chunk_path, file_path
 from edgora.wire.urls import redact
 
-__all__ = ["Uploaded", "find_source", "upload_files"]
+__all__ = ["Uploaded", "find_holder", "find_source", "upload_files"]
 
 _CONFIRMED_MS = 60_000
 """How long a node's word that it has a file is relied on; half of the time for which it promises to keep it."""
@@ -88,6 +88,14 @@ def find_source(
     session: Session, files: Sequence[LocalFile], urls: Sequence[str], *, for_members: bool = False
 ) -> Flow[str | None]:
     """Return the first of `urls` that has most of these files, whole or in part. None if none is known to have any."""
+    url, _ = yield from find_holder(session, files, urls, for_members=for_members)
+    return url
+
+
+def find_holder(
+    session: Session, files: Sequence[LocalFile], urls: Sequence[str], *, for_members: bool
+) -> Flow[tuple[str | None, int]]:
+    """Like `find_source`, with the bytes that it has."""
     large = sorted((file for file in files if file.size > CHUNK_BYTES), key=lambda file: -file.size)
     manifests = []
     for file in large[:_PROBED_FILES]:
@@ -101,17 +109,18 @@ def find_source(
         if known is not None:
             manifests.append(known.manifest)
     if not manifests:
-        return None
+        return None, 0
     for url in urls:
         for manifest in manifests:
             if not (yield from _is_confirmed(session, url, manifest)):
                 break
         else:
-            return url
+            return url, sum(manifest.size for manifest in manifests)
     held = Counter[str]()
     for manifest in manifests:
-        held.update((yield from _holdings(session, urls, manifest)))
-    return next((url for url, chunks in held.most_common(1) if chunks), None)
+        holdings = yield from _holdings(session, urls, manifest)
+        held.update({url: min(manifest.size, chunks * CHUNK_BYTES) for url, chunks in holdings.items()})
+    return next(((url, size) for url, size in held.most_common(1) if size), (None, 0))
 
 
 def _is_confirmed(session: Session, url: str, manifest: Manifest) -> Flow[bool]:

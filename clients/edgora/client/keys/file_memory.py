@@ -52,6 +52,8 @@ class FileMemory:
         """The files that are on their way now, by the node's URL and their fingerprint."""
         self.confirmed: dict[tuple[str, bytes], int] = {}
         """When a node last had a whole file, on the monotonic clock in ms, by the node's URL and the file's id."""
+        self.far_uses: dict[bytes, int] = {}
+        """How often a file has drawn a task away from the nearest server, by its fingerprint."""
 
     def recall(self, account: bytes, fingerprint: bytes) -> KnownFile | None:
         content = self._read(_name(account, fingerprint))

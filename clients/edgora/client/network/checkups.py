@@ -1,4 +1,4 @@
-"""Compares the nodes with each other, and shuns one that is slow, behind or wrong about the time.
+"""Compares the nodes with each other, and shuns one that is slow, behind, wrong about the time, or withholds results.
 
 All are asked the same at the same moment, so a slow link, a busy platform or the client's own clock counts against none.
 It takes f + 1 others to outdo a node, so no liar can draw a client away from the node that its user chose.
@@ -6,9 +6,11 @@ It takes f + 1 others to outdo a node, so no liar can draw a client away from th
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from http import HTTPStatus
 from typing import NamedTuple
 
 from edgora.client.network.nodes import SLOW_MS, Nodes, decode_reply, shun_node, weak_quorum_size
+from edgora.client.network.probes import is_from_node
 from edgora.client.network.refusals import Unreadable
 from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Together
 from edgora.wire import rest
@@ -21,6 +23,8 @@ _TIMEOUT_MS = 3_000
 _SLOWDOWN = 4
 _SECOND_LOOK_MS = 1_500
 """A node must be slow again after this pause, or still lack what the others had before it."""
+_MISSED_MS = 30_000
+"""How long after a delivery every healthy node can still repeat it."""
 _INTERVAL_MS, _CLOCK_INTERVAL_MS = 15_000, 120_000
 
 
@@ -50,10 +54,25 @@ class _Look(NamedTuple):
 
 def checkup_if_due(nodes: Nodes, now_ms: int) -> Flow[None] | None:
     """Return the flow that looks for slow and lagging nodes, if a request was slow. Nobody need wait for it."""
+    while nodes.missed:
+        url, (path, missed_ms) = nodes.missed.popitem()
+        if now_ms - missed_ms < _MISSED_MS:
+            return _ask_again(nodes, url, path)
     if not nodes.was_slow or now_ms < nodes.next_checkup_ms or not _can_compare(nodes):
         return None
     nodes.was_slow, nodes.next_checkup_ms = False, now_ms + _INTERVAL_MS
     return _checkup(nodes)
+
+
+def _ask_again(nodes: Nodes, url: str, path: str) -> Flow[None]:
+    """Shun a node that still has no result, although another has delivered one that a quorum certified."""
+    request = Http("GET", f"{url}{path}?attested=true&timeout_ms={_SECOND_LOOK_MS}", headers=nodes.headers)
+    reply = yield request
+    if isinstance(reply, Reply) and is_from_node(request, reply) and reply.status != HTTPStatus.TOO_MANY_REQUESTS:
+        with suppress(Unreadable):
+            if reply.status < 300 and decode_reply(reply, rest.TaskDelivery).result is not None:
+                return
+        yield from shun_node(nodes, url, "lacks a result that another node has")
 
 
 def _checkup(nodes: Nodes) -> Flow[None]:

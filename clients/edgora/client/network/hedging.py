@@ -61,7 +61,7 @@ class RaceSchedule:
         self._drop_second_copies()
         self._drop_last_trickle()
         self._give_up_stalled()
-        if self._first_good_ms is None and self._missing_count < self._race.enough:
+        if self._first_good_ms is None and self._missing_count < self._race.enough and not self._race.fans_out:
             self._first_good_ms = now_ms
         if self.is_over() or (self._first_good_ms is not None and now_ms >= self._grace_end_ms(self._first_good_ms)):
             self._finished = True
@@ -148,7 +148,7 @@ class RaceSchedule:
     def _start_requests(self) -> list[int]:
         if self._now_ms >= self._next_hedge_ms:
             if sum(map(self._is_flowing, self._in_flight)) < self._missing_count:
-                self._hedge_count += 1
+                self._hedge_count += len(self._race.requests) if self._race.fans_out else 1
                 self._hedge_delay_ms *= 2
             self._next_hedge_ms = self._now_ms + self._hedge_delay_ms
         wanted = max(self._missing_count + self._hedge_count - len(self._in_flight), 0)

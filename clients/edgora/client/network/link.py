@@ -8,6 +8,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from statistics import median_low
 
+from edgora.client.network.nearness import TIE_MS
 from edgora.client.network.steps import Http
 
 __all__ = ["LARGE_REPLY_BYTES", "MIN_RATE", "Link", "Transfer"]
@@ -48,6 +49,8 @@ class Link:
     """While offline: when one of the waiting flows probes again."""
     transfers: set["Transfer"] = field(default_factory=set)
     _round_trips: dict[str, deque[int]] = field(default_factory=dict)
+    _near_ms: dict[str, int] = field(default_factory=dict)
+    """When each server last answered within `TIE_MS`."""
     _past_offline_ms: int = 0
 
     @property
@@ -81,11 +84,22 @@ class Link:
     def add_round_trip(self, server: str, ms: int) -> None:
         self._round_trips.setdefault(server, deque(maxlen=_ROUND_TRIP_SAMPLES)).append(min(ms, _MAX_ROUND_TRIP_MS))
 
+    def note_near(self, server: str, now_ms: int) -> None:
+        self._near_ms[server] = now_ms
+
+    def was_near_since(self, server: str, since_ms: int) -> bool:
+        """Whether a server has answered so quickly since then that no other can be clearly nearer."""
+        return server in self._near_ms and self._near_ms[server] >= since_ms
+
+    def round_trips(self) -> dict[str, int]:
+        """Return the shortest recent round trip of each server that has been measured."""
+        return {server: min(samples) for server, samples in list(self._round_trips.items()) if samples}
+
     def round_trip_ms(self, server: str | None = None) -> int:
         """Return a server's shortest recent round trip. For an unmeasured one, return the median of the others."""
         if samples := self._round_trips.get(server or ""):
             return min(samples)
-        return median_low([min(samples) for samples in list(self._round_trips.values()) if samples] or [0])
+        return median_low(list(self.round_trips().values()) or [0])
 
     def upload_ms(self, size: int) -> int:
         """Return how long `size` bytes take at the measured rate, or 0 if there is none."""
@@ -172,6 +186,8 @@ class Transfer:
         if self.reply_began_ms is None:
             return
         waited_ms = self.reply_began_ms - self.began_ms
+        if waited_ms < TIE_MS:
+            link.note_near(self.server, now_ms)
         if self.size > _SMALL_BYTES:
             sending_ms = max(1, waited_ms // 4, waited_ms - link.round_trip_ms(self.server))
             link.up_rate = _updated_rate(link.up_rate, 1000 * self.size // sending_ms, sending_ms)

@@ -1,5 +1,6 @@
 """Send requests to the nodes that a client knows, with failover and retries.
 
+The nearest node is asked first (`nearness`).
 If a node is late, unreachable or sends an answer that fails verification, the next node is asked. An unreachable node,
 or one that fails verification, is then demoted: for a while it is asked last. The validators that the user did not
 list stand by, and are enlisted only once all listed nodes have failed. While no node answers, the client is offline, and
@@ -12,12 +13,13 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 import msgspec
 
 from edgora.client.keys.trust import LaterEpoch, Trust, hex0x, unhex
 from edgora.client.network.link import LARGE_REPLY_BYTES, Link
+from edgora.client.network.nearness import TIE_MS, FirstSurvey, ranked
 from edgora.client.network.refusals import Unreadable, error_of
 from edgora.client.network.steps import Flow, Http, LinkDown, Now, Pause, Race, Reply, Tell, Unreachable
 from edgora.decoding import prepared
@@ -30,6 +32,7 @@ __all__ = [
     "SILENCE_MESSAGE",
     "SLOW_MS",
     "Nodes",
+    "Turn",
     "ask",
     "ask_several",
     "connect",
@@ -80,6 +83,22 @@ _LOGIN_STATUSES = frozenset((401, 403, 407))
 
 
 @dataclass(slots=True)
+class Turn:
+    """One attempt of an operation that moves from node to node (`turns`)."""
+
+    first: str | None = None
+    """The node to begin with. None is the nearest."""
+    answered: str | None = None
+
+
+class Identity(NamedTuple):
+    """Who a node says that it is."""
+
+    genesis_id: str
+    server: int
+
+
+@dataclass(slots=True)
 class Nodes:
     """The nodes that a client may ask, and what it has learnt about them."""
 
@@ -94,7 +113,7 @@ class Nodes:
     headers: Mapping[str, str] = field(default_factory=dict)
     """HTTP headers to add to the requests."""
     preferred: int = 0
-    """The index of the node to ask first, usually the node that answered last."""
+    """The index of the nearest node, as the surveys have found it."""
     latency_ms: int = 0
     """A moving average of recent latency. Timeouts grow with it: under load, extra requests would not help."""
     demoted: dict[str, int] = field(default_factory=dict)
@@ -112,8 +131,23 @@ class Nodes:
     enlisted: frozenset[str] = frozenset()
     """Those of `nodes` that the user did not give."""
     link: Link = field(default_factory=Link, compare=False, repr=False)
-    measured_nearest: str | None = None
-    """The given node that has proved clearly nearer than the first (`account.nearness`)."""
+    follows_nearest: bool = True
+    """If False, the user's order stands. A simulated phone has it from the city's map."""
+    first_survey: FirstSurvey | None = None
+    """Set while a new client looks for its nearest node."""
+    next_survey_ms: int = 0
+    """When the client may next look for a nearer node (`Now`)."""
+    surveyed_ms: int = 0
+    """When it last measured all nodes."""
+    is_new: bool = True
+    """Whether it has yet to hear from f + 1 nodes."""
+    identities: dict[str, Identity] = field(default_factory=dict)
+    overtaken: set[str] = field(default_factory=set)
+    """The nodes that were silent while a later one answered. They are asked after the others until they answer."""
+    missed: dict[str, tuple[str, int]] = field(default_factory=dict)
+    """By node, the path of a delivery that another node has made in its place, and when (`checkups`)."""
+    turn: Turn | None = None
+    """That of the operation whose flow is running at this moment."""
     tunnels: Mapping[int, str] = field(default_factory=dict)
     """By server id, the given URL that takes the place of the server's published one (`tunnels`)."""
     confirmed_urls: set[str] = field(default_factory=set)
@@ -129,7 +163,38 @@ class Nodes:
 
     @property
     def nearest_node(self) -> str:
-        return self.measured_nearest or self.nodes[0].rstrip("/")
+        """The given node that is first by its round trip, whether or not it works."""
+        if self.first_survey is not None and (best := self.first_survey.best) in self.nodes and self.is_own(best):
+            return best
+        return self.nodes[self.preferred % len(self.nodes)]
+
+    @property
+    def given(self) -> list[str]:
+        """The nodes that the user gave, in the user's order."""
+        return [url for url in self.nodes if url not in self.enlisted]
+
+    @property
+    def has_choice(self) -> bool:
+        return self.follows_nearest and len(self.nodes) - len(self.enlisted) > 1
+
+    def put_first(self, url: str) -> None:
+        if url in self.nodes and self.is_own(url):
+            self.preferred = self.nodes.index(url)
+
+    def identify(self, url: str, info: rest.Info) -> None:
+        if url in self.nodes:
+            self.identities[url] = Identity(info.genesis_id, info.server)
+
+    def is_own(self, url: str) -> bool:
+        """Whether a node says that it serves this client's consortium. Before the first use, any may."""
+        identity = self.identities.get(url)
+        return identity is not None and (self.pinned is None or identity.genesis_id == hex0x(self.pinned))
+
+    def by_nearness(self) -> list[str]:
+        """Return the given nodes, the nearest first."""
+        first, measured = self.nearest_node, self.link.round_trips() if self.follows_nearest else {}
+        others = [url for url in self.given if url != first]
+        return [first, *ranked(others, {url: ms for url, ms in measured.items() if self.is_own(url)})]
 
     def witnesses(self) -> list[str]:
         """Return the nodes whose silence means that the client is offline. Before `connect` it means a wrong address."""
@@ -152,10 +217,16 @@ class Nodes:
             raise errors.Unavailable("not connected yet")
         return self.trust, self.info
 
+    def urls_in_order(self, first: str | None = None) -> list[str]:
+        """Return the nodes in the order in which to ask them, or with `first` in the same circle from there."""
+        order = self.nodes if len(self.nodes) == 1 else list(dict.fromkeys((*self.by_nearness(), *self.nodes)))
+        order = sorted(order, key=lambda url: url in self.overtaken)
+        start = order.index(first) if first in order else 0
+        return sorted(order[start:] + order[:start], key=lambda url: url in self.demoted)
+
     def ask_order(self) -> list[int]:
-        """Return the indices of the nodes in the order in which to ask them."""
-        rotation = [(self.preferred + step) % len(self.nodes) for step in range(len(self.nodes))]
-        return sorted(rotation, key=lambda index: self.nodes[index] in self.demoted)
+        """Return the indices of the nodes in the order in which the running operation asks them."""
+        return [self.nodes.index(url) for url in self.urls_in_order(self.turn.first if self.turn else None)]
 
     @property
     def first_node(self) -> str:
@@ -164,11 +235,12 @@ class Nodes:
 
     def restore(self, base: str) -> None:
         """End the demotion of a node that has answered."""
+        self.overtaken.discard(base)
         if base not in self.shunned:
             self.demoted.pop(base, None)
 
     def prefer_next(self) -> None:
-        """Make the next node the preferred one."""
+        """Make the next node the first for all operations, until a survey finds a nearer one."""
         order = self.ask_order()
         if len(order) > 1:
             self.preferred = order[1]
@@ -240,12 +312,18 @@ def ask_several(
         timed_request = request._replace(timeout_ms=short_timeout_ms) if gives_up_early else request
         if has_standby:
             timed_request = request._replace(timeout_ms=min(request.timeout_ms, long_poll_ms + short_timeout_ms))
-        accepted, problems = yield from _run_pass(nodes, timed_request, accept, urls, enough, long_poll_ms)
+        # A new client cannot tell which nodes are near. A first use takes its consortium from the user's first node.
+        is_verified = enough > 1 or (nodes.trust is None and nodes.pinned is not None)
+        fans_out = nodes.is_new and nodes.has_choice and is_verified and among is None and len(urls) > enough
+        accepted, problems = yield from _run_pass(
+            nodes, timed_request, accept, urls, enough, long_poll_ms, fans_out=fans_out and is_plain_get
+        )
         if accepted:
             nodes.silence_reported = False
-            last_url, _ = accepted[-1]
-            if among is None and last_url in nodes.nodes:
-                nodes.preferred = nodes.nodes.index(last_url)
+            if among is None and nodes.turn is not None:
+                nodes.turn.answered, _ = accepted[0]
+            if nodes.has_choice and any(isinstance(problem, errors.NotFound) for problem in problems):
+                nodes.was_slow = True  # one node may lag
             return accepted
         error = _best_error(problems)
         if has_standby and isinstance(error, errors.Unavailable) and not nodes.link.is_offline:
@@ -278,12 +356,20 @@ def enlist_standby(nodes: Nodes) -> Flow[None]:
         return
     kept = [url for url in nodes.nodes if url in nodes.members or url not in nodes.enlisted]
     nodes.enlisted = nodes.enlisted.intersection(kept).union(nodes.standby)
-    nodes.nodes, nodes.preferred, nodes.standby = [*kept, *nodes.standby], len(kept), ()
+    nodes.nodes, nodes.standby = [*kept, *nodes.standby], ()
+    nodes.overtaken.update(kept)
     yield Tell("waiting", f"{shown_url(nodes.nodes[0])} is in trouble; asking the other validators too")
 
 
 def _run_pass(
-    nodes: Nodes, request: Http, accept: Callable[[Reply], T], urls: Sequence[str], enough: int, long_poll_ms: int
+    nodes: Nodes,
+    request: Http,
+    accept: Callable[[Reply], T],
+    urls: Sequence[str],
+    enough: int,
+    long_poll_ms: int,
+    *,
+    fans_out: bool,
 ) -> Flow[tuple[list[tuple[str, T]], list[errors.EdgoraError]]]:
     """Make one pass over `urls`. Return the accepted (URL, value) pairs and the other nodes' errors."""
     accepted: list[tuple[str, T]] = []
@@ -295,18 +381,23 @@ def _run_pass(
         hedge_delay_ms = min(long_poll_ms + max(_MIN_HEDGE_MS, 2 * nodes.latency_ms), _MAX_HEDGE_MS)
         hedge_delay_ms += 2 * nodes.link.round_trip_ms()
         answers: Mapping[int, Reply | Unreachable | None]  # by index in `urls`, only for the nodes that were asked
-        answers = yield Race(requests, min(enough - len(accepted), len(urls)), hedge_delay_ms)
+        wanted = min(enough - len(accepted), len(urls))
+        answers = yield Race(requests, wanted, TIE_MS if fans_out else hedge_delay_ms, fans_out)
         took_ms = (yield Now()) - began_ms
         is_small = isinstance(first := answers.get(0), Reply) and len(first.body) <= LARGE_REPLY_BYTES
         is_query = request.method in {"GET", "POST"} and not long_poll_ms
         if is_small and is_query and not nodes.link.was_down_since(outages):
             nodes.latency_ms = (3 * nodes.latency_ms + took_ms) // 4
-        if _was_slow(request, first, took_ms - long_poll_ms) and not nodes.link.was_down_since(outages):
+        is_judged = not (fans_out or nodes.link.was_down_since(outages))
+        if is_judged and _was_slow(request, first, took_ms - long_poll_ms):
             nodes.was_slow = True
+        last_good = max((i for i, each in answers.items() if isinstance(each, Reply) and each.status < 300), default=0)
         for index, reply in answers.items():
             base = urls[index]
             request_line = f"{request.method} {requests[index].url}"
-            if reply is None:  # late but perhaps healthy, so it keeps its place in the order
+            if reply is None:  # late but perhaps healthy, so it is not demoted
+                if is_judged and index < last_good and base in nodes.nodes:
+                    nodes.overtaken.add(base)
                 continue
             if isinstance(reply, Unreachable):
                 problem: errors.EdgoraError = errors.NoAnswer(
@@ -436,7 +527,9 @@ def connect(nodes: Nodes) -> Flow[rest.Info]:
     all_nodes = list(nodes.nodes)
     while True:
         try:
-            info = yield from get(nodes, _INFO_PATH, rest.Info)
+            request, accept = Http("GET", _INFO_PATH), partial(decode_reply, kind=rest.Info)
+            first_node = nodes.nodes[0] if nodes.pinned is None else None
+            ((url, info),) = yield from ask_several(nodes, request, accept, first_node=first_node)
         except (errors.NoRoute, errors.NotANode, Unreadable) as error:
             detail = f"{shown_url(nodes.first_node)} does not answer like a node: {error.detail}"
             raise type(error)(detail, field="node", fix=NOT_A_NODE_FIX) from None
@@ -447,13 +540,14 @@ def connect(nodes: Nodes) -> Flow[rest.Info]:
             if len(nodes.nodes) == 1:
                 nodes.nodes = all_nodes
                 raise
-            # `preferred` is the node that just answered.
-            nodes.nodes = [base for i, base in enumerate(nodes.nodes) if i != nodes.preferred]
+            nearest, nodes.nodes = nodes.nearest_node, [base for base in nodes.nodes if base != url] or nodes.nodes[:1]
             nodes.preferred = 0
+            nodes.put_first(nearest)
     if nodes.pinned is None:
         nodes.pinned = trust.id
         yield Tell("trust", f"first use: trusting consortium {hex0x(trust.id)} on the node's word")
     nodes.trust, nodes.info = trust, info
+    nodes.identify(url, info)
     return info
 
 

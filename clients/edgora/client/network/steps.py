@@ -93,6 +93,8 @@ class Race(NamedTuple):
     requests: Sequence[Http]
     enough: int = 1
     hedge_delay_ms: int = 300
+    fans_out: bool = False
+    """Whether all other requests are sent after `hedge_delay_ms`. No node is then left to ask, so no grace ends it."""
 
 
 class NextEvent(NamedTuple):

@@ -12,7 +12,7 @@ from edgora.client.account.readers import IMPLIED, may_read, sources_among
 from edgora.client.account.sellers import Seller, advertisers, live_sellers, upgrade_needed
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable, source_url
 from edgora.client.amounts import format_bytes
-from edgora.client.files import Uploaded, find_source
+from edgora.client.files import Uploaded
 from edgora.client.network.nodes import is_reachable
 from edgora.client.network.steps import Flow, ReadJournal, UnixTime
 from edgora.client.programs.environments import choose_class, tell_class
@@ -21,6 +21,7 @@ from edgora.client.programs.installing import with_environment, with_runtime
 from edgora.client.programs.ladder import NATIVE_MS, AttemptLimits, Ladder, Needs
 from edgora.client.programs.program import Program
 from edgora.client.programs.tops import Bounds
+from edgora.client.tasks.holders import choose_holder
 from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused
 from edgora.wire.market import times
 from edgora.wire.market.transactions import FileRef
@@ -170,9 +171,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     sources = [seller for seller in sources_among(session, sellers, for_members=for_members) if not seller.server.last]
     # A source that must run the task is chosen by its price, and not by its files.
     if source is None and program.files and not within_readers(session, order, platform).at_source:
-        numbers = {url: s.id for s in sources if (url := source_url(session, s.server))}
-        holder = yield from find_source(session, program.files, list(numbers), for_members=for_members)
-        source = None if holder is None else numbers[holder]
+        source = yield from choose_holder(session, program.files, sources, for_members=for_members)
     quote = yield from compute_quote(session, replace(order, source=source), CACHE_TTL_MS)
     price = exact_price(quote.price, "price")
     offer = draft_offer(order, price, quote.run_ms, len(platform.info.validators))

@@ -7,6 +7,7 @@ from itertools import compress
 
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, published_url, server_url
 from edgora.client.keys.trust import hex0x
+from edgora.client.network.nearness import ranked
 from edgora.client.network.nodes import ask_several, decode_reply, weak_quorum_size
 from edgora.client.network.steps import Flow, Http, Pause, Together
 from edgora.wire import rest
@@ -33,6 +34,10 @@ def validators_agree(
             return or_unknown and isinstance(error, NotFound) and not isinstance(error, NoRoute)
         return holds(state)
 
+    def has_enough() -> bool:
+        given = agreeing - published  # such a tunnel may lead to a validator that has also answered at its own URL
+        return max(len(given), len(agreeing - given)) >= weak_quorum_size(session)
+
     trust, _ = session.known()
     signers, agreeing, published = set(map(hex0x, trust.validators)), set[str](), set[str]()
     for pause_ms in _PAUSES_MS:
@@ -43,8 +48,12 @@ def validators_agree(
             urls = [url for s in listed if s.signer in signers and (url := server_url(session, s))]
             if not (urls := [url for url in urls if url not in agreeing]):
                 break
-            agreeing.update(compress(urls, (yield Together([agrees(url) for url in urls]))))
-        given = agreeing - published  # such a tunnel may lead to a validator that has also answered at its own URL
-        if max(len(given), len(agreeing - given)) >= weak_quorum_size(session):
+            urls = ranked(urls, session.link.round_trips())
+            urls.sort(key=lambda url: url in session.demoted or url in session.overtaken)
+            missing = max(1, weak_quorum_size(session) - len(agreeing))
+            for group in (urls[:missing], urls[missing:]):  # the nearest usually suffice
+                if group and not has_enough():
+                    agreeing.update(compress(group, (yield Together([agrees(url) for url in group]))))
+        if has_enough():
             return True
     return False

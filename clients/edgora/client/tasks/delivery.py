@@ -1,7 +1,7 @@
 """Wait for a task's result, verify it and open it.
 
-The request is a long poll that a node answers once the result is certified, so a typical delivery needs one request. A
-poll without a result is repeated on the next node, so that no single node can withhold a result. If too few nodes know
+The request is a long poll that a node answers once the result is certified, so a typical delivery needs one request. Between
+two polls of the nearest node another is asked briefly, so that no single node can withhold a result. If too few nodes know
 the task, the client submits it again to several nodes.
 
 A `Flow` is a generator that yields steps for the client to perform (see `steps`). Up to f validators may lie.
@@ -27,7 +27,8 @@ from edgora.client.account.session import (
 from edgora.client.files import download_result
 from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
 from edgora.client.network.nodes import ask_several, decode_reply, demote_node, get, learn_epochs, weak_quorum_size
-from edgora.client.network.steps import Done, Flow, Http, Pause, Tell, TimeOnline, UnixTime, WriteJournal
+from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, TimeOnline, UnixTime, WriteJournal
+from edgora.client.network.turns import Turns
 from edgora.client.tasks.agreement import validators_agree
 from edgora.client.tasks.inputs import upload_to_executor
 from edgora.client.tasks.logs import context_of, log_of_member, log_of_result
@@ -73,6 +74,8 @@ _FIRST_POLL_MS = 600
 
 While nodes are slow to answer, a result takes longer too, so the poll lasts up to three times as long.
 """
+_FAR_ROUND_TRIPS = 4
+"""It also lasts so many round trips to the next node, so that a look there seldom delays a result."""
 _HELD_ALONE_MS = 10_000
 """The longest duration of a long poll. A client with only one node always uses it."""
 _HELD_WITH_STANDBY_MS = 3_000
@@ -198,8 +201,10 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
         last_why = (yield from watch(session, ticket.task, PAST_ASSIGNED, patience_ms)).why
     path = f"/v1/tasks/{hex0x(ticket.task)}"
     end_reports = EndReports(session)
-    responders: set[int] = set()  # node indices; after a request, `session.preferred` is the node that answered
-    polls = 0
+    responders: set[str] = set()
+    turns, nearest = Turns(session), session.first_node
+    is_look = is_return = False  # a look at another node is not held, and a return to the nearest follows it
+    polls = looks = 0
     forged_results = 0
     disputed = False
     resubmitted = False
@@ -208,23 +213,24 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
         """Poll for the task. If no node knows it, or the polls reach too few nodes, resubmit it once and poll again."""
         nonlocal resubmitted
         try:
-            answer = yield from _poll_delivery(session, path, polls, is_brief=follows_later)
+            answer = yield from turns.run(_poll_delivery(session, path, polls, is_brief=follows_later, is_look=is_look))
         except NotFound:
             if resubmitted:
                 raise
         else:
-            is_repeat = session.preferred in responders
+            is_repeat = turns.last_node in responders and not is_return
             reaches_too_few = is_repeat and len(responders) < weak_quorum_size(session)
-            responders.add(session.preferred)
+            responders.add(turns.last_node)
             if resubmitted or answer.result is not None or not reaches_too_few:
                 return answer
         resubmitted = True
         yield from _resubmit(session, ticket)
-        return (yield from _poll_delivery(session, path, polls))
+        return (yield from turns.run(_poll_delivery(session, path, polls)))
 
     while True:
         answer = yield from retry_not_found(poll, patience_ms)
-        state, sender = answer.task, session.nodes[session.preferred]
+        state, sender = answer.task, turns.last_node
+        is_waiting = False
         if follows_later and state.state in PAST_ASSIGNED:
             follows_later = False
             if state.executor is not None:
@@ -246,7 +252,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                 if (
                     not ticket.offer.runtime_kind.is_repeatable
                     and state.state != "DONE"
-                    and end_reports.record_report()
+                    and end_reports.record_report(sender)
                 ):
                     delivery = _disagreed(ticket, few.certified, answer.result, answer.proofs)
                     break
@@ -260,7 +266,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                     raise
                 yield from demote_node(session, sender)  # or it stays ahead of all that were silent a moment ago
         elif has_ended_empty(state):
-            believed = end_reports.record_report()  # one node's word is not enough
+            believed = end_reports.record_report(sender)  # one node's word is not enough
             if believed:
                 raise NoResult(state, is_certain=end_reports.is_certain)
         else:
@@ -277,8 +283,20 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                 last_why = (yield from watch(session, ticket.task, PAST_ASSIGNED, patience_ms)).why
                 responders.clear()
                 continue
-        polls += 1
-        session.prefer_next()
+            else:
+                is_waiting = True
+        polls += not is_look
+        others = [url for url in session.urls_in_order() if url != sender and url not in session.demoted]
+        is_return, is_look = is_waiting and is_look, is_waiting and not is_look and bool(others)
+        if is_look:
+            turns.go_to(others[looks % len(others)])
+            looks += 1
+        elif is_return:
+            turns.go_to(None)
+        else:
+            turns.next()
+    if session.has_choice and nearest not in {sender, *session.demoted}:
+        session.missed[nearest] = f"{path}/delivery", (yield Now())
     if ticket.offer.runtime_kind.is_paid_by_time and delivery.log is not None and state.done_ms and state.assigned_ms:
         # The next limit follows this time, so a server may not claim more than the ledger has seen pass.
         cpu_ms = min(delivery.log.cpu_ms, max(1, state.done_ms - state.assigned_ms))
@@ -315,18 +333,23 @@ def _resubmit(session: Session, ticket: Ticket) -> Flow[None]:
         yield from ask_several(session, request, lambda _: None, enough=weak_quorum_size(session), single_pass=True)
 
 
-def _poll_delivery(session: Session, path: str, polls: int, *, is_brief: bool = False) -> Flow[rest.TaskDelivery]:
+def _poll_delivery(
+    session: Session, path: str, polls: int, *, is_brief: bool = False, is_look: bool = False
+) -> Flow[rest.TaskDelivery]:
     """Long-poll for the task's state, proofs and result. The node answers once it has a certified result or times out.
 
     The duration doubles with each earlier poll (`polls`), so that busy nodes are not polled constantly.
-    A client's only node is polled for long, unless `is_brief`.
+    A client's only node is polled for long, unless `is_brief`. With `is_look`, the node answers at once.
     """
-    if len(session.nodes) == 1 and not is_brief:
+    if is_look:
+        long_poll_ms = 0
+    elif len(session.nodes) == 1 and not is_brief:
         long_poll_ms = _HELD_WITH_STANDBY_MS if session.standby else _HELD_ALONE_MS
     else:
         usual_ms = max(_FIRST_POLL_MS, 3 * min(session.latency_ms, _FIRST_POLL_MS))
         first_ms = usual_ms if session.first_node in session.responsive else _FIRST_POLL_MS // 2
-        long_poll_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
+        far_ms = session.link.round_trip_ms(session.by_nearness()[1]) if session.has_choice else 0
+        long_poll_ms = min((first_ms + _FAR_ROUND_TRIPS * far_ms) * 2**polls, _HELD_ALONE_MS)
     request = Http("GET", f"{path}/delivery?attested=true&timeout_ms={long_poll_ms}")
     accept = partial(decode_reply, kind=rest.TaskDelivery)
     try:

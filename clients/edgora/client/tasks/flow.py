@@ -34,6 +34,7 @@ from edgora.client.keys.trust import hex0x, offer_body
 from edgora.client.network.checkups import check_clocks
 from edgora.client.network.nodes import ask_several, connect, decode_reply
 from edgora.client.network.steps import Done, Flow, Http, Pause, ReadJournal, Tell, TimeOnline, UnixTime, WriteJournal
+from edgora.client.network.turns import Turns
 from edgora.client.tasks.delivery import Delivery, deliver
 from edgora.client.tasks.locks import Unsigned, interrupted_lock, lock_funds
 from edgora.client.tasks.offers import SourceFailed, ensure_funds, prepare_offer
@@ -182,6 +183,7 @@ def _submit(
         lock_lag_ms = yield from lock_funds(session, order, unsigned)
         retry_until_ms += lock_lag_ms
     waited_for: RuleRefused | None = None
+    turns = Turns(session)
     for attempt in count():
         seq = next_seq(funds, order.lane) if earlier is None else earlier.submission.seq
         ticket = yield from _sign_task(session, order, unsigned, remark, funds, seq, caps)
@@ -202,8 +204,8 @@ def _submit(
         had_wrong_clock = refusal.rule in _CLOCK_RULES and (yield from check_clocks(session, is_urgent=True))
         if had_wrong_clock or ((use_cache or resumed is not None) and refusal.rule in _STALE_OFFER_RULES):
             session.clear_cache()
-            session.prefer_next()  # in case this node's clock is wrong
-            return (yield from submit_again(ticket))
+            turns.next()  # in case this node's clock is wrong
+            return (yield from turns.run(submit_again(ticket)))
         retryable = yield from _is_retryable(refusal, attempt, retry_until_ms)
         has_lost_race = refusal.rule == "VOUCHER_SHORT" or is_seq_conflict(refusal)
         if earlier is not None and refusal.rule == "DUPLICATE":  # `earlier` may have been executed after all
@@ -220,9 +222,9 @@ def _submit(
             yield Tell("waiting", "the ledger takes no tasks until the chain has caught up with its payments")
             yield Pause(_SETTLEMENT_PAUSE_MS)
         if attempt > 0:  # refreshing the account did not help, so this node is behind
-            session.prefer_next()
+            turns.next()
             yield Pause(_RETRY_PAUSE_MS)
-        funds = yield from account(session)
+        funds = yield from turns.run(account(session))
     raise AssertionError("the loop returns or raises")
 
 

@@ -7,10 +7,11 @@ from edgora.client.account.orders import Order, Quote
 from edgora.client.account.quoting import compute_quote
 from edgora.client.account.readers import sources_among
 from edgora.client.account.sellers import advertisers
-from edgora.client.account.session import CACHE_TTL_MS, Session, retry_unavailable, source_url
-from edgora.client.files import LocalFile, Uploaded, find_source, upload_files
+from edgora.client.account.session import CACHE_TTL_MS, Session, retry_unavailable
+from edgora.client.files import LocalFile, Uploaded, upload_files
 from edgora.client.network.nodes import demote_node
 from edgora.client.network.steps import Flow, Tell
+from edgora.client.tasks.holders import choose_holder
 from edgora.client.tasks.offers import upload_module
 from edgora.wire.errors import EdgoraError, Unavailable
 
@@ -40,11 +41,8 @@ def bring_files(
     if source is None and order.source is None and files and session.listing:
         live = [seller for seller in advertisers(session.listing.servers) if seller.server.live]
         sources = sources_among(session, live, for_members=order.is_for_members)
-        numbers = {
-            url: each.id for each in sources if not each.server.last and (url := source_url(session, each.server))
-        }
-        holders = [url for url in numbers if url not in session.demoted]
-        source = numbers.get((yield from find_source(session, files, holders, for_members=for_members)) or "")
+        sources = [each for each in sources if not each.server.last]
+        source = yield from choose_holder(session, files, sources, for_members=for_members, is_channel=order.channel)
     for tries_left in reversed(range(_SOURCES_TRIED)):
         quote = yield from retry_unavailable(session, make_quote, patience_ms)
         try:

@@ -12,6 +12,7 @@ from edgora.client.account.session import Session, account
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import ask, decode_reply
 from edgora.client.network.steps import AcquireMutex, Flow, Pause, ReleaseMutex
+from edgora.client.network.turns import Turns
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Conflict, EdgoraError, RuleRefused
@@ -71,8 +72,9 @@ def post_task_action(
     trust, _ = session.known()
     task = payload.offer.digest(trust.market) if isinstance(payload, Refute) else payload.offer_id
     path = f"/v1/tasks/{hex0x(task)}/{verb}"
+    turns = Turns(session)
     for attempts_left in reversed(range(_MAX_ATTEMPTS)):
-        funds = yield from account(session)
+        funds = yield from turns.run(account(session))
         tx = next_tx(session, kind, lane, next_seq(funds, lane), encode(payload), funds)
         order: rest.CancelOrder | rest.RefuteOrder = rest.CancelOrder(  # a dispute has the same fields
             lane=lane,
@@ -83,7 +85,7 @@ def post_task_action(
         if isinstance(payload, Refute):
             order = rest.RefuteOrder(**asdict(order), proof=hex0x(tx.payload))
         try:
-            reply = yield from ask(session, "POST", path, msgspec.json.encode(order), timeout_ms=30_000)
+            reply = yield from turns.run(ask(session, "POST", path, msgspec.json.encode(order), timeout_ms=30_000))
         except EdgoraError as error:
             if not attempts_left or not is_seq_conflict(error):
                 raise
@@ -91,6 +93,6 @@ def post_task_action(
             if kind is Kind.CANCEL and session.budget is not None:
                 session.budget.give_up(task)
             return decode_reply(reply, rest.Task)
-        session.prefer_next()  # the node that reported the sequence number may be behind
+        turns.next()  # the node that reported the sequence number may be behind
         yield Pause(_RETRY_PAUSE_MS)
     raise AssertionError("the loop returns or raises")

@@ -11,6 +11,7 @@ from edgora.client.account.session import Session, connect, leave_if_cut_off
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, decode_reply, get, weak_quorum_size
 from edgora.client.network.steps import Flow, Http, NextEvent, Pause, Reply, Tell, TimeOnline, Unreachable, WriteJournal
+from edgora.client.network.turns import Turns
 from edgora.client.tasks.inputs import upload_to_executor
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Unavailable, Unknown
@@ -58,9 +59,9 @@ class EndReports:
         """Record that a node reported the task as still in progress."""
         self._uncontested = False
 
-    def record_report(self) -> bool:
-        """Record the report of the node that answered last, and return whether the reports now suffice."""
-        node = self._session.nodes[self._session.preferred]
+    def record_report(self, node: str | None = None) -> bool:
+        """Record the report of a node, by default the first, and return whether the reports now suffice."""
+        node = node or self._session.first_node
         unanimous = self._uncontested and node in self._reporters  # nodes are asked in turn, so all have been asked
         self._reporters.add(node)
         self._uncontested = True
@@ -129,11 +130,11 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
     last_why = ""
     start_ms = yield TimeOnline()
     event_node = session.first_node
-    end_reports = EndReports(session)
+    end_reports, turns = EndReports(session), Turns(session)
     executor: int | None = None
     progress_ms = start_ms
     while True:
-        state = yield from retry_not_found(lambda: get(session, path, rest.Task), patience_ms)
+        state = yield from retry_not_found(lambda: turns.run(get(session, path, rest.Task)), patience_ms)
         is_running = state.state == "ASSIGNED" and state.offer.long is not None
         if is_running:  # `why` only estimates how far it is, and the executor knows
             if state.executor != executor:
@@ -148,10 +149,10 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
         if state.state in until_states:
             if has_result(state):
                 return state
-            believed = end_reports.record_report()  # one node's word is not enough
+            believed = end_reports.record_report(turns.last_node)  # one node's word is not enough
             if believed:
                 return state
-            session.prefer_next()
+            turns.next()
             continue
         end_reports.record_denial()
         if (yield TimeOnline()) - start_ms > patience_ms:
@@ -160,12 +161,13 @@ def watch(session: Session, task: bytes, until_states: frozenset[str], patience_
         yield from upload_to_executor(session, state)  # acts only if an earlier executor could not get the input
         event = yield NextEvent(f"{event_node}{path}/events", last_event_id, wait_ms=1_000)
         if event is None or isinstance(event, Unreachable):
-            session.prefer_next()
+            turns.next()
             if isinstance(event, Unreachable) or event_node in session.demoted:  # a demoted node is asked last
-                event_node = session.first_node
+                event_node = turns.first_node
                 yield Pause(200)
         else:
             last_event_id = event.id
+            turns.go_to(event_node)  # it has the news
             yield Tell(event.type, "", event)
 
 
