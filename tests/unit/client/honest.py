@@ -13,6 +13,7 @@ from edgora.wire.market.transactions import Offer, Stored
 from unit.client.account.test_funding import account
 from unit.client.account.test_quote import INFO, WALLET, server
 from unit.client.certified import WORLD, epoch_info, listed
+from unit.client.certified import account as proven_account
 from unit.client.js_vectors import OUTPUT, certified
 from unit.client.scripted import status
 from unit.client.tasks.test_watch import OPEN
@@ -48,6 +49,8 @@ class Platform:
                 return self._delivery(task) if task in self._tasks else unknown
             case "GET", ["epochs", number]:
                 return epoch_info(int(number))
+            case "GET", ["state", key]:
+                return proven_account(bytes.fromhex(key[2:])[-20:])
             case "HEAD", _:
                 return Reply(200, b"")
         about = {"info": INFO, "status": status(), "servers": self._servers, "accounts": account(10**18, 0)}

@@ -150,6 +150,8 @@ class Attempts:
     """Whether the steps of each task are reported as progress."""
     is_single: bool
     """See `Settings`."""
+    is_last: Callable[[Attempt], bool] = lambda _: False
+    """See `Schedule`."""
     signed: dict[Attempt, bytes] = field(default_factory=dict)
     """The task that each attempt has signed last, while it may be running."""
     checks: dict[Attempt, list[SpotCheck]] = field(default_factory=dict)
@@ -528,7 +530,7 @@ class Attempts:
 
     def _ended(self, attempt: Attempt, ticket: Ticket, delivery: Delivery, settling: int) -> Flow[Ended]:
         most = most_cost(ticket.offer, delivery)
-        is_last = self.is_single and delivery.code is ResultCode.OK
+        is_last = (self.is_single or self.is_last(attempt)) and delivery.code is ResultCode.OK
         if self.budget is not None and not is_last and _NOTABLE_SHARE * (most - delivery.cost) > self.budget:
             most = yield from confirmed_most_cost(self.session, ticket.offer, delivery)
         ending = Ending(needs=needs_of(ticket.offer, delivery), cost=delivery.cost, most=most + settling)

@@ -352,6 +352,7 @@ class Driver:
             tells_all=settings.tells_all,
             is_single=settings.is_single,
             source=settings.source,
+            is_last=schedule.is_last,
         )
         return schedule, attempts
 

@@ -232,6 +232,10 @@ class Schedule:
         else:
             self._waiting.append(_Span(index, index + 1))
 
+    def is_last(self, attempt: Attempt) -> bool:
+        """Whether the map needs no further task if this attempt succeeds. A longer pack may be cut short."""
+        return self._has_all and not self._waiting and self._live == [attempt] and len(attempt.units) == 1
+
     def end(self) -> None:
         """Note that there are no more units."""
         self._has_all = True

@@ -342,7 +342,7 @@ def _poll_delivery(
     A client's only node is polled for long, unless `is_brief`. With `is_look`, the node answers at once.
     """
     if is_look:
-        long_poll_ms = 0
+        long_poll_ms = 1
     elif len(session.nodes) == 1 and not is_brief:
         long_poll_ms = _HELD_WITH_STANDBY_MS if session.standby else _HELD_ALONE_MS
     else:

@@ -11,7 +11,7 @@ from edgora.client.account.quoting import most_fuel, quote
 from edgora.client.account.session import Session
 from edgora.client.keys.trust import Trust, Untrusted, hex0x, unhex
 from edgora.client.keys.wallet import Wallet
-from edgora.client.network.steps import Http
+from edgora.client.network.steps import Http, Reply
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.wire import rest
@@ -106,7 +106,7 @@ def asker(*nodes: str, gas_price: int = 0) -> Session:
 def node(servers: rest.ServerList) -> Nodes:
     """One that lists these servers."""
     answers: dict[str, Any] = {"/v1/info": INFO, "/v1/servers?read=certified": servers, "/v1/status": status()}
-    return lambda step: answers[step.url[step.url.index("/v1") :]]
+    return lambda step: answers.get(step.url[step.url.index("/v1") :], Reply(404, b""))
 
 
 def asked_for(servers: list[rest.Server], gas_price: int = 0, **wishes: Any) -> Played:

@@ -71,7 +71,7 @@ def test_what_a_node_that_is_behind_does_not_know_another_tells() -> None:
     requests, pauses, reply = play(session, behind)
     assert requests == [f"{node}/v1/info" for node in NODES]
     assert (reply.status, pauses) == (200, [])
-    assert play(session, behind)[0] == ["http://c/v1/info"]  # it is asked first from now on
+    assert play(session, behind)[0] == requests, "one miss does not drive the client from its nearest node"
 
 
 @pytest.mark.parametrize("silent", [(), ("http://a",), ("http://b", "http://c")])
