@@ -175,7 +175,8 @@ async def test_a_clock_that_is_set_back_uses_up_nobodys_requests():
 
 @pytest.mark.slow
 async def test_the_default_price_reaches_past_a_server_that_comes_last():
-    async with Platform(seconds=5, cores=1) as platform:
+    params = load(None, ["market.audit_bps=0"]).market_params()  # an audit would take a server's only core
+    async with Platform(seconds=5, cores=1, params=params) as platform:
         user = await platform.funded_user()
         await asyncio.gather(platform.call(user), platform.reboot(CHEAPEST, 8))
         await asyncio.sleep(2)

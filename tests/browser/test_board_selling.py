@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Page, Route, expect
 
 from edgora.client.proofs import check_document, read_document
 from support.platforms.board_platform import BoardPlatform
@@ -30,6 +30,23 @@ def test_servers_show_their_terms(selling_platform: BoardPlatform, page: Page, s
         )
         expect(machine.locator('[data-label="Processor time"]')).to_have_text("10 min 0 s")
     shot("servers-selling")
+
+
+def test_servers_show_their_round_trips_and_which_are_unknown(
+    selling_platform: BoardPlatform, page: Page, shot: Callable[..., Path]
+) -> None:
+    def as_released(route: Route) -> None:
+        status = route.fetch().json()
+        del status["round_trips_ms"]
+        route.fulfill(json=status)
+
+    page.route("**/nodes/2/v1/status", as_released)
+    page.goto(f"{selling_platform.url}/#/servers")
+    time = re.compile(r"^[\d.]+ ms$")
+    expect(page.locator('.round-trips tr[data-from="1"] td.num')).to_have_text([time, "", time, time])
+    expect(page.locator('.round-trips tr[data-from="2"] td.num')).to_have_text(["unknown", "unknown", "", "unknown"])
+    shot("servers-round-trips", full_page=True)
+    page.unroute_all(behavior="ignoreErrors")
 
 
 def test_a_verified_task_shows_its_progress_its_money_and_its_confirmations(

@@ -2,19 +2,25 @@
 
 import asyncio
 import os
+import re
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from edgora.cli.options import TIMEOUT_S, NodeUrls, Timeout
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 
+if TYPE_CHECKING:
+    from edgora.wire.rest import Status
+
 __all__ = ["app_commands"]
 
 _LOCAL_PORTS = (8080, 8100, 8110, 8120, 8130, 8545)
 """The ports of a local platform: the board, the four nodes and the chain."""
+_MAX_ROUND_TRIP_MS = 60_000
+"""No node waits this long for an answer, so it cannot have measured more."""
 _NOTED_PARTS = frozenset(("bus", "allocator", "policy"))
 """Without these, other plans decide, and no task or payment fails. The board's banner has the same list."""
 
@@ -97,7 +103,8 @@ def status(
 ) -> CommandResult:
     """Show what consensus is waiting for on each node, what is broken, and how many more failures it can take.
 
-    Nodes that you do not list are discovered through the ones that you do. The worst news comes last.
+    Nodes that you do not list are discovered through the ones that you do. A table has the round trips between servers.
+    The worst news comes last.
     """
     from edgora.cli.observe.top_source import NodePoller, query_nodes
     from edgora.wire.rest import tolerance_of
@@ -125,7 +132,25 @@ def status(
     worst_last = (*failures, found.sentence) if found.spare < 0 else (found.sentence, *failures)
     is_well = found.spare >= 0 and len(found.voting) == len(next(iter(statuses.values())).voters)
     lines = (found.sentence, *notes, *failures) if is_well else (*notes, *worst_last)
-    return CommandResult(document, table, *lines, success=good)
+    trips = build_table("round trips", "from | to the other servers", _round_trip_rows(statuses))
+    return CommandResult(document, table, trips, *lines, success=good)
+
+
+def _round_trip_rows(statuses: Mapping[int, "Status"]) -> list[tuple[str, str]]:
+    """Each row names all validators, and the sellers that its server has measured."""
+    rows = []
+    for server, one in sorted(statuses.items()):
+        measured = {int(key): ms for key, ms in one.round_trips_ms.items() if re.fullmatch("[0-9]{1,5}", key)}
+        others = sorted({*measured, *(voter.index for voter in one.voters)} - {server})
+        trips = (f"{other}: {_format_round_trip(measured.get(other))}" for other in others)
+        rows.append((f"server {server}", ", ".join(trips)))
+    return rows
+
+
+def _format_round_trip(ms: float | None) -> str:
+    if ms is None or not 0 <= ms <= _MAX_ROUND_TRIP_MS:
+        return "unknown"
+    return f"{ms:.1f} ms" if ms < 10 else f"{ms:.0f} ms"
 
 
 def _broken_parts(by_server: Mapping[int, Mapping[str, str]]) -> dict[str, str]:

@@ -242,29 +242,42 @@ async def _check_tolerance(http: httpx2.AsyncClient, statuses: Mapping[str, rest
     return Finding("failures", "bad" if found.spare < 0 else "warn", found.sentence, fix, numbers)
 
 
+async def _check_clock(http: httpx2.AsyncClient, url: str) -> Finding:
+    """The node reads its clock at an unknown moment of the round trip, so only a time outside of it shows an error.
+
+    An earlier request should have opened the connection, because a handshake would hide more of an error.
+    """
+    sent_ms = time.time_ns() // 10**6
+    reply = await http.get(f"{url}/v1/info")
+    received_ms = time.time_ns() // 10**6
+    its_ms = msgspec.json.decode(reply.content, type=prepared(rest.Info)).time_ms
+    skew_ms, round_trip_ms = its_ms - min(max(its_ms, sent_ms), received_ms), received_ms - sent_ms
+    found = f"is at least {abs(skew_ms)} ms {'ahead of' if skew_ms > 0 else 'behind'}" if skew_ms else "agrees with"
+    sentence = f"its clock {found} ours, as far as a round trip of {round_trip_ms} ms shows"
+    numbers = {"skew_ms": skew_ms, "round_trip_ms": round_trip_ms}
+    verdict, fix = ("ok", None) if abs(skew_ms) < _MAX_SKEW_MS else ("bad", "set both clocks by NTP")
+    return Finding(f"clock {url}", verdict, sentence, fix, numbers)
+
+
 async def _check_node(http: httpx2.AsyncClient, url: str, statuses: dict[str, rest.Status]) -> list[Finding]:
     """Check a running node, and add its status to `statuses`."""
     try:
-        sent = time.time()
         reply = await http.get(f"{url}/v1/info")
-        received = time.time()
         if not reply.is_success:
             refusal = error_from_response(reply.status_code, reply.content, "GET /v1/info")
             return [Finding(f"node {url}", "bad", refusal.detail, refusal.fix or "check the URL, or look into its log")]
         info = msgspec.json.decode(reply.content, type=prepared(rest.Info))
         status = msgspec.json.decode((await http.get(f"{url}/v1/status")).content, type=prepared(rest.Status))
+        clock = await _check_clock(http, url)
     except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError) as error:
         reason = describe(error)
         return [
             Finding(f"node {shown_url(url)}", "bad", f"does not answer: {reason}", "start it, or look into its log")
         ]
-    midpoint_ms = 1000 * (sent + received) / 2
-    skew_ms = info.time_ms - midpoint_ms
-    verdict, fix = ("ok", None) if abs(skew_ms) < _MAX_SKEW_MS else ("bad", "set both clocks by NTP")
     statuses[url] = status
     return [
         _check_chain_of(url, status),
-        Finding(f"clock {url}", verdict, f"its clock is {skew_ms:+.0f} ms from ours", fix, {"skew_ms": round(skew_ms)}),
+        clock,
         _check_consensus(url, status),
         _check_engines(url, info, status),
         _check_sales(url, status),

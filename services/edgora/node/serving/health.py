@@ -13,6 +13,7 @@ from edgora.node.chain.memory import ChainMemory
 from edgora.node.duties.allocator_watch import AllocatorWatch
 from edgora.node.duties.duty import Duty
 from edgora.node.duties.own_reach import OwnReach
+from edgora.node.duties.round_trips import RoundTrips
 from edgora.node.serving.earnings import Earnings
 from edgora.node.view import resources
 from edgora.node.view.engines import engine_trouble
@@ -103,7 +104,14 @@ class Health:
             standing_trouble=self._earnings.standing_trouble() if self._earnings else "",
             reach_trouble=next((duty.unreached for duty in self._duties if isinstance(duty, OwnReach)), ""),
             broken=self._broken(stands_still=bool(isolation) and not _is_brief(status)),
+            round_trips_ms=self._round_trips_ms(status),
         )
+
+    def _round_trips_ms(self, status: ConsensusStatus) -> dict[str, float]:
+        """A link that has broken since the last measurement has no round trip."""
+        measured = next((duty.measured_ms for duty in self._duties if isinstance(duty, RoundTrips)), {})
+        cut = {voter.index for voter in status.voters if not voter.connected}
+        return {str(server): ms for server, ms in sorted(measured.items()) if server not in cut}
 
     def _broken(self, *, stands_still: bool) -> dict[str, str]:
         """Return the failing parts. People read this, so it speaks sooner than /readyz and the alerts."""

@@ -418,6 +418,11 @@ class Status:
 
     The last three stop no task and no payment.
     """
+    round_trips_ms: dict[str, float] = field(default_factory=dict)
+    """The recent round trip from this server to each other one, by id. A server that is left out has not answered.
+
+    Releases up to 0.8.0 do not say.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

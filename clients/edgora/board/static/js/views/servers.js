@@ -1,4 +1,4 @@
-// The servers view: each server's advert, load, earnings and reputation.
+// The servers view: each server's advert, load, earnings and reputation, and the round trips between servers.
 
 import { append, copyableHex, formatDuration, formatFinePrice, formatMoney, formatInteger, formatBytes, formatRoundFuel, formatSpeed, h, setText, timeWithUtc } from "../dom.js";
 import { serverLink } from "../links.js";
@@ -11,6 +11,7 @@ import { coresText, fineAsk, runtimeName } from "../market/terms.js";
 
 const POLL_MS = 1_500;
 const MAX_LINES = 6;
+const MAX_ROUND_TRIP_MS = 60_000; // no node waits this long for an answer
 const OUTCOMES = ["done", "late", "failed", "disputed"]; // the task counters of a server's reputation
 
 export function mount(root, platform) {
@@ -44,8 +45,14 @@ function machineCells(id, { cores, memory_mib: memoryMib, runtimes, limits }) {
   ];
 }
 
+function roundTripText(ms) {
+  if (typeof ms !== "number" || !(ms >= 0 && ms <= MAX_ROUND_TRIP_MS)) return "unknown";
+  return `${ms.toFixed(ms < 10 ? 1 : 0)} ms`;
+}
+
 class ServersView {
   #servers = [];
+  #roundTrips = null; // {ids, table}: the table has a column for each server, so it is rebuilt when they change
 
   constructor(root, platform) {
     this.platform = platform;
@@ -79,11 +86,12 @@ class ServersView {
       "Server", { text: "Cores", class: "num" }, { text: "Memory for runs", class: "num" }, "Runtimes",
       ...["Processor time", "Memory", "Files", "Output", "Module"].map((text) => ({ text, class: "num" })),
     ], { empty: "no server has advertised terms of version 3 of the rules", class: "machines" });
+    this.distances = h("div", {});
     this.note = h("p", { class: "muted" }, "");
     append(root,
       h("div", { class: "view-head" }, h("h1", {}, "Servers"),
         h("p", { class: "muted" }, "Servers run tasks in a sandbox that counts instructions as fuel. An ask is a server's lowest price. Reputation is desired time over actual time: 1 is exactly as promised, more is quicker; late and false results count as four times the desired time.")),
-      this.table.element, this.note, this.machines.element,
+      this.table.element, this.note, this.machines.element, this.distances,
       h("section", { "aria-label": "Plots" },
         h("div", { class: "plots" }, [this.tasksPlot, this.loadPlot, this.earnedPlot, this.scorePlot, this.outcomesPlot].map(({ element }) => element))));
   }
@@ -97,6 +105,7 @@ class ServersView {
     }));
     this.machines.show(items.filter(({ advert }) => advert?.terms).map(({ id, advert: { terms } }) => (
       { key: id, version: JSON.stringify(terms), cells: () => machineCells(id, terms), attrs: { "data-server": id } })));
+    this.#showRoundTrips(items.map(({ id }) => id));
     setText(this.note, `As of height ${formatInteger(height)}. Earned: over the settled tasks that the answering node has seen.`);
     const names = items.map(({ id }) => `server ${id}`);
     const updateBars = (plot, values) => plot.update({ names: values.flat().some(Boolean) ? names : [], series: plot.spec.series.map((series, index) => ({ ...series, values: values[index] })) });
@@ -109,9 +118,28 @@ class ServersView {
     this.tasksPlot.update({ series: mostActive.map(({ id, points }) => ({ name: `server ${id}`, points })) });
   }
 
+  // Each row is what one server says. The page reads only the validators' statuses, so sellers have only a column.
+  #showRoundTrips(ids) {
+    if (this.#roundTrips?.ids !== ids.join()) {
+      const table = new LiveTable("Round trips between servers", ["From", ...ids.map((id) => ({ text: `To server ${id}`, class: "num" }))],
+        { empty: "no node answers", class: "round-trips" });
+      this.#roundTrips = { ids: ids.join(), table };
+      this.distances.replaceChildren(table.element);
+    }
+    this.#roundTrips.table.show(ids.filter((from) => this.platform.statuses.has(from)).map((from) => {
+      const measured = this.#statusOf(from)?.round_trips_ms;
+      const texts = ids.map((to) => (to === from ? "" : roundTripText(measured?.[to])));
+      return { key: from, version: texts.join(), cells: () => [serverLink(from), ...texts], attrs: { "data-from": from } };
+    }));
+  }
+
+  #statusOf(id) {
+    return [...this.platform.statuses.values()].find(({ status }) => status?.server === id)?.status;
+  }
+
   #ownReason({ id, advert }) {
     if (!advert || advert.capacity > 1) return ""; // a capacity of 1 only keeps a source live
-    return [...this.platform.statuses.values()].find(({ status }) => status?.server === id)?.status.sales_trouble ?? "";
+    return this.#statusOf(id)?.sales_trouble ?? "";
   }
 
   #cells(server) {
