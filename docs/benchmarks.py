@@ -21,6 +21,7 @@ from ranges import widened
 
 from edgora import __version__
 from edgora.lab.benchmarks.machine import Machine
+from edgora.lab.benchmarks.work.distance import DistanceRow
 
 DOCS = Path(__file__).parent
 PAGE, KEPT = DOCS / "benchmarks.md", DOCS.parent / "run/benchmarks"
@@ -109,6 +110,11 @@ def offload(found: Any) -> Iterator[str]:
 
 def link(found: Any) -> Iterator[str]:
     yield table("over a slow link | Edgora | plain HTTP", columns(found["link"], "what edgora http"))
+
+
+def distance(found: Any) -> Iterator[str]:
+    rows = msgspec.convert(found["distance"], list[DistanceRow])
+    yield table("near one of four servers | Python | JavaScript", ([r.what, r.python, r.javascript] for r in rows))
 
 
 def packages(found: Any) -> Iterator[str]:
@@ -210,6 +216,7 @@ TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
         solvers,
         calls,
         link,
+        distance,
         offload,
         packages,
         data,

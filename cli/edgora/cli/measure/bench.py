@@ -14,6 +14,7 @@ from rich.table import Table
 
 from edgora.cli.measure.agreement import bench_agreement
 from edgora.cli.measure.bench_calls import bench_calls
+from edgora.cli.measure.bench_distance import bench_distance
 from edgora.cli.measure.bench_history import bench_history, bench_journal, bench_retention
 from edgora.cli.measure.bench_work import bench_models, bench_programs
 from edgora.cli.measure.gas import gas
@@ -315,6 +316,7 @@ def app_commands(app: typer.Typer) -> None:
     app.command()(gas)
     bench_app.command("programs")(bench_programs)
     bench_app.command("calls")(bench_calls)
+    bench_app.command("distance")(bench_distance)
     bench_app.command("models")(bench_models)
     bench_app.command("history")(bench_history)
     bench_app.command("retention")(bench_retention)

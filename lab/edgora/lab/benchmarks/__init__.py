@@ -8,7 +8,7 @@ The verbs:
 
 spine             tasks from end to end: the latency of each stage
 load              `spine --clients`: the throughput and CPU time of tasks under a steady load
-work              `programs`, `calls` and `models`
+work              `programs`, `calls`, `distance` and `models`
 ledger            the transactions per second that four nodes order
 recovery          the outage after the primary is killed, and how fast a node catches up
 history           the CPU time and storage that a node needs after many tasks

@@ -2,6 +2,7 @@
 
 programs    C programs natively, in the sandbox and from end to end; small tasks beside heavy ones
 calls       Python functions and maps, beside Dask
+distance    tasks and channels of a user who is near one of four distant servers
 models      neural networks in both runtimes, beside onnxruntime
 journal     a start and a call with a long journal, beside an empty one
 
