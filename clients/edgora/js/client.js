@@ -84,7 +84,7 @@ class UE {
     checkOptions(options);
     const model = await openModel(kernel.url);
     const tensors = await model.tensorsOf(file, this.readPicture);
-    return session.retryUnavailable(() => modelProgram(session, model, tensors, options, this.report), QUOTE_WAIT_MS, this.report);
+    return session.retryUnavailable((turn) => modelProgram(turn, model, tensors, options, this.report), QUOTE_WAIT_MS, this.report);
   }
 
   /** @param {Runnable} kernel @param {InputFile} [file] @param {Options} [options] */
@@ -98,15 +98,15 @@ class UE {
     if (isModel(kernel) || isProgram(kernel, options)) {
       const { makePlan } = await import("./programs/index.js");
       const program = await this.#readProgram(kernel, file, options, session);
-      const plan = () => makePlan(session, this.journal.storage, program, options, preferences, this.report);
+      const plan = (/** @type {Session} */ turn) => makePlan(turn, this.journal.storage, program, options, preferences, this.report);
       return (await session.retryUnavailable(plan, QUOTE_WAIT_MS, this.report)).quote;
     }
     const request = await readRequest(kernel, file, options, this.readPicture);
     prepareOrders(request); // throws early if the request is invalid, before any node is asked
-    const quotes = await session.retryUnavailable(async () => {
-      const { count, build } = prepareOrders(request, isImageRequest(request) ? await mostFuel(session) : undefined);
+    const quotes = await session.retryUnavailable(async (turn) => {
+      const { count, build } = prepareOrders(request, isImageRequest(request) ? await mostFuel(turn) : undefined);
       const orders = Array.from({ length: count }, (_, number) => build(number));
-      return quoteOrders(session, orders, preferences);
+      return quoteOrders(turn, orders, preferences);
     }, QUOTE_WAIT_MS, this.report);
     const sum = (/** @type {"fuelLimit" | "expectedMs"} */ name) => quotes.reduce((total, quote) => total + quote[name], 0);
     const { source, sourceUrl, servers, refusals } = quotes[0];

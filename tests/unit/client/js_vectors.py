@@ -37,6 +37,7 @@ from support.platforms.embedded import ECHO, binary
 from unit.client.account.test_quote import INFO, WALLET, asked_for, server
 from unit.client.attempt_vectors import ladders, losses, vouchers
 from unit.client.certified import WORLD, certificate, handover, listed
+from unit.client.nearness_vectors import nearness
 
 Json = dict[str, Any]
 OUTPUT = b"what came of it"
@@ -96,13 +97,13 @@ def sealed(genesis_id: bytes, chain_id: int, plaintext: bytes) -> Json:
     return {"envelope": envelope.to_jwe(), "digest": hex0x(envelope.cipher_digest), "plaintext": hex0x(plaintext)}
 
 
-def sealed_result(genesis_id: bytes, chain_id: int, output: bytes) -> Json:
+def sealed_result(genesis_id: bytes, chain_id: int, output: bytes, nonce: int | None = None) -> Json:
     """The same as a result of today's servers, which opens without the wallet's key."""
     key, task = ContentKey(bytes(range(32))), keccak(b"task")
     digest, secret = result_digest(key, 0, output), result_secret(key)
-    context = Context(chain_id, genesis_id, WALLET.address, offer().nonce, offer().module_digest)
+    context = Context(chain_id, genesis_id, WALLET.address, nonce or offer().nonce, offer().module_digest)
     envelope = seal_result(output, digest, secret, task, WALLET.sealing.public, context)
-    parts = {"digest": digest, "secret": secret, "task": task, "output": output}
+    parts = {"digest": digest, "secret": secret, "salt": key.result_salt, "task": task, "output": output}
     return {"envelope": envelope.to_jwe(), **{name: hex0x(part) for name, part in parts.items()}}
 
 
@@ -366,12 +367,14 @@ def vectors(key_file: str) -> bytes:
             "signed": signed(genesis.ledger_domain(), genesis.market_domain()),
             "sealed": sealed(genesis.id, genesis.chain_id, b"\x00secret" * 1000),
             "result": sealed_result(genesis.id, genesis.chain_id, b"\x00output" * 1000),
+            "small_result": sealed_result(genesis.id, genesis.chain_id, b"output", nonce=5),  # a nonce that JSON keeps
             "judged": list(judged(world)),
             "later_epochs": later_epochs(world),
             "pictures": list(pictures()),
             "calls": list(calls()),
             "modules": list(modules()),
             "info": INFO,
+            "nearness": list(nearness()),
             "losses": list(losses()),
             "ladders": list(ladders()),
             "vouchers": list(vouchers()),

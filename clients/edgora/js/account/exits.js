@@ -66,7 +66,7 @@ export const withdraw = (session, maxWaitMs, report) => postExitAction(session, 
  * @param {Session} session @param {string} action @param {string | undefined} body @param {number} maxWaitMs @param {Report} report
  */
 const postExitAction = (session, action, body, maxWaitMs, report) =>
-  session.retryUnavailable(async () => {
-    const options = { body, node: session.firstNode, timeoutMs: SEND_TIMEOUT_MS, singlePass: true };
+  session.retryUnavailable(async ({ firstNode }) => {
+    const options = { body, node: firstNode, timeoutMs: SEND_TIMEOUT_MS, singlePass: true };
     return parseExit(JSON.parse(await session.ask("POST", `/v1/accounts/${session.address}/${action}`, options)));
   }, maxWaitMs, report);

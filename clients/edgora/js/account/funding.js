@@ -30,8 +30,8 @@ export const totalDeposits = ({ balance, spent }) => BigInt(balance) + BigInt(sp
  */
 export async function deposit(session, wei, isEnough, wallet, maxWaitMs, report, acceptCode) {
   const doubt = await (wallet ? depositFromWallet(session, wei, wallet, report, acceptCode) : depositFromFaucet(session, wei, maxWaitMs, report));
-  return session.retryUnavailable(async () => {
-    const account = await session.account();
+  return session.retryUnavailable(async (turn) => {
+    const account = await turn.account();
     if (isEnough(account)) return account;
     if (doubt) {
       throw outcomeUnknown(`your wallet may have made the deposit, though it said: ${doubt}`, {

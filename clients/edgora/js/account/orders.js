@@ -4,6 +4,7 @@
 // in gwei per Mfuel. Here they are computed as fine prices, whole thousandths of that.
 
 import { maxFaulty } from "../keys/certificates.js";
+import { awaitNearest } from "../network/surveys.js";
 import { formatBytes, formatCount, formatMoney, formatMs, PAGE_BYTES } from "../wire/amounts.js";
 import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
 import { costWei, FINE_PER_WHOLE, gasFlags, maxCost, minTaskPay, maxSettlementFee } from "../wire/prices.js";
@@ -32,6 +33,7 @@ import { CACHE_TTL_MS } from "./session.js";
  * @property {boolean} [isChannel] whether it is a pack of a channel
  * @property {import("../types/index.js").Octets[]} [fileKeys] for such a pack
  * @property {number} [source] the server to prefer, because it has the files
+ * @property {(live: Seller[]) => Promise<number | undefined>} [findHolder] finds that server anew for each pack of a channel
  */
 
 /** @typedef {(server: number, url: string) => Promise<void>} BringFiles uploads what a server lacks of an order's files */
@@ -335,7 +337,22 @@ function checkAuditable(order, listed, info) {
 }
 
 /**
- * Choose the source: the preferred server, else that of the first configured node, else the least busy one. Servers that
+ * Return the sellers that are among the given nodes, in the order of their round trips. One of several given URLs may be
+ * another name of a server. It then stands for the server that it says it is.
+ * @param {Session} session @param {Seller[]} sellers
+ */
+export async function nearestFirst(session, sellers) {
+  await awaitNearest(session);
+  const listed = (await session.getListing(Infinity)).servers.map((server) => session.serverUrl(server));
+  const sellerAt = (/** @type {string} */ url) => {
+    const isOtherName = session.hasChoice && !listed.includes(url) && !session.isDemoted(url) && session.isOwn(url);
+    return sellers.find(({ id, server }) => (isOtherName ? id === session.identities.get(url)?.server : session.serverUrl(server) === url));
+  };
+  return [...new Set(session.byNearness.flatMap((url) => sellerAt(url) ?? []))];
+}
+
+/**
+ * Choose the source: the preferred server, else the nearest given one, else the least busy one. Servers that
  * failed recently come last.
  *
  * A server that has not answered recently is probed first, because one that has just died is still listed.
@@ -358,8 +375,10 @@ async function chooseSource(session, live, preferred, takers) {
   const candidates = preferably(able, ({ id, server }) => id === preferred || !isUnnamedStranger(session, server));
   // A record is one of runs, so it does not overrule the user's choice of a node that only passes the input on.
   const isLast = (/** @type {Seller} */ seller) => Boolean(seller.server.last && (takers || url(seller) !== session.nodes[0]));
+  const near = await nearestFirst(session, candidates);
+  const place = (/** @type {Seller} */ seller) => (near.includes(seller) ? near.indexOf(seller) : near.length);
   const sortKey = (/** @type {Seller} */ seller) =>
-    [session.isDemoted(url(seller)), seller.id !== preferred, isLast(seller) || seller.advert.capacity <= TOKEN_CAPACITY, url(seller) !== session.nodes[0], seller.server.tasks, seller.id].map(Number);
+    [session.isDemoted(url(seller)), seller.id !== preferred, isLast(seller) || seller.advert.capacity <= TOKEN_CAPACITY, place(seller), seller.server.tasks, seller.id].map(Number);
   const ranked = [...candidates].sort((a, b) => {
     const [left, right] = [sortKey(a), sortKey(b)];
     return left.map((value, index) => value - right[index]).find((difference) => difference) ?? 0;

@@ -6,9 +6,11 @@
 import { bigEndian, concat, hex0x, utf8 } from "../wire/bytes.js";
 import { isTransient, NoAnswer, NoQuorum, untrusted } from "../wire/errors.js";
 import { checkClocks, MAX_SKEW_MS } from "../network/checkups.js";
+import { TIE_MS } from "../network/nearness.js";
 import { Nodes } from "../network/nodes.js";
 import { SILENCE_MESSAGE } from "../network/outages.js";
 import { EventFeed } from "../network/transport.js";
+import { Turns } from "../network/turns.js";
 import { pause } from "../network/waits.js";
 import { serverStateKey } from "../keys/trust.js";
 import { unpack } from "../wire/msgpack.js";
@@ -28,12 +30,15 @@ import { Upload } from "../wire/structures.js";
  *   by a quorum
  */
 
+/** @typedef {{height: number, items: any[], proofs: ProvenValue[] | null}} ListedServers */
 /** @typedef {{offer: OfferFields, envelope: Jwe, contentKey: Octets, bringFiles?: import("./orders.js").BringFiles, preferences?: import("./orders.js").Preferences}} SealedInput */
 
+const ACCOUNT_KEY_PREFIX = utf8("m/a/"); // followed by an address, an account's key in the ledger's state
 const RETRY_MS = 300;
 const MAX_RETRY_MS = 3_000;
 const WAIT_PER_PAUSE = 4; // a pause is a quarter of the wait so far, so a short outage is not made much longer
 const CONTACT_CHECK_MS = 3_000;
+const [FRESH_ROUND_TRIPS, MAX_FRESH_MS] = [8, 2_000]; // a listing from far nodes counts as new for so many of their round trips
 export const CACHE_TTL_MS = 60_000; // how long cached data counts as fresh
 
 /**
@@ -50,6 +55,11 @@ const newer = (a, b) => (a.height >= b.height ? a : b);
 export class Session extends Nodes {
   /** @type {Listing | null} */
   _listing = null;
+  _freshMs = 0; // how long the listing counts as new
+  /** @type {ProvenValue | null} the proof of the account that came with the first listing, until a voucher uses it */
+  earlyAccount = null;
+  /** @type {Map<string, number>} by file, how often it has kept a task from the nearest server (files/holders.js) */
+  farUses = new Map();
   _nextContactCheckMs = 0; // when `leaveIfCutOff` may ask again
   _lastAcceptedMs = 0; // when the ledger last accepted one of our tasks, which showed a quorum and enough funds
   /** The highest cap that this key is known to have signed, in wei. No claim above it is believed (vouchers.js). */
@@ -102,23 +112,34 @@ export class Session extends Nodes {
    */
   async getListing(maxAgeMs = 0) {
     const age = Date.now() - (this._listing?.fetchedMs ?? 0);
-    if (this._listing && age >= 0 && age < maxAgeMs) return this._listing;
+    if (this._listing && age >= 0 && age < Math.max(maxAgeMs, this._freshMs)) return this._listing;
     this.responsive.clear();
     const askedMs = Date.now();
-    const answers = await this.askSeveral("GET", "/v1/info", JSON.parse, { enough: this.weakQuorumSize });
-    const fetchedMs = Date.now();
+    const early = this.isNew && this.hasChoice && !this.maxOwedWei ? this.fetchAccountProof().catch(() => null) : null; // a voucher that needs it asks again
+    // With several nodes, each of these waits for one that may be far.
+    const [{ answers, fetchedMs }, listed, account] = await Promise.all([this._fetchInfos(), this.hasChoice ? this._fetchServers() : null, early]);
+    if (this.isNew) [this.isNew, this.earlyAccount] = [false, account];
     const clockSkew = (/** @type {any} */ info) => Math.abs(info.time_ms - fetchedMs);
     // A node may lie about the time, so take the answer closest to our own clock.
     const sound = answers.filter(([base]) => !this.shunned.has(base));
     const info = (sound.length ? sound : answers).map(([, answer]) => answer).reduce((a, b) => (clockSkew(a) <= clockSkew(b) ? a : b));
-    const servers = await this._certifiedServers(info.time_ms);
+    const servers = await this._certifiedServers(listed ?? await this._fetchServers(), info.time_ms);
     await Promise.all(servers.map(async (server) => { server.admitted &&= await this._isAdmitted(server.id); }));
     const urls = new Map(servers.map((server) => [server.signer, this.serverUrl(server)]));
     this.learnMembers(this.trust.validators.flatMap((address) => urls.get(hex0x(address)) ?? []));
     const clocksAgree = answers.every(([, { time_ms: ms }]) => askedMs - MAX_SKEW_MS <= ms && ms <= fetchedMs + MAX_SKEW_MS);
     if (!clocksAgree && await checkClocks(this)) return this.getListing();
     this._listing = { fetchedMs, info, servers };
+    const farMs = this.hasChoice ? Math.max(...answers.map(([url]) => this.link.roundTrips.get(url) ?? 0)) : 0;
+    this._freshMs = farMs >= 2 * TIE_MS ? Math.min(FRESH_ROUND_TRIPS * farMs, MAX_FRESH_MS) : 0;
     return this._listing;
+  }
+
+  /** Return what up to f + 1 nodes say of the platform, and when they had said it. */
+  async _fetchInfos() {
+    const answers = await this.askSeveral("GET", "/v1/info", JSON.parse, { enough: this.weakQuorumSize });
+    for (const [url, info] of answers) this.identify(url, info);
+    return { answers, fetchedMs: Date.now() };
   }
 
   /** Whether a server's admission is proven, for a state that is no older than its advert's. @param {number} server */
@@ -128,20 +149,30 @@ export class Session extends Nodes {
     return /** @type {unknown[]} */ (unpack(proven.value))[0] === true;
   }
 
-  /** @param {number} nowMs @returns {Promise<any[]>} */
-  async _certifiedServers(nowMs) {
+  /** Return the newest list of servers that up to f + 1 nodes prove. @returns {Promise<ListedServers>} */
+  async _fetchServers() {
     const answers = await this.askSeveral("GET", "/v1/servers?read=certified", (text) => {
       const { items, height, proof } = JSON.parse(text);
-      return proof
-        ? { height, servers: this.trust.verifyServers(items, this.trust.verifyStates(proof, { multiKey: true }), nowMs), isProven: true }
-        : { height: 0, servers: items, isProven: false };
+      if (!proof) return { height: 0, items, proofs: null };
+      const proofs = this.trust.verifyStates(proof, { multiKey: true });
+      this.trust.verifyServers(items, proofs, 0);
+      return { height, items, proofs };
     }, { enough: this.weakQuorumSize });
-    const { servers, isProven } = answers.map(([, answer]) => answer).reduce(newer);
+    return answers.map(([, answer]) => /** @type {ListedServers} */ (answer)).reduce(newer);
+  }
+
+  /** Return the servers as a quorum certified them, and whether they are live at `nowMs`. @param {ListedServers} listed @param {number} nowMs @returns {Promise<any[]>} */
+  async _certifiedServers({ items, proofs }, nowMs) {
+    if (proofs === null) { // older nodes (the first release) prove only one value per request
+      proofs = [];
+      for (const { id } of this.trust.genesis.servers) proofs.push(await this.fetchStateProof(serverStateKey(id)));
+    }
     // One node that left out the terms would have us pay asks that are rounded up, so they come from all answers.
-    if (isProven) return servers.map((/** @type {any} */ server) => this.trust.withTerms(server));
-    const proofs = []; // older nodes (the first release) prove only one value per request
-    for (const { id } of this.trust.genesis.servers) proofs.push(await this.fetchStateProof(serverStateKey(id)));
-    return this.trust.verifyServers(servers, proofs, nowMs).map((server) => this.trust.withTerms(server));
+    return this.trust.verifyServers(items, proofs, nowMs).map((server) => this.trust.withTerms(server));
+  }
+
+  fetchAccountProof() {
+    return this.fetchStateProof(hex0x(concat(ACCOUNT_KEY_PREFIX, this.wallet.address)));
   }
 
   /**
@@ -167,10 +198,15 @@ export class Session extends Nodes {
   /** Throw if every node that answers reports that it has no quorum. The message comes from /v1/status. */
   async requireQuorum() {
     let status = null;
+    const [turns, cutOff] = [new Turns(this), new Set()];
     for (const _ of this.nodes) {
-      status = await this.get("/v1/status");
-      if (status.waiting !== "NO_QUORUM") return;
-      this.preferNext(); // perhaps only this node is cut off
+      status = await turns.session.get("/v1/status");
+      if (status.waiting !== "NO_QUORUM") {
+        for (const url of cutOff) if (url !== turns.lastNode) this.demoteNode(url);
+        return;
+      }
+      cutOff.add(turns.lastNode); // perhaps only this node is
+      turns.next();
     }
     if (!this.standby.length) throw new NoQuorum(status.sentence);
     this.enlistStandby();
@@ -190,22 +226,22 @@ export class Session extends Nodes {
   /**
    * Retry `work` after transient errors for up to `maxWaitMs`, and `report` the reason for the wait.
    * @template T
-   * @param {() => Promise<T>} work
+   * @param {(session: Session) => Promise<T>} work gets a view that asks the next node at each retry
    * @param {number} maxWaitMs
    * @param {Report} report
    * @returns {Promise<T>}
    */
   async retryUnavailable(work, maxWaitMs, report) {
-    const beganMs = this.waitClockMs();
+    const [beganMs, turns] = [this.waitClockMs(), new Turns(this)];
     for (let lastSentence = ""; ; ) {
       let cause;
       try {
-        return await work();
+        return await work(turns.session);
       } catch (error) {
         if (!isTransient(error)) throw error;
         cause = error;
       }
-      if (!this.link.isOffline) this.preferNext();
+      if (!this.link.isOffline) turns.next();
       try {
         if (!(cause instanceof NoQuorum)) await this.requireQuorum();
       } catch (error) {

@@ -10,7 +10,7 @@
 // at once, a quorum can show each the others' vouchers, and an order adds that cost up to MAX_RAISES times.
 
 import { formatMoney } from "../wire/amounts.js";
-import { bigEndian, bytesEqual, concat, fromBigEndian, hex0x, unhex, utf8 } from "../wire/bytes.js";
+import { bigEndian, bytesEqual, fromBigEndian, unhex } from "../wire/bytes.js";
 import { EdgoraError, untrusted } from "../wire/errors.js";
 import { isSignedBy, signDigest } from "../keys/wallet.js";
 import { pause } from "../network/waits.js";
@@ -36,7 +36,6 @@ const BACKOFF_MS = [500, 2_000, 8_000]; // the longest pause after each refused 
 const POLL_MS = 1_000; // the longest pause after any other refused voucher
 const CLOCK_SLACK_S = 5; // the allowance for clock skew in a voucher's expiry time
 const MAX_CLOCK_LEAD_MS = 86_400_000; // how far the nodes' clock may be ahead; a device may be set to a wrong time zone
-const ACCOUNT_KEY_PREFIX = utf8("m/a/"); // followed by an address, an account's key in the ledger's state
 const LEAVE_FIX = "send no more tasks to this consortium, and take your deposit out";
 
 /** @param {bigint} a @param {bigint} b */
@@ -86,7 +85,7 @@ export async function signVoucher(session, offer, account, caps, mayRaise) {
 async function nextCap(session, caps, owed, cost, mayRaise) {
   caps.hasJustRaised = false;
   if (owed > BigInt(caps.base) && owed + cost > session.maxOwedWei) {
-    const proven = await proveOwed(session, caps);
+    const proven = await proveOwed(session, caps, owed);
     const wouldBeRefused = caps.raises > 0 && (proven !== owed || proven > BigInt(caps.base));
     if (wouldBeRefused || !mayRaise) return session.maxOwedWei;
     owed = least(least(owed, proven), BigInt(caps.base));
@@ -99,16 +98,22 @@ async function nextCap(session, caps, owed, cost, mayRaise) {
   return least(owed + cost, session.maxOwedWei);
 }
 
+/** @param {{spent: Uint8Array, reserved: Uint8Array}} account */
+const owedBy = ({ spent, reserved }) => fromBigEndian(spent) + fromBigEndian(reserved);
+
 /**
  * Return what a quorum certifies as spent and reserved, and learn from the voucher that it holds.
  * @param {Session} session
  * @param {VoucherCaps} caps
+ * @param {bigint} claimed what a node has just said; the proof that came with the listing serves only if it agrees
  */
-async function proveOwed(session, caps) {
-  const { address, signingKey } = session.wallet;
-  const { value } = await session.fetchStateProof(hex0x(concat(ACCOUNT_KEY_PREFIX, address)));
+async function proveOwed(session, caps, claimed) {
+  const { wallet: { address, signingKey }, earlyAccount: early } = session;
+  session.earlyAccount = null;
+  const { value } = early?.value && owedBy(decode(ProvenAccount, early.value)) === claimed ? early : await session.fetchAccountProof();
   if (!value) return 0n;
-  const { spent, reserved, voucher: last } = decode(ProvenAccount, value);
+  const proven = decode(ProvenAccount, value);
+  const { voucher: last } = proven;
   if (last) {
     const cap = fromBigEndian(last.cap);
     const digest = Voucher.digest({ cap, validUntil: last.validUntil }, session.trust.market);
@@ -118,7 +123,7 @@ async function proveOwed(session, caps) {
       if (!caps.sawOwnVoucher && cap > BigInt(caps.base)) caps.base = String(cap);
     }
   }
-  const owed = fromBigEndian(spent) + fromBigEndian(reserved);
+  const owed = owedBy(proven);
   if (owed <= session.maxOwedWei) return owed;
   throw untrusted(
     `a quorum certifies that your account has spent and reserved ${formatMoney(owed)}, but shows your signature for only ${formatMoney(session.maxOwedWei)}`,

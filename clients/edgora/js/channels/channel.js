@@ -4,6 +4,7 @@ import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
 import { pack as packed } from "../wire/msgpack.js";
 import { RESULT_CODES } from "../wire/structures.js";
 import { newSigner } from "../keys/wallet.js";
+import { awaitNearest } from "../network/surveys.js";
 import { bounded, onlyBounds } from "../network/waits.js";
 import { tooDear } from "../account/orders.js";
 import { membersOrAll } from "../account/readers.js";
@@ -33,6 +34,7 @@ export class Channel {
   #bytes = FIRST_BYTES;
   #dearestFuel = START_FUEL;
   #seatFuel = Infinity; // a pack with more takes one of the few places that a server has for long runs, so it is never left idle
+  #nearestNode = ""; // the client's, when the latest pack was ordered
   #isClosed = false;
   #packs;
   #work;
@@ -66,7 +68,16 @@ export class Channel {
   async #call(file, signal) {
     while (this.#underWay.size >= MAX_UNDER_WAY) await Promise.race(this.#underWay);
     if (this.#isClosed) throw refused("the channel is closed", { field: "channel" });
+    this.#followNearest();
     return tracked(this.#underWay, this.#work(file, (order, onPiece) => this.#send(order, signal, onPiece)));
+  }
+
+  /** A channel's calls are no requests, so they must start the surveys themselves. */
+  #followNearest() {
+    const { session, near } = this.#packs;
+    if (!this.#current || near !== undefined || !session.hasChoice) return;
+    session.lookAround();
+    if (session.nearestNode !== this.#nearestNode) this.#renewAhead(this.#current.pack);
   }
 
   /** @param {Order} order the call as a task of its own @param {AbortSignal} signal @param {import("./pack.js").OnPiece} [onPiece] */
@@ -125,6 +136,8 @@ export class Channel {
   /** @param {Order} wanted @param {boolean} isAhead */
   async #open(wanted, isAhead) {
     const packs = this.#packs;
+    await awaitNearest(packs.session);
+    this.#nearestNode = packs.session.nearestNode;
     const { info, servers } = await packs.session.getListing(CACHE_TTL_MS);
     if (!rulesOf(info).channels) throw new EdgoraError("no_channels", "this consortium's rules have no channels", { field: "channel", fix: "ask its operators to run `edgora consortium upgrade`" });
     const sellers = membersOrAll(packs.session, advertisers(servers));

@@ -2,10 +2,11 @@
 
 import { unavailable, untrusted } from "../wire/errors.js";
 import { maxCost } from "../wire/prices.js";
-import { afterFailureOf, isAuditor, quoteOrders, tooDear } from "../account/orders.js";
+import { afterFailureOf, isAuditor, nearestFirst, quoteOrders, tooDear } from "../account/orders.js";
 import { isUnnamedStranger, mayRead, preferably } from "../account/readers.js";
 import { advertisers, liveSellers } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
+import { Turns } from "../network/turns.js";
 import { confirmedMostCost, mostCost } from "../tasks/costs.js";
 import { deliver } from "../tasks/delivery.js";
 import { submit } from "../tasks/flow.js";
@@ -27,7 +28,7 @@ export class Packs {
   committed = 0n; // the most that all packs so far can cost
   /** @type {string[]} */ tasks = [];
   /** @type {Set<string>} those whose end is not known yet */ unfinished = new Set();
-  /** @type {number | undefined} */ near;
+  /** @type {number | undefined} the server that the user has moved the channel to */ near;
   /** @type {unknown} what the user must hear at its next call */ failure;
   /** @type {Pack | undefined} the last that has answered */ latest;
   /** @type {Map<number, number>} */ #avoidedUntil = new Map();
@@ -49,16 +50,15 @@ export class Packs {
 
   /** @param {import("../account/orders.js").Order} order @param {boolean} verify @param {number[]} [without] */
   quote(order, verify, without = []) {
-    return this.session.retryUnavailable(async () => {
-      const { session } = this;
+    return this.session.retryUnavailable(async (session) => {
       const avoided = [...without, ...[...this.#avoidedUntil].flatMap(([id, untilMs]) => (untilMs > Date.now() ? [id] : []))];
       let wishes = { ...this.wishes, verify };
       for (const id of avoided) wishes = await afterFailureOf(session, order, wishes, id);
       const from = async (/** @type {number | undefined} */ source) => ({ ...(await quoteOrders(session, [{ ...order, source }], wishes, CACHE_TTL_MS))[0], wishes });
-      const nearest = await from(this.near);
+      const nearest = await from(this.near ?? await order.findHolder?.(liveSellers((await session.getListing(CACHE_TTL_MS)).servers)));
       if (!avoided.includes(nearest.source)) return nearest;
       const others = liveSellers((await session.getListing(CACHE_TTL_MS)).servers).filter(({ id, server }) => id !== without[0] && mayRead(session, server, wishes));
-      const reachable = preferably(others, ({ server }) => !isUnnamedStranger(session, server));
+      const reachable = preferably([...new Set([...await nearestFirst(session, others), ...others])], ({ server }) => !isUnnamedStranger(session, server));
       const [other] = preferably(preferably(reachable, ({ id }) => !avoided.includes(id)), ({ server }) => !server.last);
       return other ? from(other.id) : nearest;
     }, WAIT_MS, quiet);
@@ -89,7 +89,7 @@ export class Packs {
     const { session } = this;
     const { offer, record } = pack;
     const timer = setTimeout(() => this.journal.exclusively(() => cancel(session, record.task)).catch(quiet), (await pack.closed) ? 0 : FILING_MS);
-    const delivery = await session.retryUnavailable(() => deliver(session, record, false, false, quiet, 10 * WAIT_MS), WAIT_MS, quiet).finally(() => clearTimeout(timer));
+    const delivery = await session.retryUnavailable((turn) => deliver(turn, record, false, false, quiet, 10 * WAIT_MS), WAIT_MS, quiet).finally(() => clearTimeout(timer));
     this.unfinished.delete(record.task);
     if ("why" in delivery) {
       if (!delivery.isCertain && !(await confirmLoss(session, record.task))) throw unavailable(`too few nodes confirm that ${delivery.why}`);
@@ -137,8 +137,10 @@ export class Packs {
 
   /** Look now and then whether a certified pack has lost its audit. @param {string} task @param {number} server */
   #watch(task, server) {
+    const turns = new Turns(this.session.view({ waiter: undefined }));
     const look = setInterval(async () => {
-      const state = await this.session.view({ waiter: undefined }).get(`/v1/tasks/${task}`).catch(quiet);
+      const state = await turns.session.get(`/v1/tasks/${task}`).catch(quiet);
+      turns.next(); // so that no single node can hide a lost audit
       if (!state || state.state === "DONE") return;
       clearInterval(look);
       this.#looks.delete(look);

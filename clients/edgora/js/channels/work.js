@@ -3,6 +3,7 @@
 import { mergeStrips } from "../kernels/images.js";
 import { decodeOutput, prepareOrders } from "../kernels/request.js";
 import { mostFuel } from "../account/orders.js";
+import { fileSources, winningHolder } from "../files/holders.js";
 import { fileBringer, makePlan, orderOf } from "../programs/index.js";
 import { rungAbove } from "../programs/ladder.js";
 import { limitMet, needsOf, reasonOf, written } from "../programs/results.js";
@@ -52,7 +53,8 @@ export function programWork({ session, journal, wishes }, options, read, decode)
     planning.catch(() => plans.delete(program.runtime));
     const { plan, uploads } = await planning;
     const fileKeys = uploads.map(({ known }) => known.key);
-    const own = { plaintext: program.plaintext(fileKeys), fileKeys, bringFiles: fileBringer(uploads, session.report, new AbortController().signal), runMs: program.limits.runMs };
+    const findHolder = (/** @type {import("../account/sellers.js").Seller[]} */ live) => winningHolder(session, uploads, fileSources(session, live.filter((seller) => seller.has(program.runtime))), true);
+    const own = { plaintext: program.plaintext(fileKeys), fileKeys, findHolder, bringFiles: fileBringer(uploads, session.report, new AbortController().signal), runMs: program.limits.runMs };
     for (const runs = []; ; ) {
       const { fuel = plan.first.fuel, memoryPages = plan.first.memoryPages, outputBytes = plan.first.outputBytes } = program.limits;
       const last = await send({ ...orderOf(plan, { fuel, memoryPages, outputBytes }), ...own });

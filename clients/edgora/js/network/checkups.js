@@ -1,11 +1,11 @@
-// Compares the nodes with each other, and shuns one that is slow, behind or wrong about the time.
+// Compares the nodes with each other, and shuns one that is slow, behind, wrong about the time, or withholds results.
 //
 // All are asked the same at the same moment, so a slow link, a busy platform or the client's own clock counts against none.
 // It takes f + 1 others to outdo a node, so no liar can draw a client away from the node that its user chose.
 
-import { Transfer } from "./link.js";
-import { isFromNode, send } from "./transport.js";
-import { monotonicMs, pause } from "./waits.js";
+import { askOnce } from "./probes.js";
+import { isFromNode } from "./transport.js";
+import { backgroundPause, monotonicMs } from "./waits.js";
 
 /** @import { Nodes } from "./nodes.js" */
 /** @typedef {{url: string, sentMs: number, endedMs: number, height: number, timeMs: number}} Look the last two are NaN without an answer */
@@ -16,6 +16,7 @@ export const MAX_SKEW_MS = 2_000; // clocks that differ by less agree
 const TIMEOUT_MS = 3_000;
 const SLOWDOWN = 4;
 const SECOND_LOOK_MS = 1_500; // a node must be slow again after this pause, or still lack what the others had before it
+const MISSED_MS = 30_000; // how long after a delivery every healthy node can still repeat it
 const INTERVAL_MS = 15_000;
 const CLOCK_INTERVAL_MS = 120_000;
 
@@ -31,18 +32,37 @@ const canCompare = (nodes) => nodes.witnesses.length > 1 && !nodes.link.isOfflin
 
 /** Look for slow and lagging nodes, if a request was slow. Nobody need wait for that. @param {Nodes} nodes */
 export async function checkupIfDue(nodes) {
+  for (const [url, { path, missedMs }] of nodes.missed) {
+    nodes.missed.delete(url);
+    if (monotonicMs() - missedMs < MISSED_MS) return askAgain(nodes, url, path);
+  }
   if (!nodes.wasSlow || monotonicMs() < nodes.nextCheckupMs || !canCompare(nodes)) return;
   [nodes.wasSlow, nodes.nextCheckupMs] = [false, monotonicMs() + INTERVAL_MS];
   const { outages, closing: { signal } } = nodes.link;
   const first = await lookAtAll(nodes);
   const slow = outdone(nodes, first, first, isFarSlower);
   if (!slow.length && !outdone(nodes, first, first, isBehind).length) return;
-  await pause(SECOND_LOOK_MS, signal);
+  await backgroundPause(SECOND_LOOK_MS, signal);
   if (signal.aborted) return;
   const second = await lookAtAll(nodes);
   if (signal.aborted || nodes.link.wasDownSince(outages)) return;
   for (const url of outdone(nodes, second, second, isFarSlower)) if (slow.includes(url)) nodes.shunNode(url, "is far slower than the others");
   for (const url of outdone(nodes, second, first, isBehind)) nodes.shunNode(url, "is behind the others");
+}
+
+/**
+ * Shun a node that still has no result, although another has delivered one that a quorum certified.
+ * @param {Nodes} nodes @param {string} url @param {string} path
+ */
+async function askAgain(nodes, url, path) {
+  const reply = await askOnce(nodes.link, url, `${path}?attested=true&timeout_ms=${SECOND_LOOK_MS}`, SECOND_LOOK_MS + TIMEOUT_MS + nodes.link.delayMs(url));
+  if (!isFromNode(reply) || reply.status === 429) return;
+  try {
+    if (reply.status < 300 && JSON.parse(reply.text).result) return;
+  } catch {
+    // a malformed answer has no result
+  }
+  nodes.shunNode(url, "lacks a result that another node has");
 }
 
 /** Shun the nodes whose clocks are wrong, and return whether there is one that was not shunned before. @param {Nodes} nodes */
@@ -69,11 +89,8 @@ function outdone(nodes, looks, others, isWorse) {
 /** @param {Nodes} nodes @returns {Promise<Look[]>} */
 function lookAtAll({ link, witnesses }) {
   return Promise.all(witnesses.map(async (url) => {
-    const [sentMs, timeoutMs] = [monotonicMs(), TIMEOUT_MS + link.delayMs(url)];
-    const transfer = new Transfer(link, url, { method: "GET", path: "/v1/info", timeoutMs });
-    pause(timeoutMs, transfer.ending.signal).then(() => transfer.end());
-    const reply = await send(transfer);
-    transfer.end();
+    const sentMs = monotonicMs();
+    const reply = await askOnce(link, url, "/v1/info", TIMEOUT_MS + link.delayMs(url));
     const look = { url, sentMs, endedMs: monotonicMs(), height: NaN, timeMs: NaN };
     try {
       const info = isFromNode(reply) && reply.status < 300 ? JSON.parse(reply.text) : {};

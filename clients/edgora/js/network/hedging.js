@@ -22,10 +22,11 @@ const HUGE_BYTES = 2 ** 19; // a larger reply may be padded to keep the client b
  * @param {import("./link.js").HttpRequest} request
  * @param {number} enough
  * @param {number} hedgeMs
+ * @param {boolean} [fansOut] whether all other requests start after `hedgeMs`. No node is then left to ask, so no grace ends it
  * @returns {Promise<[number, Reply | Unreachable | null][]>} [index, reply] for each started request, in order of
  *   arrival; the reply is null if the request was still outstanding
  */
-export async function race({ link, witnesses, signal }, servers, request, enough, hedgeMs) {
+export async function race({ link, witnesses, signal }, servers, request, enough, hedgeMs, fansOut = false) {
   const [over, beganMs] = [new AbortController(), monotonicMs()];
   const unsubscribe = onAbort(signal, () => over.abort());
   /** @type {Map<number, Reply | Unreachable | null>} */
@@ -63,7 +64,7 @@ export async function race({ link, witnesses, signal }, servers, request, enough
     const reply = await send(transfer);
     if (over.signal.aborted || !inFlight.has(transfer)) return;
     end(transfer, reply);
-    if ("status" in reply && reply.status < 300 && missing-- === enough) endAfterGrace();
+    if ("status" in reply && reply.status < 300 && missing-- === enough && !fansOut) endAfterGrace();
     advance();
   };
   const advance = () => {
@@ -73,7 +74,7 @@ export async function race({ link, witnesses, signal }, servers, request, enough
   };
   for (advance(); !over.signal.aborted; advance()) {
     await pause(hedgeMs, over.signal);
-    if (countFlowing() < missing) [hedges, hedgeMs] = [hedges + 1, 2 * hedgeMs];
+    if (countFlowing() < missing) [hedges, hedgeMs] = [hedges + (fansOut ? servers.length : 1), 2 * hedgeMs];
   }
   unsubscribe();
   for (const transfer of inFlight.keys()) end(transfer, null);

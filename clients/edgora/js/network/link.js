@@ -1,6 +1,7 @@
 // The record of a client's link: round trips, rates, when a byte last moved, and whether the client is offline.
 // Mirrors edgora.client.network.link. Rates are bytes a millisecond, and a server is named by its base URL.
 
+import { TIE_MS } from "./nearness.js";
 import { monotonicMs } from "./waits.js";
 
 /** @typedef {{method: string, path: string, timeoutMs: number, body?: string | Uint8Array<ArrayBuffer>, headers?: Record<string, string>}} HttpRequest */
@@ -24,6 +25,7 @@ export class Link {
   closing = new AbortController();
   /** @type {Set<Transfer>} */ transfers = new Set();
   /** @type {Map<string, number[]>} */ #roundTrips = new Map();
+  /** @type {Map<string, number>} when each server last answered within TIE_MS */ #nearMs = new Map();
   /** @type {number | null} */ #offlineSinceMs = null;
   #pastOfflineMs = 0;
 
@@ -56,6 +58,21 @@ export class Link {
   /** @param {string} server @param {number} ms */
   addRoundTrip(server, ms) {
     this.#roundTrips.set(server, [...this.#roundTrips.get(server) ?? [], ms].slice(-8));
+  }
+
+  /** The shortest recent round trip of each server that has been measured. */
+  get roundTrips() {
+    return new Map([...this.#roundTrips].map(([server, samples]) => [server, Math.min(MAX_ROUND_TRIP_MS, ...samples)]));
+  }
+
+  /** @param {string} server */
+  noteNear(server) {
+    this.#nearMs.set(server, monotonicMs());
+  }
+
+  /** Whether a server has answered so quickly since then that no other can be clearly nearer. @param {string} server @param {number} sinceMs */
+  wasNearSince(server, sinceMs) {
+    return (this.#nearMs.get(server) ?? -Infinity) >= sinceMs;
   }
 
   /** The time to connect and get an answer: three round trips. An unmeasured server gets the others'. @param {string} server */
@@ -151,6 +168,7 @@ export class Transfer {
     const { link, request, size, received } = this;
     const replyBeganMs = this.replyBeganMs ?? this.beganMs;
     const waitedMs = replyBeganMs - this.beganMs;
+    if (waitedMs < TIE_MS) link.noteNear(this.server);
     if (size > SMALL_BYTES) link.upRate = size / (1 + waitedMs);
     else if (request.method !== "POST" && !request.path.includes("timeout_ms=")) link.addRoundTrip(this.server, waitedMs); // those wait for the ledger
     if (this.isLargeReply) link.downRate = received / (1 + monotonicMs() - replyBeganMs + link.delayMs(this.server));

@@ -1,5 +1,6 @@
 // The nodes that a client knows, and requests with failover: one node after another, until one answers.
 //
+// The nearest node is asked first (nearness.js).
 // If a node is slow, or gives an answer that it cannot prove, the client asks the next node, usually within a second. A
 // node that failed is asked last for a while. A node is identified by its base URL (`base`). The validators that
 // the user did not list stand by, and are enlisted only once all listed nodes have failed.
@@ -9,8 +10,10 @@ import { EdgoraError, isRefusal, NoAnswer, NoRoute, refused, unavailable } from 
 import { checkupIfDue, SLOW_MS } from "./checkups.js";
 import { race } from "./hedging.js";
 import { Link } from "./link.js";
+import { ranked, TIE_MS } from "./nearness.js";
 import { SILENCE_MESSAGE, Waiter } from "./outages.js";
 import { checkLink, SILENCE_MS } from "./probes.js";
+import { surveyIfDue } from "./surveys.js";
 import { isFromNode } from "./transport.js";
 import { monotonicMs, pause } from "./waits.js";
 import { LaterEpoch, Trust } from "../keys/trust.js";
@@ -29,6 +32,8 @@ import { LaterEpoch, Trust } from "../keys/trust.js";
  * @property {number} [longPollMs] how long a node may hold the request open; the next node is asked that much later
  * @property {boolean} [singlePass] whether to give up after one pass over the nodes
  */
+
+/** @typedef {{first?: string, answered?: string}} Turn where an operation that moves from node to node is (turns.js) */
 
 const UNREACHABLE_FIX = "check the URL, and that the node runs";
 /** @type {Record<number, string>} */
@@ -88,11 +93,24 @@ export class Nodes {
   waiter;
   /** @type {AbortSignal | undefined} set in a view whose requests can be stopped */
   signal;
+  /** @type {Turn | undefined} set in the view of an operation that moves from node to node */
+  turn;
   /** @type {Trust | null} */
   _trust = null;
   /** @type {Map<string, number>} nodes that are asked last for now, and until when */
   _demoted = new Map();
-  _preferred = 0; // index of the node that answered last; it is asked first
+  _nearest = ""; // as the surveys have found it
+  /** @type {import("./nearness.js").FirstSurvey | null} set while a new client looks for its nearest node */
+  firstSurvey = null;
+  nextSurveyMs = 0; // when the client may next look for a nearer node
+  surveyedMs = 0; // when it last measured all nodes
+  isNew = true; // whether it has yet to hear from f + 1 nodes
+  /** @type {Map<string, {genesisId: string, server: unknown}>} who each node says that it is */
+  identities = new Map();
+  /** @type {Set<string>} nodes that were silent while a later one answered; they are asked after the others until they answer */
+  overtaken = new Set();
+  /** @type {Map<string, {path: string, missedMs: number}>} by node, a delivery that another has made in its place */
+  missed = new Map();
   // Moving average of recent latency. Under load all nodes are slow, so asking more of them early would not help.
   latencyMs = 0;
   /** @type {Set<string>} nodes that gave a good answer and were not demoted since */
@@ -115,7 +133,7 @@ export class Nodes {
   nextClockCheckMs = 0; // the same for their clocks
 
   /**
-   * @param {string[]} nodes base URLs, asked in turn
+   * @param {string[]} nodes base URLs, in the user's order
    * @param {string | null} pinned the only genesis id to accept; null accepts the first
    */
   constructor(nodes, pinned) {
@@ -129,7 +147,7 @@ export class Nodes {
     return this._trust;
   }
 
-  /** Return this object with another `waiter` or `signal`. All other state is shared. @param {{waiter?: Waiter, signal?: AbortSignal}} own @returns {this} */
+  /** Return this object with another `waiter`, `signal` or `turn`. All other state is shared. @param {{waiter?: Waiter, signal?: AbortSignal, turn?: Turn}} own @returns {this} */
   view(own) {
     return new Proxy(this, { get: (shared, name, view) => Reflect.get(Object.hasOwn(own, name) ? own : shared, name, view) });
   }
@@ -158,11 +176,11 @@ export class Nodes {
    * Run a `race`. One that meets an outage is repeated after it, and the caller sees only that, so it blames nobody.
    * @param {string[]} servers @param {HttpRequest} request
    */
-  async exchange(servers, request, enough = 1, hedgeMs = MAX_HEDGE_MS) {
+  async exchange(servers, request, enough = 1, hedgeMs = MAX_HEDGE_MS, fansOut = false) {
     const { link, signal } = this;
     for (let repeats = 0, wasBroken = false; ; repeats += 1) {
       const { outages } = link;
-      const answers = await race(this, servers, request, enough, hedgeMs);
+      const answers = await race(this, servers, request, enough, hedgeMs, fansOut);
       this.throwIfStopped();
       const failed = answers.filter(([, reply]) => reply && !isFromNode(reply));
       if (!failed.length || !this.witnesses.length || repeats === MAX_REPEATS) return answers;
@@ -179,19 +197,60 @@ export class Nodes {
     }
   }
 
+  /** The nodes that the user gave, in the user's order. */
+  get given() {
+    return this.nodes.filter((url) => !this._enlisted.includes(url));
+  }
+
+  get hasChoice() {
+    return this.nodes.length - this._enlisted.length > 1;
+  }
+
+  /** The given node that is first by its round trip, whether or not it works. */
+  get nearestNode() {
+    return [this.firstSurvey?.best ?? "", this._nearest].find((url) => this.isOwn(url)) ?? this.nodes[0];
+  }
+
+  /** The given nodes, the nearest first. */
+  get byNearness() {
+    const { nearestNode, given, link } = this;
+    return [nearestNode, ...ranked(given.filter((url) => url !== nearestNode), new Map([...link.roundTrips].filter(([url]) => this.isOwn(url))))];
+  }
+
+  /** @param {string} url */
+  putFirst(url) {
+    if (this.isOwn(url)) this._nearest = url;
+  }
+
+  /** @param {string} url @param {any} info its answer to /v1/info */
+  identify(url, info) {
+    if (typeof info?.genesis_id === "string") this.identities.set(url, { genesisId: info.genesis_id, server: info.server });
+  }
+
+  /** Whether a node says that it serves this client's consortium. Before the first use, any may. @param {string} url */
+  isOwn(url) {
+    const identity = this.nodes.includes(url) && this.identities.get(url);
+    return Boolean(identity && (this.pinned === null || identity.genesisId === this.pinned));
+  }
+
+  /** Return the nodes in the order in which to ask them, or with `first` in the same circle from there. @param {string} [first] */
+  urlsInOrder(first) {
+    if (this.nodes.length === 1) return this.nodes;
+    const withLast = (/** @type {string[]} */ urls, /** @type {Set<string> | Map<string, number>} */ last) => urls.sort((a, b) => Number(last.has(a)) - Number(last.has(b)));
+    const order = withLast([...new Set([...this.byNearness, ...this.nodes])], this.overtaken);
+    const start = Math.max(0, order.indexOf(first ?? ""));
+    return withLast([...order.slice(start), ...order.slice(0, start)], this._demoted);
+  }
+
   /** The node to ask first. */
   get firstNode() {
-    return this.nodes[this._askOrder()[0]];
+    return this.urlsInOrder(this.turn?.first)[0];
   }
 
-  _askOrder() {
-    const order = this.nodes.map((_, step) => (this._preferred + step) % this.nodes.length);
-    return order.sort((a, b) => Number(this._demoted.has(this.nodes[a])) - Number(this._demoted.has(this.nodes[b])));
-  }
-
-  /** Make the next node the one that is asked first. */
-  preferNext() {
-    this._preferred = [...this._askOrder(), this._preferred][1]; // a single node stays the preferred one
+  /** Look in the background for a sick node or a nearer one, if that is due. */
+  lookAround() {
+    if (this.link.closing.signal.aborted) return;
+    for (const look of [checkupIfDue, surveyIfDue]) look(this).catch(() => {}); // only the user's `report` can throw, and nobody waits here
   }
 
   /** Remember the validators' certified URLs, for the case that all nodes fail. @param {string[]} urls */
@@ -206,7 +265,8 @@ export class Nodes {
     if (!this.standby.length) return;
     const kept = this.nodes.filter((url) => this._members.includes(url) || !this._enlisted.includes(url));
     this._enlisted = [...this._enlisted.filter((url) => kept.includes(url)), ...this.standby];
-    [this.nodes, this._preferred, this.standby] = [[...kept, ...this.standby], kept.length, []];
+    [this.nodes, this.standby] = [[...kept, ...this.standby], []];
+    for (const url of kept) this.overtaken.add(url);
     this.report("waiting", `${this.nodes[0]} is in trouble; asking the other validators too`);
   }
 
@@ -232,6 +292,12 @@ export class Nodes {
     this._demoted.set(base, monotonicMs() + SHUNNING_MS);
     this.shunned.add(base);
     if (isNews) this.report("waiting", `${base} ${reason}; asking other nodes first`);
+  }
+
+  /** End the demotion of a node that has answered. @param {string} base */
+  _restore(base) {
+    this.overtaken.delete(base);
+    if (!this.shunned.has(base)) this._demoted.delete(base);
   }
 
   /** @param {string} base */
@@ -269,21 +335,25 @@ export class Nodes {
     for (let attempt = 0, busyMs = 0; ; ) {
       for (const [base, until] of this._demoted) if (until <= monotonicMs()) this._demoted.delete(base);
       for (const base of this.shunned) if (!this._demoted.has(base)) this.shunned.delete(base);
-      checkupIfDue(this).catch(() => {}); // only the user's `report` can throw, and nobody waits here
+      this.lookAround();
       if (this.nodes.every((base) => this._demoted.has(base))) this.enlistStandby();
       const hasStandby = !among && this.standby.length > 0;
-      const candidates = among ?? this._askOrder().map((index) => this.nodes[index]);
+      const candidates = among ?? this.urlsInOrder(this.turn?.first);
       const order = [...new Set(firstNode ? [firstNode, ...candidates] : candidates)];
       const beganMs = monotonicMs();
       const shortTimeoutMs = (options.longPollMs ?? 0) + Math.max(SILENCE_MS, 8 * this.latencyMs);
       const isFirstPlainGet = method === "GET" && !attempt && !options.longPollMs && !singlePass;
       const useShortTimeout = (isFirstPlainGet || hasStandby) && shortTimeoutMs < (options.timeoutMs ?? TIMEOUT_MS);
       const attemptOptions = useShortTimeout ? { ...options, timeoutMs: shortTimeoutMs } : options;
-      const { accepted, problems } = await this._runPass(method, path, accept, order, attemptOptions);
+      // A new client cannot tell which nodes are near. A first use takes its consortium from the user's first node.
+      const { enough = 1 } = options;
+      const isVerified = enough > 1 || (!this._trust && this.pinned !== null);
+      const fansOut = this.isNew && this.hasChoice && isVerified && isFirstPlainGet && !among && order.length > enough;
+      const { accepted, problems } = await this._runPass(method, path, accept, order, attemptOptions, fansOut);
       if (accepted.length) {
         this.silenceReported = false;
-        const index = this.nodes.indexOf(accepted[accepted.length - 1][0]);
-        if (!among && index >= 0) this._preferred = index;
+        if (!among && this.turn) [[this.turn.answered]] = accepted;
+        if (this.hasChoice && problems.some(({ code }) => code === "not_found")) this.wasSlow = true; // one node may lag
         return accepted;
       }
       const refusals = problems.filter(isRefusal);
@@ -321,8 +391,9 @@ export class Nodes {
    * @param {(text: string) => T} accept
    * @param {string[]} order
    * @param {RequestOptions & {enough?: number}} options
+   * @param {boolean} fansOut whether to ask all nodes unless the first ones are near
    */
-  async _runPass(method, path, accept, order, { body, contentType = "application/json", timeoutMs = TIMEOUT_MS, longPollMs = 0, enough = 1 }) {
+  async _runPass(method, path, accept, order, { body, contentType = "application/json", timeoutMs = TIMEOUT_MS, longPollMs = 0, enough = 1 }, fansOut) {
     /** @type {[string, T][]} */
     const accepted = [];
     /** @type {EdgoraError[]} */
@@ -333,29 +404,32 @@ export class Nodes {
       const { outages } = this.link;
       const beganMs = monotonicMs();
       const hedgeMs = Math.min(longPollMs + Math.max(MIN_HEDGE_MS, 2 * this.latencyMs), MAX_HEDGE_MS);
-      const answers = await this.exchange(order, { method, path, timeoutMs, body, headers }, Math.min(enough - accepted.length, order.length), hedgeMs);
+      const answers = await this.exchange(order, { method, path, timeoutMs, body, headers }, Math.min(enough - accepted.length, order.length), fansOut ? TIE_MS : hedgeMs, fansOut);
       const firstAnswered = answers.some(([index, reply]) => index === 0 && reply && "status" in reply);
       if (firstAnswered && method !== "PUT" && !longPollMs && !this.link.wasDownSince(outages)) { // ignore uploads, long polls and dead nodes
         this.latencyMs = (3 * this.latencyMs + monotonicMs() - beganMs) / 4;
       }
       const isOvertaken = answers.some(([index, reply]) => index === 0 && !reply);
-      if ((isOvertaken || (method !== "PUT" && monotonicMs() - beganMs > longPollMs + SLOW_MS)) && !this.link.wasDownSince(outages)) this.wasSlow = true;
+      const isJudged = !fansOut && !this.link.wasDownSince(outages);
+      if (isJudged && (isOvertaken || (method !== "PUT" && monotonicMs() - beganMs > longPollMs + SLOW_MS))) this.wasSlow = true;
+      const lastGood = Math.max(...answers.map(([index, reply]) => (reply && "status" in reply && reply.status < 300 ? index : 0)));
       for (const [index, reply] of answers) {
         const base = order[index];
-        if (!reply) continue; // slow but perhaps healthy, so it keeps its place in the order
-        if ("reason" in reply) {
+        if (!reply) { // slow but perhaps healthy, so it is not demoted
+          if (isJudged && index < lastGood && this.nodes.includes(base)) this.overtaken.add(base);
+        } else if ("reason" in reply) {
           problems.push(new NoAnswer(`${method} ${base}${path}: ${reply.reason}`, UNREACHABLE_FIX));
           this.demoteNode(base);
         } else if (LOGIN_STATUSES.includes(reply.status) && this._enlisted.includes(base)) { // the user has no login there
           problems.push(new NoAnswer(`${method} ${base}${path}: HTTP ${reply.status}`, UNREACHABLE_FIX));
           this.demoteNode(base);
         } else if (reply.status >= 300) {
-          if (!this.shunned.has(base)) this._demoted.delete(base);
+          this._restore(base);
           problems.push(errorFromReply(reply, `${method} ${base}${path}`));
         } else {
           try {
             accepted.push([base, await this._acceptAnswer(base, accept, reply.text)]);
-            if (!this.shunned.has(base)) this._demoted.delete(base);
+            this._restore(base);
             this.responsive.add(base);
           } catch (error) {
             this.throwIfStopped();
@@ -428,16 +502,16 @@ export class Nodes {
   /** Fetch the genesis document and pin its id. From then on no other consortium is accepted. @param {Report} report */
   async connect(report) {
     for (;;) {
-      const info = await this.get("/v1/info");
+      const [[url, info]] = await this.askSeveral("GET", "/v1/info", JSON.parse, { firstNode: this.pinned === null ? this.nodes[0] : undefined });
       try {
         this._trust = new Trust(info.genesis, this.pinned);
         this.development = info.development;
+        this.identify(url, info);
         break;
       } catch (error) {
         if (!isRefusal(error) || this.nodes.length === 1) throw error;
         // This node serves another consortium, or a malformed document. Drop it, and ask the others.
-        this.nodes = this.nodes.filter((_, index) => index !== this._preferred);
-        this._preferred = 0;
+        this.nodes = this.nodes.filter((_, index) => index !== this.nodes.indexOf(url));
       }
     }
     if (this.pinned === null) report("trust", `first use: trusting consortium ${this._trust.id} on the node's word`);

@@ -43,6 +43,13 @@ export async function checkLink(link, server, witnesses, { upload, signal } = {}
   return Boolean(reply);
 }
 
+/** Send one GET, without failover or retry. @param {Link} link @param {string} server @param {string} path @param {number} timeoutMs */
+export function askOnce(link, server, path, timeoutMs) {
+  const transfer = new Transfer(link, server, { method: "GET", path, timeoutMs });
+  pause(timeoutMs, transfer.ending.signal).then(() => transfer.end());
+  return send(transfer);
+}
+
 /** What has delayed a probe may delay other requests too. @param {number} probedMs */
 const graceMs = (probedMs) => Math.min(4 * (monotonicMs() - probedMs), MAX_GRACE_MS);
 

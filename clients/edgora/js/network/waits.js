@@ -22,11 +22,18 @@ export function onAbort(signal, listener) {
 }
 
 /** @param {number} ms @param {AbortSignal} [signal] ends the pause early */
-export async function pause(ms, signal) {
+export const pause = (ms, signal) => wait(ms, signal, false);
+
+/** A pause that does not keep a Node process alive. @param {number} ms @param {AbortSignal} signal */
+export const backgroundPause = (ms, signal) => wait(ms, signal, true);
+
+/** @param {number} ms @param {AbortSignal | undefined} signal @param {boolean} isBackground */
+async function wait(ms, signal, isBackground) {
   let timer;
   let unsubscribe = () => {};
   await new Promise((resolve) => {
     timer = setTimeout(resolve, Math.ceil(ms));
+    if (isBackground) timer?.unref?.(); // a browser's timer is a number
     unsubscribe = onAbort(signal, () => resolve(null));
   });
   clearTimeout(timer);

@@ -5,9 +5,10 @@
 //   needs/MODULE   a KnownRun
 
 import { finePrice, isAuditor, LEDGER_MS, quoteOrders, SIGNING_MS, tooDear } from "../account/orders.js";
-import { isForMembers, isUnnamedStranger, membersOrAll, preferably } from "../account/readers.js";
+import { isForMembers, membersOrAll } from "../account/readers.js";
 import { haveTerms, liveSellers, median, overheadBytes, upgradeNeeded } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
+import { fileSources, winningHolder } from "../files/holders.js";
 import { Upload } from "../files/upload.js";
 import { PROGRAM_OPTIONS } from "../kernels/request.js";
 import { maxFaulty } from "../keys/certificates.js";
@@ -106,7 +107,7 @@ export async function makePlan(session, storage, program, options, preferences, 
     return needs && (needs.fuel > cut.ladder.top.fuel || needs.runMs > cut.runMs) ? whole : cut; // cut short, it would be paid for nothing
   };
   const executors = membersOrAll(session, sellers);
-  const sources = preferably(sellers, ({ server }) => !isUnnamedStranger(session, server)).filter(({ server }) => !server.last);
+  const sources = fileSources(session, sellers);
   let { ladder, runMs } = ladderFor(executors);
   const quoteFor = async (/** @type {Order} */ order) => (await quoteOrders(session, [order], { ...preferences, maxCost: undefined }, CACHE_TTL_MS))[0];
   if (program.uploads.length) { // refuse what is too large before it is read
@@ -117,7 +118,7 @@ export async function makePlan(session, storage, program, options, preferences, 
   for (const file of program.uploads) uploads.push(await Upload.of(session, storage, file, report, signal, isForMembers(preferences)));
   const files = uploads.map(({ known, file }) => ({ id: known.id, size: file.blob.size }));
   const plaintext = program.plaintext(uploads.map(({ known }) => known.key));
-  const holder = uploads.filter(({ known }) => sources.some(({ id }) => id === known.server)).sort((a, b) => b.file.blob.size - a.file.blob.size)[0]?.known.server;
+  const holder = await winningHolder(session, uploads, sources);
   const job = hex0x(await sha256(concat(plaintext, ...files.map(({ id }) => id))));
   const known = /** @type {KnownRun | undefined} */ (module.length ? await storage.get(needsKey(module)) : undefined);
   const exact = known?.job === job && known.ended ? known.needs : undefined;

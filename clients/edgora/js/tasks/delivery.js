@@ -1,7 +1,7 @@
 // Delivery of a result to the UE: wait for it, verify it and decrypt it.
 //
 // A node holds the request open until the result is certified (long polling), so a delivery usually takes one request.
-// If no result comes within about a second, the client asks another node, so that no single node can withhold a result.
+// Between two polls of the nearest node another is asked briefly, so that no single node can withhold a result.
 // If too few nodes know the task, the client sends the task to more nodes.
 
 import { hex0x, bytesEqual, unhex } from "../wire/bytes.js";
@@ -11,7 +11,8 @@ import { runCost } from "../wire/prices.js";
 import { sealContext, openResult, decodeEnvelope, isReference, resultKeyAndIv, saltedDigest } from "../keys/sealing.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { dispute } from "./transactions.js";
-import { pause } from "../network/waits.js";
+import { Turns } from "../network/turns.js";
+import { monotonicMs, pause } from "../network/waits.js";
 import { newestEpoch, offerOf } from "../keys/trust.js";
 import { retryNotFound, PAST_ASSIGNED, hasEndedEmpty, hasResult, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
 import { isUnnamedStranger } from "../account/readers.js";
@@ -23,6 +24,7 @@ import { isSlow } from "../wire/times.js";
 /** @import { OfferFields } from "../wire/structures.js" */
 
 const FIRST_POLL_MS = 600; // the first long-poll timeout if there are several nodes; halved for a node that may be dead
+const FAR_ROUND_TRIPS = 4; // it also lasts so many round trips to the next node, so that a look there seldom delays a result
 const MAX_POLL_MS = 10_000;
 const STANDBY_POLL_MS = 3_000; // a node that hangs is noticed only after its poll is due
 const QUIET_MS = 1_000; // how long `watch` waits for an event before it asks another node
@@ -60,25 +62,35 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
   let mayDispute = Boolean(record.secret); // older records lack the result's secret, so we cannot tell who is at fault
   let lastWhy = wantsEvents ? (await watch(session, task, PAST_ASSIGNED, QUIET_MS, maxWaitMs, report)).why : "";
   let resubmitted = false;
-  let polls = 0;
+  let [polls, looks] = [0, 0];
+  let [isLook, isReturn] = [false, false]; // a look at another node is not held, and a return to the nearest follows it
+  const [turns, nearest] = [new Turns(session), session.firstNode];
   const informedNodes = new Set();
   // Fetch the task. If it is not found, or a node answers twice before f + 1 have answered, resend it (only once).
   const poll = async () => {
     try {
-      const answer = await pollDelivery(session, task, polls);
-      const tooFewKnow = informedNodes.has(session.firstNode) && informedNodes.size < session.weakQuorumSize;
-      informedNodes.add(session.firstNode);
+      const answer = await pollDelivery(turns.session, task, polls, isLook);
+      const tooFewKnow = informedNodes.has(turns.lastNode) && !isReturn && informedNodes.size < session.weakQuorumSize;
+      informedNodes.add(turns.lastNode);
       if (resubmitted || answer.result || !tooFewKnow) return answer;
     } catch (error) {
       if (resubmitted || !(error instanceof EdgoraError) || error.code !== "not_found") throw error;
     }
     resubmitted = true;
     await resubmit(session, record.submission);
-    return pollDelivery(session, task, polls);
+    return pollDelivery(turns.session, task, polls, false);
   };
-  for (let failures = 0; ; polls += 1, session.preferNext()) {
+  const chooseNextNode = (/** @type {boolean} */ isWaiting) => {
+    const others = session.urlsInOrder().filter((url) => url !== turns.lastNode && !session.isDemoted(url));
+    if (!isLook) polls += 1;
+    [isReturn, isLook] = [isWaiting && isLook, isWaiting && !isLook && others.length > 0];
+    if (isLook) turns.goTo(others[looks++ % others.length]);
+    else if (isReturn) turns.goTo();
+    else turns.next();
+  };
+  for (let failures = 0, isWaiting = false; ; chooseNextNode(isWaiting), isWaiting = false) {
     const { task: state, proofs, result } = await retryNotFound(session, poll, maxWaitMs);
-    const sender = session.firstNode;
+    const sender = turns.lastNode;
     if (state.why !== lastWhy) {
       lastWhy = state.why;
       report(state.state.toLowerCase(), lastWhy, { task });
@@ -87,6 +99,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
       try {
         const delivery = await verifyAndOpen(session, record, result, proofs, isOwnModule, report);
         session.sealedInputs.delete(task);
+        if (session.hasChoice && nearest !== sender && !session.isDemoted(nearest)) session.missed.set(nearest, { path: `/v1/tasks/${task}/delivery`, missedMs: monotonicMs() });
         const { height, executor } = delivery.certified;
         report("verified", `certified by a quorum at height ${height}, run by server ${[executor, ...delivery.confirmedBy].join(" and by server ")}`, { task });
         return delivery;
@@ -106,7 +119,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
         session.demoteNode(sender); // or it stays ahead of all that were silent a moment ago
       }
     } else if (hasEndedEmpty(state)) {
-      if (endReports.recordReport()) return { why: lastWhy, reason: state.reason?.code ?? null, isCertain: endReports.isCertain, state };
+      if (endReports.recordReport(sender)) return { why: lastWhy, reason: state.reason?.code ?? null, isCertain: endReports.isCertain, state };
     } else {
       endReports.recordDenial();
       failures = 0; // only all nodes in a row end the wait: one liar is asked many times during a long one
@@ -114,6 +127,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
       await session.leaveIfCutOff(start);
       await uploadToExecutor(session, state, report);
       if (PAST_ASSIGNED.includes(state.state)) await pause(100); // this node cannot reach the servers that hold the result
+      else isWaiting = true;
     }
   }
 }
@@ -134,11 +148,13 @@ async function resubmit(session, body) {
  * @param {Session} session
  * @param {string} task
  * @param {number} polls
+ * @param {boolean} isLook whether the node is to answer at once
  */
-async function pollDelivery(session, task, polls) {
-  const firstMs = session.responsive.has(session.firstNode) ? FIRST_POLL_MS : FIRST_POLL_MS / 2;
+async function pollDelivery(session, task, polls, isLook) {
+  const farMs = session.hasChoice ? Math.round(session.link.roundTrips.get(session.byNearness[1]) ?? 0) : 0;
+  const firstMs = (session.responsive.has(session.firstNode) ? FIRST_POLL_MS : FIRST_POLL_MS / 2) + FAR_ROUND_TRIPS * farMs;
   const aloneMs = session.standby.length ? STANDBY_POLL_MS : MAX_POLL_MS;
-  const longPollMs = session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_POLL_MS) : aloneMs;
+  const longPollMs = isLook ? 1 : session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_POLL_MS) : aloneMs;
   try {
     const [[, answer]] = await session.askSeveral("GET", `/v1/tasks/${task}/delivery?attested=true&timeout_ms=${longPollMs}`, JSON.parse, { longPollMs });
     return answer;

@@ -19,6 +19,7 @@ import { ensureFunds, prepareOffer } from "./offers.js";
 import { encode } from "../wire/shapes.js";
 import { isSeqConflict, nextSeq, signNextTx, RETRY_PAUSE_MS, TASK_LANE } from "./transactions.js";
 import { checkClocks } from "../network/checkups.js";
+import { Turns } from "../network/turns.js";
 import { pause } from "../network/waits.js";
 import { offerBody, offerOf } from "../keys/trust.js";
 import { KIND, Offer, TaskPayload } from "../wire/structures.js";
@@ -79,9 +80,9 @@ export async function submit(session, order, preferences, save, report, maxWaitM
   const useCache = session.isCacheFresh;
   const { outages } = session.link;
   const waitedBeforeMs = earlier?.caps?.waitedMs ?? 0;
-  const retryUncached = (/** @type {TaskRecord | undefined} */ refusedRecord, /** @type {boolean} */ hasSourceFailed) => {
+  const retryUncached = (/** @type {TaskRecord | undefined} */ refusedRecord, /** @type {boolean} */ hasSourceFailed, turn = session) => {
     session.clearCache();
-    return submit(session, order, preferences, save, report, maxWaitMs, refusedRecord, hasSourceFailed);
+    return submit(turn, order, preferences, save, report, maxWaitMs, refusedRecord, hasSourceFailed);
   };
   let prepared;
   const uploading = { source: "" }; // prepareOffer keeps the source's URL here while it uploads
@@ -119,8 +120,9 @@ export async function submit(session, order, preferences, save, report, maxWaitM
     const rule = error instanceof EdgoraError ? (error.rule ?? "") : "";
     const hadWrongClock = CLOCK_RULES.includes(rule) && await checkClocks(session, { isUrgent: true });
     if (!hadWrongClock && !(useCache && STALE_OFFER_RULES.includes(rule))) throw error;
-    session.preferNext(); // this node's clock may be wrong, so try the next node
-    return retryUncached(record, sourceFailed);
+    const turns = new Turns(session);
+    turns.next(); // this node's clock may be wrong
+    return retryUncached(record, sourceFailed, turns.session);
   }
 }
 
@@ -138,6 +140,7 @@ export async function submit(session, order, preferences, save, report, maxWaitM
  */
 export async function postUntilAccepted(session, record, save, report, maxWaitMs, firstNode) {
   const deadline = session.waitClockMs() + maxWaitMs;
+  const turns = new Turns(session);
   const signedCap = BigInt(JSON.parse(record.submission).voucher?.cap ?? 0); // perhaps before the page was reloaded
   if (signedCap > session.maxOwedWei) session.maxOwedWei = signedCap;
   /** @type {unknown} */
@@ -173,11 +176,11 @@ export async function postUntilAccepted(session, record, save, report, maxWaitMs
         await pause(SETTLEMENT_PAUSE_MS);
       }
       if (attempt) {
-        session.preferNext(); // re-signing with this node's account data did not help, so the node is behind
+        turns.next(); // re-signing with this node's account data did not help, so the node is behind
         await pause(RETRY_PAUSE_MS);
       }
       const { offer, stored } = JSON.parse(record.submission);
-      record = await signSubmission(session, offerOf(offer), unhex(stored), record, await session.account());
+      record = await signSubmission(session, offerOf(offer), unhex(stored), record, await turns.session.account());
       await save(record);
     }
   }
@@ -209,7 +212,7 @@ function withCause(refusal, waitedFor) {
 async function postSubmission(session, { task, submission: body }, report, maxWaitMs, firstNode) {
   /** @type {unknown} */
   let waitedFor = null;
-  const send = () => session.askSeveral("POST", `/v1/tasks?timeout_ms=${EXECUTE_WAIT_MS}`, (text) => {
+  const send = (/** @type {Session} */ turn) => turn.askSeveral("POST", `/v1/tasks?timeout_ms=${EXECUTE_WAIT_MS}`, (text) => {
     const { height, task: state } = JSON.parse(text);
     return { height, why: String(state.why) };
   }, { body, firstNode, timeoutMs: 2 * EXECUTE_WAIT_MS, singlePass: true }).catch((error) => {

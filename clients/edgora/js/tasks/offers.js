@@ -39,11 +39,11 @@ const MODULE_CHECK_MS = 5_000; // for a node to check a program's module
 export async function prepareOffer(session, order, preferences, report, maxWaitMs, useCache, sourceFailed, uploading) {
   if (!useCache) {
     session.storedModules.clear();
-    await session.retryUnavailable(() => session.requireQuorum(), maxWaitMs, report);
+    await session.retryUnavailable((turn) => turn.requireQuorum(), maxWaitMs, report);
   }
   const [quote] = useCache
     ? await quoteOrders(session, [order], preferences, CACHE_TTL_MS)
-    : await session.retryUnavailable(() => quoteOrders(session, [order], preferences), maxWaitMs, report);
+    : await session.retryUnavailable((turn) => quoteOrders(turn, [order], preferences), maxWaitMs, report);
   // The first source gets a short timeout and no retry (`singlePass`), because another source can be tried.
   const uploadOptions = {
     timeoutMs: sourceFailed ? UPLOAD_TIMEOUT_MS : FIRST_UPLOAD_TIMEOUT_MS + 2 * session.latencyMs,

@@ -3,6 +3,7 @@
 import { hex0x, unhex } from "../wire/bytes.js";
 import { EdgoraError } from "../wire/errors.js";
 import { encode } from "../wire/shapes.js";
+import { Turns } from "../network/turns.js";
 import { pause } from "../network/waits.js";
 import { Cancel, Dispute, KIND, Tx } from "../wire/structures.js";
 
@@ -66,14 +67,15 @@ export const refute = (session, task, proof) => postTaskAction(session, task, "r
  * @param {Octets} payload
  */
 async function postTaskAction(session, task, verb, kind, lane, payload) {
+  const turns = new Turns(session);
   for (let retriesLeft = MAX_RETRIES; ; retriesLeft -= 1) {
-    const signed = await signNextTx(session, kind, lane, payload, await session.account());
+    const signed = await signNextTx(session, kind, lane, payload, await turns.session.account());
     try {
-      return JSON.parse(await session.ask("POST", `/v1/tasks/${task}/${verb}`, { body: JSON.stringify(verb === "refute" ? { ...signed, proof: hex0x(payload) } : signed), timeoutMs: 30_000 }));
+      return JSON.parse(await turns.session.ask("POST", `/v1/tasks/${task}/${verb}`, { body: JSON.stringify(verb === "refute" ? { ...signed, proof: hex0x(payload) } : signed), timeoutMs: 30_000 }));
     } catch (error) {
       if (!retriesLeft || !isSeqConflict(error)) throw error;
     }
-    session.preferNext(); // the node that reported the sequence number may be behind
+    turns.next(); // the node that reported the sequence number may be behind
     await pause(RETRY_PAUSE_MS);
   }
 }

@@ -3,6 +3,7 @@
 import { maxFaulty } from "../keys/certificates.js";
 import { EdgoraError, outcomeUnknown } from "../wire/errors.js";
 import { uploadToExecutor } from "./inputs.js";
+import { Turns } from "../network/turns.js";
 import { pause } from "../network/waits.js";
 
 /** @import { Session, Report } from "../account/session.js" */
@@ -44,9 +45,8 @@ export class EndReports {
     this.#undisputed = false;
   }
 
-  /** Count the report of the node that was just asked. Return whether the report can now be believed. */
-  recordReport() {
-    const node = this.session.firstNode;
+  /** Count the report of a node. Return whether the report can now be believed. @param {string} node */
+  recordReport(node) {
     // The nodes are asked in turn, so a second report without a denial in between means that all have agreed.
     const unanimous = this.#undisputed && this.#reporters.has(node);
     this.#reporters.add(node);
@@ -112,7 +112,7 @@ async function reportRun(session, task, report) {
  */
 export async function watch(session, task, untilStates, quietMs, maxWaitMs, report) {
   const start = session.waitClockMs();
-  const endReports = new EndReports(session);
+  const [endReports, turns] = [new EndReports(session), new Turns(session)];
   let lastWhy = "";
   let wake = () => {};
   let gotEvent = false;
@@ -124,7 +124,7 @@ export async function watch(session, task, untilStates, quietMs, maxWaitMs, repo
   try {
     for (let isQuiet = false; ; isQuiet = !gotEvent) {
       gotEvent = false;
-      const state = await retryNotFound(session, () => session.get(`/v1/tasks/${task}`), maxWaitMs);
+      const state = await retryNotFound(session, () => turns.session.get(`/v1/tasks/${task}`), maxWaitMs);
       if (isQuiet && state.state === "ASSIGNED" && state.offer.long) {
         await reportRun(session, task, report); // the executor knows better than `why`
       } else if (state.why !== lastWhy) {
@@ -132,8 +132,8 @@ export async function watch(session, task, untilStates, quietMs, maxWaitMs, repo
         report(state.state.toLowerCase(), lastWhy, { task });
       }
       if (untilStates.includes(state.state)) {
-        if (hasResult(state) || endReports.recordReport()) return state;
-        session.preferNext();
+        if (hasResult(state) || endReports.recordReport(turns.lastNode)) return state;
+        turns.next();
         continue;
       }
       endReports.recordDenial();
@@ -145,7 +145,8 @@ export async function watch(session, task, untilStates, quietMs, maxWaitMs, repo
         else wake = () => resolve(null);
       });
       await Promise.race([pause(quietMs, session.link.closing.signal), nextEvent]);
-      if (!gotEvent) session.preferNext();
+      if (gotEvent) turns.goTo(); // the events come from the nearest node, so it has the news
+      else turns.next();
     }
   } finally {
     unsubscribe();

@@ -353,6 +353,10 @@ export interface Kernel {
   summary: string;
 }
 
+/**
+ * Connect to one node, or to several of one consortium. Of several, the nearest gets the tasks and channels, and their
+ * order breaks near ties. While it works, the client measures them and follows a user who moves.
+ */
 export declare function connect(nodes: string | string[], settings?: Settings): Promise<UE>;
 
 /** The shipped kernels. */

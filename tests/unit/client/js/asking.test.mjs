@@ -23,7 +23,7 @@ async function timedRequest(session, answer) {
   mock.timers.enable({ apis: ["setTimeout"] });
   mock.method(performance, "now", () => clock);
   mock.method(globalThis, "fetch", (url, { signal }) => {
-    urls.push(url.slice(0, 8));
+    if (url.endsWith("/v1/status")) urls.push(url.slice(0, 8)); // and not the probes of a survey
     const [status, body, ms] = answer(url.slice(0, 8));
     return new Promise((resolve, reject) => {
       signal.addEventListener("abort", () => reject(signal.reason));
@@ -95,8 +95,8 @@ async function postReplacement(earlierExecuted) {
   const executed = earlierExecuted ? ["first"] : [];
   let conflictPending = true; // the first request collides with another process that has this key
   const session = {
-    trust, wallet, address: vectors.address, maxOwedWei: 0n, waitClockMs: () => 0, preferNext() {}, recordAccepted() {}, requireQuorum() {}, nodeTimeMs: () => 1_790_000_000_000,
-    retryUnavailable: (work) => work().catch((error) => (error.code === "unavailable" ? work() : Promise.reject(error))),
+    trust, wallet, address: vectors.address, maxOwedWei: 0n, waitClockMs: () => 0, view() { return this; }, urlsInOrder: () => ["one"], recordAccepted() {}, requireQuorum() {}, nodeTimeMs: () => 1_790_000_000_000,
+    retryUnavailable: (work) => work(session).catch((error) => (error.code === "unavailable" ? work(session) : Promise.reject(error))),
     account: async () => ({ lanes: [{ lane: 0, next_seq: 8 }], height: 7, spent: "0", reserved: "0", voucher: null }),
     askSeveral: async (method, path, accept, { body }) => {
       const { seq, offer: { nonce } } = JSON.parse(body);

@@ -48,7 +48,7 @@ test("a voucher's life allows the same processor time", () => {
 test("a loss is confirmed by two validators of four, and not by one with a stranger", async () => {
   const sessionWith = (reporters) => ({
     trust: { validators: [0, 1, 2, 3].map((id) => Uint8Array.of(id)) },
-    weakQuorumSize: 2,
+    weakQuorumSize: 2, link: { roundTrips: new Map() }, overtaken: new Set(), isDemoted: () => false,
     getListing: async () => ({ servers: [0, 1, 2, 3, 4].map((id) => ({ signer: `0x0${id}` })) }),
     serverUrl: ({ signer }) => signer,
     askSeveral: async (method, path, accept, { among }) =>
@@ -63,7 +63,7 @@ test("a run that may have been slow keeps its reserve until two validators say t
   const delivery = { task: "0x", offer, cost: 5_000_000n, certified: { fuelUsed: 5_000_000, spent: 15_000_000 } };
   const sessionWith = (...states) => ({
     trust: { validators: states.map((_, id) => Uint8Array.of(id)) },
-    weakQuorumSize: 2,
+    weakQuorumSize: 2, link: { roundTrips: new Map() }, overtaken: new Set(), isDemoted: () => false,
     getListing: async () => ({ servers: states.map((_, id) => ({ signer: `0x0${id}` })) }),
     serverUrl: ({ signer }) => signer,
     askSeveral: async (method, path, accept, { among }) => among.map((url) => [url, accept(JSON.stringify(states[Number(url)]))]),

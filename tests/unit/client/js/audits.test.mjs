@@ -24,6 +24,7 @@ function packsOf(open) {
   const posted = [];
   const session = {
     trust: { domain: START }, wallet: { address: new Uint8Array(20), sign: async () => new Uint8Array(65) },
+    view: () => session,
     account: async () => ({ lanes: [], height: 1 }),
     ask: async (_, path) => String(posted.push(path.replace(/.*(.)\/(\w+)$/, "$2 $1"))),
   };

@@ -13,7 +13,7 @@ for (const [outageMs, most, lateMs] of [[1_000, 5, 300], [4_000, 12, 1_000], [30
       nowMs += ms;
       queueMicrotask(then);
     });
-    const session = { waitClockMs: () => nowMs, link: {}, preferNext() {} };
+    const session = { waitClockMs: () => nowMs, link: {}, view() { return this; }, urlsInOrder: () => ["one"] };
     const attempt = async () => {
       attempts += 1;
       if (nowMs < outageMs) throw new NoQuorum("2 of 4 validators are connected");

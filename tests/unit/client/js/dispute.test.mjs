@@ -28,7 +28,7 @@ async function deliverForged(onDispute) {
   let state = { id: task, state: "DONE", why: "", result: { cipher_digest: task } };
   const session = {
     waitClockMs: () => performance.now(), link: { closing: new AbortController() },
-    trust, wallet, nodes: ["one"], standby: [], leaveIfCutOff() {}, countDistinct: (urls) => urls.size, firstNode: "one", responsive: new Set(), preferNext() {}, learnEpochs() {}, feed: { listen: () => () => {} }, sealedInputs: new Map(), directUploads: new Set(),
+    trust, wallet, nodes: ["one"], standby: [], leaveIfCutOff() {}, countDistinct: (urls) => urls.size, firstNode: "one", responsive: new Set(), view() { return this; }, urlsInOrder: () => ["one"], learnEpochs() {}, feed: { listen: () => () => {} }, sealedInputs: new Map(), directUploads: new Set(),
     account: async () => ({ lanes: [], height: 7 }),
     get: async () => state,
     askSeveral: async (method, path, accept) => [["one", accept(await session.ask(method, path))]],
@@ -72,7 +72,7 @@ test("an input that its source does not forward goes to the next executor, as so
   const session = {
     waitClockMs: () => performance.now(), link: { closing: new AbortController() },
     trust: Object.assign(new Trust(vectors.genesis, vectors.genesis_id), { serverKey: () => wallet.rsaSpki }),
-    wallet, nodes: ["one"], standby: [], leaveIfCutOff() {}, countDistinct: (urls) => urls.size, firstNode: "one", responsive: new Set(), preferNext() {}, serverUrl: ({ id }) => `server ${id}`,
+    wallet, nodes: ["one"], standby: [], leaveIfCutOff() {}, countDistinct: (urls) => urls.size, firstNode: "one", responsive: new Set(), view() { return this; }, urlsInOrder: () => ["one"], serverUrl: ({ id }) => `server ${id}`,
     sealedInputs: new Map([[task, { offer: offerOf(offer), envelope, contentKey: key }]]), directUploads: new Set(),
     getListing: async () => ({ servers: [{ id: 1 }, { id: 2 }] }), isDemoted: () => false, uploadQuery: async () => "",
     askSeveral: async (method, path, accept, options) => [["one", accept(await session.ask(method, path, options ?? {}))]],

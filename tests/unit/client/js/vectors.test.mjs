@@ -210,7 +210,7 @@ test("the same servers make the same price, time and refusals", async () => {
     const { fuel_limit: fuelLimit = 1e6, max_price: maxPrice, patience_ms: deadlineMs, plaintext = 0, gas_price: gasPrice = 0 } = vector.wishes;
     const order = { module: new Uint8Array(), plaintext: new Uint8Array(plaintext), fuelLimit, outputOctets: 1, memoryPages: 1 };
     const session = {
-      nodes: ["http://node0"], responsive: new Set(), trust: Object.create(trust, { gasPrice: { value: gasPrice } }),
+      nodes: ["http://node0"], byNearness: ["http://node0"], responsive: new Set(), trust: Object.create(trust, { gasPrice: { value: gasPrice } }),
       getListing: async () => ({ info: vectors.info, servers: trust.verifyServers(vector.servers, trust.verifyStates(vector.proof, { multiKey: true }), vectors.info.time_ms) }),
       serverUrl: ({ keys }) => keys?.public_url ?? null, isDemoted: () => false, askSeveral: async (method, path, accept, { among }) => [[among[0], null]],
     };
@@ -233,7 +233,7 @@ function sessionWithStranger(version, isStrangerLive = true) {
   }));
   return {
     wallet, trust: Object.create(trust, { serverKey: { value: () => wallet.rsaSpki } }),
-    nodes: ["node4"], responsive: new Set(servers.map(({ id }) => `node${id}`)), sealedInputs: new Map(), latencyMs: 0,
+    nodes: ["node4"], byNearness: ["node4"], responsive: new Set(servers.map(({ id }) => `node${id}`)), sealedInputs: new Map(), latencyMs: 0,
     getListing: async () => ({ info: { ...vectors.info, rules: { version } }, servers }), serverUrl: ({ id }) => `node${id}`,
     isDemoted: () => false, nodeTimeMs: async () => 0, uploadQuery: async () => "", askSeveral: async () => [["", { reply: {} }]],
   };
@@ -264,7 +264,7 @@ test("a stranger gets no task for members, no repeat of its own failure, and unl
   await assert.rejects(placed(sessionWithStranger(3), { servers: "members" }), { field: "servers" });
   assert.deepEqual(await placed(session, await afterFailureOf(session, order, {}, 4)), [0, MEMBERS]);
   for (const server of (await session.getListing()).servers.slice(0, 4)) Object.assign(server, { tasks: 9, last: server.id === 0 });
-  assert.deepEqual(await placed({ ...session, nodes: ["proxy"] }, {}), [1, 0]);
+  assert.deepEqual(await placed({ ...session, nodes: ["proxy"], byNearness: ["proxy"] }, {}), [1, 0]);
 });
 
 test("a plan's second attempt fits into its deadline", async () => {

@@ -50,11 +50,11 @@ class Ledger {
   session(leadMs = 0) {
     const none = bigEndian(0n, 12);
     return {
-      trust, wallet, maxOwedWei: 0n, waitClockMs: () => clockMs, preferNext() {}, recordAccepted() {}, requireQuorum() {},
+      trust, wallet, maxOwedWei: 0n, waitClockMs: () => clockMs, view() { return this; }, urlsInOrder: () => ["one"], recordAccepted() {}, requireQuorum() {},
       nodeTimeMs: () => NOW_MS + leadMs,
-      retryUnavailable: (work) => work(),
+      retryUnavailable(work) { return work(this); },
       account: async () => ({ lanes: [], height: 7, spent: String(this.owed), reserved: "0", voucher: null }),
-      fetchStateProof: async () => {
+      fetchAccountProof: async () => {
         this.proofs += 1;
         const spent = bigEndian(this.owed, 12);
         return { value: encode(ProvenAccount, { ue: wallet.address, balance: none, spent, reserved: none, unfinished: 0, shortfall: none, voucher: this.last }) };
