@@ -337,15 +337,16 @@ async def test_the_client_moves_only_to_a_given_node_that_is_clearly_nearer(node
         for _ in range(12):
             await asyncio.gather(*(near(b"") for near in channels), asyncio.sleep(1))
         assert [near.server for near in channels] == [nearest, 1, 0]
-        assert (sources(platform)[0], (await user.run(program())).ticket.offer.source) == (0, nearest)
+        assert (sources(platform)[0], (await user.run(program())).ticket.offer.source) == (nearest, nearest)
 
 
 @pytest.mark.slow
 async def test_the_search_for_a_nearer_node_ends_quietly_if_only_the_given_http_client_is_closed():
     errors = []
-    async with phone(DeviceLink(0.21, farther_s={"node2.test": -0.2})) as (_, user):
+    async with phone(DeviceLink(0.21)) as (_, user):
         asyncio.get_running_loop().set_exception_handler(lambda _, error: errors.append(error))
-        assert user._maps._beside, "the search is under way"
+        while not user._maps._beside:  # until the search is under way
+            await user.account()
         await user._http.aclose()
         await asyncio.sleep(10)
         gc.collect()  # asyncio reports a task's exception when it frees the task

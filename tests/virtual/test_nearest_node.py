@@ -222,7 +222,7 @@ async def test_a_files_holder_wins_while_it_is_near_or_the_upload_costs_more(
     tmp_path, public, far_ms, up_rate, first, last
 ):
     (path := tmp_path / "w.bin").write_bytes(random.Random(0).randbytes(3 * 10**6))
-    limits = {"files": {"w.bin": path}, "public_files": ["w.bin"] * public, "fuel_limit": 10**7}
+    limits = {"public_files" if public else "files": {"w.bin": path}, "fuel_limit": 10**7}
     async with Distant() as platform:
         place = platform.place(near=2, far_ms=far_ms)
         edge = platform.user(2, wrap=place.wrap)

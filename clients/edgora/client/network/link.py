@@ -58,6 +58,12 @@ class Link:
         return self.offline_since_ms is not None
 
     @property
+    def is_busy(self) -> bool:
+        """Whether a large body has been on its way for over a second."""
+        large = (each for each in self.transfers.copy() if each.is_uploading or each.is_large_reply)
+        return any(self.moved_ms - each.began_ms > _RELIABLE_SAMPLE_MS for each in large)
+
+    @property
     def heard_ms(self) -> int:
         """When a node was last heard. Unlike `moved_ms`, a login page does not count."""
         since_ms = self.offline_since_ms

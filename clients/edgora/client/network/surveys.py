@@ -39,6 +39,8 @@ def survey_if_due(nodes: Nodes, now_ms: int) -> Flow[None] | None:
         nodes.next_survey_ms, nodes.surveyed_ms = now_ms + _INTERVAL_MS, now_ms
         nodes.first_survey = FirstSurvey(nodes.given, now_ms)
         return _first_survey(nodes, nodes.first_survey)
+    if nodes.link.is_busy:  # probes would wait behind its bytes
+        return None
     first = nodes.nearest_node
     if nodes.link.was_near_since(first, now_ms - _NEAR_FOR_MS) and not _may_return(nodes, now_ms):
         return None

@@ -26,6 +26,8 @@ from edgora.client.account.session import (
 )
 from edgora.client.files import download_result
 from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
+from edgora.client.network.link import LARGE_REPLY_BYTES
+from edgora.client.network.nearness import is_clearly_nearer
 from edgora.client.network.nodes import ask_several, decode_reply, demote_node, get, learn_epochs, weak_quorum_size
 from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, TimeOnline, UnixTime, WriteJournal
 from edgora.client.network.turns import Turns
@@ -75,7 +77,7 @@ _FIRST_POLL_MS = 600
 While nodes are slow to answer, a result takes longer too, so the poll lasts up to three times as long.
 """
 _FAR_ROUND_TRIPS = 4
-"""It also lasts so many round trips to the next node, so that a look there seldom delays a result."""
+"""It lasts up to so many round trips longer if the next node is far, so that a look there seldom delays a result."""
 _HELD_ALONE_MS = 10_000
 """The longest duration of a long poll. A client with only one node always uses it."""
 _HELD_WITH_STANDBY_MS = 3_000
@@ -295,7 +297,8 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
             turns.go_to(None)
         else:
             turns.next()
-    if session.has_choice and nearest not in {sender, *session.demoted}:
+    is_cheap_to_repeat = len(delivery.output) <= LARGE_REPLY_BYTES
+    if session.has_choice and is_cheap_to_repeat and nearest not in {sender, *session.demoted}:
         session.missed[nearest] = f"{path}/delivery", (yield Now())
     if ticket.offer.runtime_kind.is_paid_by_time and delivery.log is not None and state.done_ms and state.assigned_ms:
         # The next limit follows this time, so a server may not claim more than the ledger has seen pass.
@@ -348,8 +351,10 @@ def _poll_delivery(
     else:
         usual_ms = max(_FIRST_POLL_MS, 3 * min(session.latency_ms, _FIRST_POLL_MS))
         first_ms = usual_ms if session.first_node in session.responsive else _FIRST_POLL_MS // 2
-        far_ms = session.link.round_trip_ms(session.by_nearness()[1]) if session.has_choice else 0
-        long_poll_ms = min((first_ms + _FAR_ROUND_TRIPS * far_ms) * 2**polls, _HELD_ALONE_MS)
+        if session.has_choice:
+            near_ms, far_ms = map(session.link.round_trip_ms, session.by_nearness()[:2])
+            first_ms += min(_FAR_ROUND_TRIPS * far_ms, _FIRST_POLL_MS) * is_clearly_nearer(near_ms, far_ms)
+        long_poll_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
     request = Http("GET", f"{path}/delivery?attested=true&timeout_ms={long_poll_ms}")
     accept = partial(decode_reply, kind=rest.TaskDelivery)
     try:
