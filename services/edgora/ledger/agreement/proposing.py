@@ -37,6 +37,9 @@ It waits up to twice that if validators are near each other and overloaded.
 """
 _NEAR_MS = 12
 """Validators that have lately committed a block this quickly are near each other."""
+_FAR_MS = 60
+"""Validators that have lately committed no block this quickly are far apart, or their host is saturated."""
+_AVERAGED_BLOCKS = 8
 _PATIENCE_MS: dict[int, int] = {Kind.DRAW: 50, Kind.CHAIN_FACT: 25, Kind.GAS: 250}
 """How long these wait for another transaction. The other validators file the same fact at the same moment."""
 LAZY_SEAL_MS = 5_000
@@ -169,14 +172,20 @@ def _min_gap_ms(replica: ReplicaState) -> int:
     """Return the minimum gap in ms before the next block, unless that block is full.
 
     The gap grows with the last commit latency, within limits. A high latency means that the CPUs are busy, and then
-    fewer, larger blocks give more throughput.
+    fewer, larger blocks give more throughput. Among distant validators, only what comes on top of the distance counts.
     """
     gap_ms, latency_ms = replica.params.block_gap_ms, replica.chain.commit_latency_ms
     is_busy, max_gap_ms = replica.now < replica.view.busy_until_ms, _MAX_GAP_FACTOR * gap_ms
     # Near validators are slowed by their processors. On a slow link, a larger block only takes longer still.
-    least_ms = min(replica.chain.recent_latencies_ms, default=latency_ms)
+    recent_ms = replica.chain.recent_latencies_ms
+    least_ms = min(recent_ms, default=latency_ms)
     if is_busy and least_ms <= _NEAR_MS and latency_ms > 2 * least_ms:
         max_gap_ms = 2 * max_gap_ms
+    elif least_ms > _FAR_MS and len(recent_ms) >= _AVERAGED_BLOCKS:
+        # Distance delays all blocks alike. A saturated host does not, so one quick block there must not shorten the gap.
+        latency_ms = sum(islice(reversed(recent_ms), _AVERAGED_BLOCKS)) // _AVERAGED_BLOCKS - least_ms
+        # Blocks that follow each other sooner would fill the window, and the next one would wait for a commit.
+        gap_ms = max(gap_ms, least_ms // replica.params.window + 1)
     return replica.params.capped(min(max(_LATENCY_FACTOR * (1 + is_busy) * latency_ms, gap_ms), max_gap_ms))
 
 

@@ -425,7 +425,7 @@ def test_a_wake_up_that_is_not_urgent_comes_before_anybody_suspects_the_primary(
 @pytest.mark.parametrize(
     ("idle_delay_ms", "params", "gap_ms"),
     [(15, {}, 100), (7, {}, 100), (1, {}, 200), (1, {"timeout_ms": 600}, 150)],
-    ids=["far apart", "on a slow link", "overloaded", "overloaded, with a short timeout"],
+    ids=["slow from the start", "on a slow link", "overloaded", "overloaded, with a short timeout"],
 )
 def test_busy_validators_wait_longer_between_blocks_only_if_their_commits_have_slowed(idle_delay_ms, params, gap_ms):
     cluster = Cluster(delay=idle_delay_ms, **params)
@@ -436,6 +436,25 @@ def test_busy_validators_wait_longer_between_blocks_only_if_their_commits_have_s
         cluster.run(10)
     times = [executed.block.header.time_ms for executed in cluster.nodes[0].executed]
     assert [later - earlier for earlier, later in pairwise(times[-4:])] == [gap_ms] * 3
+
+
+@pytest.mark.parametrize(
+    ("delays_ms", "gap_ms"),
+    [([50], 38), ([25], 25), ([65], 100), ([25] * 15 + [50] * 15, 100)],
+    ids=["far apart", "less far", "far apart and overloaded", "a saturated host, at times as quick as ever"],
+)
+def test_distance_alone_makes_no_larger_blocks(delays_ms, gap_ms):
+    """A commit takes three delays, and a block every quarter of that just fills the window."""
+    cluster = Cluster(delay=min(50, *delays_ms))
+    cluster.order_all(2)
+    for number in range(300):
+        cluster.delay = delays_ms[number % len(delays_ms)]
+        for sender in range(2):
+            cluster.submit(0, cluster.tx((2 * number + sender) % 8, b"r=1"))
+        cluster.run(10)
+    times = [executed.block.header.time_ms for executed in cluster.nodes[0].executed]
+    gaps_ms = sorted(later - earlier for earlier, later in pairwise(times[-10:]))
+    assert gaps_ms[0] == gaps_ms[len(gaps_ms) // 2] == gap_ms
 
 
 def test_overload_does_not_delay_an_urgent_wake_up_further():
