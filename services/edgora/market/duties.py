@@ -5,6 +5,7 @@ is the server to which its UE uploaded the input.
 """
 
 from bisect import bisect_left
+from copy import copy
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -13,8 +14,8 @@ from edgora.market.audits.auditors import budget_ms_at, fetch_ms_at
 from edgora.market.audits.channels import is_abandoned
 from edgora.market.machine import BatchView, Market
 from edgora.market.model import rules
-from edgora.market.model.records import ENDED_UNPAID, LAST_DRAW, Lock, Task
-from edgora.market.tasks import debts, fine_limits
+from edgora.market.model.records import ENDED_UNPAID, LAST_DRAW, Lock, Task, with_run
+from edgora.market.tasks import debts, fine_limits, lifecycle, turns
 from edgora.market.tasks.checks import AUDIT_EXTRA_MS, AUDIT_RUN_FACTOR, tasks_awaiting_draw
 from edgora.wire.encoding.codec import to_u128
 from edgora.wire.market import times
@@ -42,6 +43,7 @@ __all__ = [
     "forwards_owed",
     "head_due",
     "last_call_ms",
+    "likely_run",
     "may_fetch_input",
     "may_hold_result",
     "may_serve_result",
@@ -131,33 +133,42 @@ class SettlementDuty(NamedTuple):
 
 def runs_owed(market: Market, server: int) -> list[RunDuty]:
     """Tasks to run, the most urgent deadline first."""
-    owed = []
-    for task in market.tasks(TaskState.ASSIGNED):
-        if task.executor == server:
-            closes_ms = task.offer.deadline_ms + market.params.file_ms
-            file_by_ms = min(task.file_by_ms or closes_ms, closes_ms)
-            offer, run = task.offer, task.run
-            budget_ms = run.budget_ms
-            promised_ms = (
-                times.promised_ms(offer.fuel_limit, offer.run_ms, run.speed, run.cores) if run.cores else budget_ms
-            )
-            owed.append(
-                RunDuty(
-                    task.offer_id,
-                    offer,
-                    task.assigned_ms,
-                    task.expected_ms,
-                    file_by_ms,
-                    task.input_withheld or task.is_fetched_again,
-                    market.execution.engine_of(task),
-                    run.speed,
-                    budget_ms,
-                    min(promised_ms, budget_ms),
-                    bool(run.cancel_ms),
-                    task.reopened,
-                )
-            )
+    owed = [_run_duty(market, task) for task in market.tasks(TaskState.ASSIGNED) if task.executor == server]
     return sorted(owed, key=lambda duty: (duty.offer.deadline_ms, duty.offer_id))
+
+
+def likely_run(market: Market, offer_id: bytes, offer: Offer, server: int, now_ms: int) -> RunDuty | None:
+    """What `server` would owe if a block at `now_ms` had only this new task. None if it would not get the task."""
+    execution = copy(market.execution)  # shares the state
+    execution.now_ms = max(now_ms, execution.now_ms)
+    if market.task(offer_id) is not None or turns.likely_server(execution, offer_id, offer) != server:
+        return None
+    record, task = execution.state.servers[server], Task(offer_id, offer, 0, now_ms)
+    expected_ms = rules.pair_ms(execution.as_open(task), execution.as_seller(record), None)
+    run = lifecycle.new_run(execution, offer, record, now_ms + expected_ms)
+    file_by_ms = run.excused_ms + market.params.slack_ms + market.params.file_ms
+    task = replace(task, executor=server, assigned_ms=now_ms, expected_ms=expected_ms, file_by_ms=file_by_ms)
+    return _run_duty(market, with_run(task, run))
+
+
+def _run_duty(market: Market, task: Task) -> RunDuty:
+    offer, run = task.offer, task.run
+    closes_ms, budget_ms = offer.deadline_ms + market.params.file_ms, run.budget_ms
+    promised_ms = times.promised_ms(offer.fuel_limit, offer.run_ms, run.speed, run.cores) if run.cores else budget_ms
+    return RunDuty(
+        task.offer_id,
+        offer,
+        task.assigned_ms,
+        task.expected_ms,
+        min(task.file_by_ms or closes_ms, closes_ms),
+        task.input_withheld or task.is_fetched_again,
+        market.execution.engine_of(task),
+        run.speed,
+        budget_ms,
+        min(promised_ms, budget_ms),
+        bool(run.cancel_ms),
+        task.reopened,
+    )
 
 
 def last_call_ms(market: Market, duty: RunDuty) -> int:

@@ -174,6 +174,7 @@ CAUSE_SENTENCES = {
     "LAST_ATTEMPT": "a task's last attempt goes to validators and admitted servers",
     "SLOW_ADVERT": "its advert would allow it far more time than any trusted server's",
     "NOT_NEAREST": "a channel goes to the nearest server that has capacity",
+    "NOT_SOURCE": "a short call stays on the server that its user sent it to, unless that is busy or slow",
     "UNREACHED": "the validators get no answer at its URL",
     "FULL": "it was full with other tasks",
     "FULL_TAKEN": "the plan has filled it with other tasks",

@@ -156,6 +156,11 @@ class RuleSet:
     lazy_blocks: bool = False
     """A seal or a timer that nobody waits for gets no block of its own soon. Earlier backups would suspect the primary."""
 
+    # ---- version 10
+
+    prefers_source: bool = False
+    """A short call goes to its source if that is among the servers on which it would end about soonest."""
+
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
 
@@ -298,7 +303,12 @@ _NINTH = replace(
     daily_fine_limit=True,
     leavers_may_stay=True,
 )
-_RULES = dict(enumerate((_FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH, _SIXTH, _SEVENTH, _EIGHTH, _NINTH), start=1))
+_TENTH = replace(
+    _NINTH,
+    changes="A short call runs on the server that its user sent it to, if that takes its price and is not busy or slow.",
+    prefers_source=True,
+)
+_RULES = dict(enumerate((_FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH, _SIXTH, _SEVENTH, _EIGHTH, _NINTH, _TENTH), start=1))
 
 VERSIONS: Mapping[int, str] = {version: rules.changes for version, rules in _RULES.items()}
 """What each version changed."""

@@ -5,7 +5,7 @@ Mfuel; here they are computed as fine prices, whole thousandths of that.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from decimal import Decimal
 from functools import lru_cache
 
@@ -91,6 +91,8 @@ class Order:
     """Whether `plaintext` is that of several calls. The client sets it for calls that are made at the same time."""
     servers: str | None = None
     """With "members", only validators and admitted servers can read the input and the result. `verify` implies it."""
+    usual_price: Price | None = None
+    """The price to offer in place of `price` unless the task is a short call. A plan sets it."""
 
     @property
     def is_for_members(self) -> bool:
@@ -134,6 +136,14 @@ class Quote:
     """The most processor time. 0 where the consortium's rules have no such limit."""
     runs: int = 1
     """The runs that `maximum` covers. Those of further servers are paid only if they verify a result or a slow run."""
+    usual: "Quote | None" = field(default=None, repr=False, compare=False)
+    """Set if a short call offers more to stay near its user: the quote at the price that it would offer otherwise."""
+    short_fuel: int = field(default=0, repr=False, compare=False)
+    """With `usual`, the most fuel of a short call."""
+
+    def for_fuel(self, fuel: int) -> "Quote":
+        """Return the quote whose price holds for the same task with this much fuel."""
+        return self if self.usual is None or fuel <= self.short_fuel else self.usual
 
     @property
     def late_cost(self) -> Wei:
@@ -144,9 +154,13 @@ class Quote:
         return self.maximum if self.run_ms else Wei(0)
 
     def within(self, max_cost: int | None) -> "Quote":
-        """Return this quote if `max_cost` wei cover its `maximum`, or if that is None. Raises OverBudget otherwise."""
-        require_budget(max_cost, self.maximum)
-        return self
+        """Return this quote if `max_cost` wei cover its `maximum`, or if that is None. Raises OverBudget otherwise.
+
+        If they cover only the `usual` quote, return that.
+        """
+        quote = self.usual if self.usual and max_cost is not None and max_cost < self.maximum else self
+        require_budget(max_cost, quote.maximum)
+        return quote
 
 
 def exact_price(price: Price, field: str) -> int:

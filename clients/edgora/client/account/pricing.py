@@ -15,6 +15,7 @@ from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.gas import MODEL_COST, gas_flags, max_settlement_fee, min_task_pay
+from edgora.wire.market.short_calls import is_short_call
 from edgora.wire.market.transactions import LongOffer, Offer
 from edgora.wire.units import FINE_PER_WHOLE, Wei, ceil_div, cost_wei, shown_price
 
@@ -35,7 +36,8 @@ def choose_price(
     Anybody can register servers, so strangers have a say only in an order that no other server can take.
     """
     if order.price is not None:
-        return (exact_price(order.price, "price"),) * 2
+        is_usual = order.usual_price is not None and not is_short_call(offer, source.advert.speed)
+        return (exact_price((is_usual and order.usual_price) or order.price, "price"),) * 2
     step = 1 if isinstance(offer, LongOffer) else FINE_PER_WHOLE
 
     def total_price(fine_ask: int, forward: int) -> int:

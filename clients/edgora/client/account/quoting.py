@@ -6,9 +6,11 @@ would take it (`order_rules`).
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from statistics import median_low
 
 from edgora.client.account.members_only import live_members, within_readers
+from edgora.client.account.near_prices import can_afford, may_stay_near
 from edgora.client.account.order_rules import (
     auditors_needed,
     check_auditable,
@@ -90,7 +92,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
     check_deadline(patience_ms, quickest_ms + info.params.slack_ms, latest_ms)
     url = server_url(session, source.server)
     assert url is not None
-    return Quote(
+    usual = Quote(
         source=source.id,
         source_url=url,
         fuel_limit=order.fuel_limit,
@@ -107,6 +109,14 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
         run_ms=run_ms,
         runs=offer.runs,
     )
+    ask, distant = source.terms.fine_ask, session.distant_servers.get(source.id, ())
+    may_go_far = price < ask <= max_price and any(taker.id in distant for taker in takers)
+    if not (may_go_far and is_long and may_stay_near(session, platform, order, offer, source)):
+        return usual
+    near = yield from compute_quote(session, replace(order, price=quoted_price(ask), source=source.id), CACHE_TTL_MS)
+    if not (yield from can_afford(session, platform, order, near.maximum)):
+        return usual
+    return replace(near, max_price=usual.max_price, usual=usual, short_fuel=source.advert.speed)
 
 
 def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:

@@ -156,6 +156,10 @@ class Session(Nodes):
     """The tasks in `sealed_inputs` that have the limit `servers`. Under older rules, their offers do not show it."""
     fresh_ms: int = 0
     """How long the listing counts as new."""
+    distant_servers: dict[int, Sequence[int]] = field(default_factory=dict)
+    """By server, those that it last said were distant from it."""
+    free_wei: int | None = None
+    """What the account had free when a node last said so."""
     early_account: StateProof | None = None
     """The proof of the account that came with the first listing, until a voucher uses it."""
     cancelling: set[bytes] = field(default_factory=set)
@@ -229,6 +233,9 @@ def _fetch_listing(session: Session) -> Flow[Listing]:
         return (yield from _fetch_listing(session))
     published = {server.id: url for server in certified if (url := published_url(session, server))}
     yield from learn_tunnels(session, infos, published)
+    for url, said in infos:
+        if url == published.get(said.server) or url not in published.values():  # no server speaks for another
+            session.distant_servers[said.server] = said.distant_servers
     current = session.listing = Listing(at_ms, info, certified)
     far_ms = max(session.link.round_trip_ms(url) for url, _ in infos) if session.has_choice else 0
     session.fresh_ms = min(_FRESH_ROUND_TRIPS * far_ms, _MAX_FRESH_MS) if far_ms >= 2 * TIE_MS else 0

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, Protocol, cast
 
 from edgora.client.account.budget import BudgetHeld, BudgetSpent, require_budget
 from edgora.client.account.holds import update_budget
+from edgora.client.account.near_prices import is_notable
 from edgora.client.account.orders import Order, Quote, draft_offer, exact_price
 from edgora.client.account.quoting import compute_quote
 from edgora.client.account.readers import is_unnamed_stranger, sources_among
@@ -293,6 +294,12 @@ class Attempts:
             avoided.update(self.session.overstating, () if order.verify else self.session.outvoted)
         return avoided
 
+    def may_pay_for_nearness(self, attempt: Attempt, quote: Quote, allowance: int | None) -> bool:
+        """Whether the budget has room for a quote that is above its usual one."""
+        extra_wei = quote.maximum - (quote.usual or quote).maximum
+        is_covered = allowance is None or quote.maximum <= allowance
+        return is_covered and (self.is_last(attempt) or not is_notable(extra_wei, self.budget))
+
     def _submit_within(
         self, attempt: Attempt, allowance: int | None, *, avoids_failed: bool
     ) -> Flow[tuple[Ticket, Quote]]:
@@ -316,6 +323,9 @@ class Attempts:
             quote = yield from retry_unavailable(
                 session, lambda: compute_quote(session, order, CACHE_TTL_MS), patience_ms
             )
+            if quote.usual is not None and not self.may_pay_for_nearness(attempt, quote, allowance):
+                changes["max_price"], quote = quote.usual.price, quote.usual
+                order = replace(order, **changes)
             if avoid:
                 changes |= {"source": (yield from self._other_server(order, quote, avoid)), "at_source": True}
             if allowance is not None and attempt.start and self.is_native and session.spot_checks and not order.verify:

@@ -304,6 +304,11 @@ def quote_kernel(session: Session, work: KernelWork, given: KernelInput) -> Flow
         tile = replace(order, spread=len(given) > 2)
         # The first quote has fetched the servers for all.
         quotes.append((yield from compute_quote(session, tile, CACHE_TTL_MS) if quotes else quote(session, tile)))
+    usual = _sum_of([one.usual or one for one in quotes]) if any(one.usual for one in quotes) else None
+    return replace(_sum_of(quotes), usual=usual)
+
+
+def _sum_of(quotes: Sequence[Quote]) -> Quote:
     return replace(
         quotes[0],
         fuel_limit=sum(one.fuel_limit for one in quotes),

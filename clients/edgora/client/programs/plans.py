@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 
 from edgora.client.account.budget import require_budget
 from edgora.client.account.members_only import within_readers
+from edgora.client.account.near_prices import is_notable
 from edgora.client.account.orders import LOWEST, Order, Quote, draft_offer, exact_price
 from edgora.client.account.quoting import LEDGER_MS, compute_quote
 from edgora.client.account.readers import IMPLIED, may_read, sources_among
@@ -46,7 +47,7 @@ class Plan:
     maximum: Wei
     """The most that all attempts together can cost, in wei."""
     price: float
-    """The price in gwei per Mfuel."""
+    """The price in gwei per Mfuel. If a short first attempt offers more to stay near you, longer ones pay less."""
     expected_cost: Wei | None
     """What the module's last run would cost now. None if the journal has no run that came to its end."""
     expected_ms: int | None
@@ -90,7 +91,8 @@ class Plan:
         """Return the order of an attempt. Without `uploaded` it is only good for a quote."""
         run_ms = None if self.seconds is None else round(1000 * self.seconds)
         order = _order(self.placed(program), self.ladder, rung, run_ms, uploaded, may_be_verified=self.may_be_verified)
-        return replace(order, price=self.price, runtime=self.environment or order.runtime)
+        usual_price = None if self.quote.usual is None else self.quote.usual.price
+        return replace(order, price=self.price, usual_price=usual_price, runtime=self.environment or order.runtime)
 
     def reserve(self, fuel: int) -> Wei:
         """Return the most that an attempt with this much fuel can cost."""
@@ -173,7 +175,9 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     if source is None and program.files and not within_readers(session, order, platform).at_source:
         source = yield from choose_holder(session, program.files, sources, for_members=for_members)
     quote = yield from compute_quote(session, replace(order, source=source), CACHE_TTL_MS)
-    price = exact_price(quote.price, "price")
+    if quote.usual is not None and is_notable(quote.maximum - quote.usual.maximum, program.max_cost):
+        quote = quote.usual
+    price = exact_price((quote.usual or quote).price, "price")
     offer = draft_offer(order, price, quote.run_ms, len(platform.info.validators))
     takers = [seller for seller in sellers if seller.terms.fine_ask <= price and seller.objection(offer) is None]
     if source is None and program.input_bytes > _FORWARDED_BYTES:
@@ -295,11 +299,13 @@ def _order(
 
 
 def _reserve(quote: Quote, fuel: int) -> Wei:
-    return Wei(quote.runs * fine_cost(fuel, exact_price(quote.price, "price")) + quote.settling)
+    return Wei(quote.runs * fine_cost(fuel, exact_price(quote.for_fuel(fuel).price, "price")) + quote.settling)
 
 
 def affordable_fuel(quote: Quote, wei: int) -> int:
     """Fuel is paid in whole thousands."""
+    if quote.usual is not None and (fuel := affordable_fuel(quote.usual, wei)) > quote.short_fuel:
+        return fuel
     return FINE_PER_WHOLE * (max(0, wei - quote.settling) // (_reserve(quote, 1) - quote.settling))
 
 

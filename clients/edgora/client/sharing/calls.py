@@ -160,6 +160,11 @@ class Sharer:
             quote = yield from compute_quote(session, with_start, CACHE_TTL_MS)
         except EdgoraError:  # its own attempt waits for servers, or says what is wrong
             return
+        if quote.usual is not None:
+            if self.attempts.may_pay_for_nearness(attempt, quote, attempt.allowance):
+                order = replace(order, usual_price=quote.usual.price)
+            else:
+                quote = quote.usual
         if attempt.allowance is None or quote.maximum <= attempt.allowance:
             self.request, self.size = (
                 Request(self.key, draft, order, quote, (yield Entropy(32)), speed),

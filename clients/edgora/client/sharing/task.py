@@ -93,7 +93,7 @@ class _SharedWork:
         if self.requests:  # the price must also pay for forwarding the input, or no server would ever take the task
             order = self._order(self._limits, None)
             cheapest = yield from compute_quote(session, replace(order, price=None, max_price=LOWEST), CACHE_TTL_MS)
-            if cheapest.price > self._price:
+            if cheapest.price > float(order.usual_price or self._price):
                 raise Refused("no server takes these calls together at their price", field="price")
 
     @property
@@ -124,6 +124,7 @@ class _SharedWork:
             # So no call gets more time than its own, and the task waits for no seat of a long run.
             run_ms=min(LONG_MS, *(order.run_ms or LONG_MS for order in orders[: 1 if self.first_is_slow else None])),
             price=self._price,
+            usual_price=self.requests[0].order.usual_price,
             label="",
             shared=True,
         )

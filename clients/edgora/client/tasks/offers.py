@@ -117,6 +117,8 @@ def prepare_offer(
         raise SourceFailed(error.detail) from error
     if stored.account is not None and (funds is None or stored.account.height >= funds.height):
         funds = stored.account
+    session.distant_servers[bid.source] = stored.distant_servers
+    session.free_wei = None if funds is None else int(funds.free)
     cache_input(session, offer, envelope, key, files, order)
     return PreparedOffer(order, bid, offer, key, unhex(stored.stored), funds)
 

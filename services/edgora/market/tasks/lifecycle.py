@@ -48,6 +48,7 @@ __all__ = [
     "mark_not_live",
     "mark_refunded",
     "measured_ms",
+    "new_run",
     "open_task",
     "pay_auditors",
     "payment_shares",
@@ -232,7 +233,7 @@ def assign(execution: Execution, task: Task, executor: int, round_: int, weight:
     server = execution.state.servers[executor]
     done_by_ms = execution.now_ms + expected_ms + times.OPEN_MS * task.offer.is_channel
     if execution.rules.timed_runs:
-        run = _new_run(execution, task.offer, server, done_by_ms)
+        run = new_run(execution, task.offer, server, done_by_ms)
         if execution.rules.standings and not (execution.counts(executor) or task.reopened):
             run = _with_time_for_a_member(execution, task, server, run)
         done_by_ms = run.excused_ms
@@ -270,7 +271,7 @@ def _with_time_for_a_member(execution: Execution, task: Task, stranger: Server, 
     return replace(run, excused_ms=min(run.excused_ms, max(half_ms, run.excused_ms - excess_ms)))
 
 
-def _new_run(execution: Execution, offer: Offer, server: Server, expected_at_ms: int) -> RunRecord:
+def new_run(execution: Execution, offer: Offer, server: Server, expected_at_ms: int) -> RunRecord:
     """The run of an offer on a server. `excused_ms` is when it is done at the latest."""
     advert, terms = server.advert, execution.terms_of(server)
     assert advert is not None

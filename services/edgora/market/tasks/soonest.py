@@ -4,6 +4,8 @@ A user pays its own price on any server, so time is all that it can gain. Among 
 their value as before. Paced servers and preferred policies belong to studies, and keep value as their only objective.
 In every case, a server that is last (`standing`) stays open only to tasks for which the others have no room.
 So does a stranger whose advert would excuse a far longer silence than any member's.
+
+The ledger knows no distances, but a task's source is near its user. So a short call stays there if that is among the soonest.
 """
 
 from collections import Counter
@@ -16,8 +18,9 @@ from edgora.market.model.execution import Execution
 from edgora.market.tasks.absence import is_unreached
 from edgora.market.tasks.standing import excused_ms, is_last, most_excused_ms
 from edgora.wire.market import times
+from edgora.wire.market.short_calls import is_short_call
 from edgora.wire.market.terms import WHOLE_CORE
-from edgora.wire.market.transactions import LiveServer, OpenTask
+from edgora.wire.market.transactions import LiveServer, Offer, OpenTask
 
 __all__ = ["Loads", "core_sellers", "measured_sellers", "narrowed", "only_on"]
 
@@ -39,7 +42,8 @@ def narrowed(execution: Execution, tasks: Sequence[OpenTask], sellers: Sequence[
     if not (with_cores or len(execution.state.bans) or has_doubts):
         return list(tasks)
     loads = Loads(execution, sellers, with_cores)
-    return [task if execution.state.tasks[task.offer_id].offer.is_channel else loads.place(task) for task in tasks]
+    offers = (execution.state.tasks[task.offer_id].offer for task in tasks)
+    return [task if offer.is_channel else loads.place(task, offer) for task, offer in zip(tasks, offers, strict=True)]
 
 
 def measured_sellers(execution: Execution, sellers: Sequence[LiveServer]) -> list[LiveServer]:
@@ -66,6 +70,7 @@ class Loads:
         self._ban_causes = execution.state.ban_causes
         self._sellers = {seller.id: seller for seller in sellers}
         self._believed = _believed(execution, sellers, measure) if measure else {}
+        self._prefers_source = execution.rules.prefers_source and bool(measure)
         watched = sellers if measure or execution.rules.standings else ()
         self._unreached = {seller.id for seller in watched if is_unreached(execution, seller.id)}
         self._last = {seller.id: seller for seller in sellers if is_last(execution, seller.id)}
@@ -74,14 +79,14 @@ class Loads:
         self._runs = _runs_under_way(execution)
         self._closes_ms, self._slack_ms = execution.now_ms + execution.params.proposal_ms, execution.params.slack_ms
 
-    def place(self, task: OpenTask) -> OpenTask:
+    def place(self, task: OpenTask, offer: Offer | None = None) -> OpenTask:
         source = self._sellers.get(task.source)
         takers = [
             s for s in self._sellers.values() if self._may_take(task, s) and rules.pair_value(task, s, source) >= 0
         ]
         if not takers:
             return task
-        soon = self.soonest(task, takers)
+        soon = self.soonest(task, takers, offer)
         self.add(task, soon[0])
         return only_on(task, soon, among=self.with_last(takers))
 
@@ -89,8 +94,8 @@ class Loads:
         """These and all that are last. No plan may give those a task in the place of one that has overflowed."""
         return [*sellers, *self._last.values()]
 
-    def soonest(self, task: OpenTask, takers: Sequence[LiveServer]) -> list[LiveServer]:
-        """Those on which the task would end about soonest, with greedy's choice first."""
+    def soonest(self, task: OpenTask, takers: Sequence[LiveServer], offer: Offer | None = None) -> list[LiveServer]:
+        """Those on which the task would end about soonest, with greedy's choice first. `offer` may keep only its source."""
         takers = [seller for seller in takers if seller.id not in self._last] or takers
         takers = self._without_slow_strangers(task, takers) or takers
         values = {seller.id: rules.pair_value(task, seller, self._sellers.get(task.source)) for seller in takers}
@@ -100,7 +105,13 @@ class Loads:
             if is_banned or (server in self._unreached and server != task.source):
                 ends_ms[server] = _TROUBLE_FACTOR * ends_ms[server] + _TROUBLE_MS
         latest_ms = min(ends_ms.values()) * _SPREAD_PERCENT // 100 + _SPREAD_MS
-        return sorted((s for s in takers if ends_ms[s.id] <= latest_ms), key=lambda seller: -values[seller.id])
+        soon = sorted((s for s in takers if ends_ms[s.id] <= latest_ms), key=lambda seller: -values[seller.id])
+        return [seller for seller in soon if offer is not None and self.is_preferred(offer, seller)] or soon
+
+    def is_preferred(self, offer: Offer, seller: LiveServer) -> bool:
+        """Whether the seller gets the task if it is among the soonest."""
+        is_source = self._prefers_source and seller.id == offer.source and seller.cores > 0
+        return is_source and is_short_call(offer, seller.speed)
 
     def _without_slow_strangers(self, task: OpenTask, takers: Sequence[LiveServer]) -> Sequence[LiveServer]:
         if not self._strangers:

@@ -23,7 +23,7 @@ from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.market import times
 from edgora.wire.market.transactions import LiveServer, Offer, OpenTask, RoundInstance
 
-__all__ = ["apply_to", "bind_plans", "next_tasks", "pass_over_unwanted"]
+__all__ = ["apply_to", "bind_plans", "likely_server", "next_tasks", "pass_over_unwanted"]
 
 _USUAL_OUTPUT = 2 * 2**20
 _MISSES_PER_ACCOUNT = 2
@@ -67,6 +67,16 @@ def next_tasks(
     return line.wide if len(rules.greedy(table).pairs) == len(line.wide) else line.narrow
 
 
+def likely_server(execution: Execution, offer_id: bytes, offer: Offer) -> int | None:
+    """The server that would get a new task if nothing else happened first. None if the line would not decide that."""
+    sellers = execution.sellers()
+    if execution.state.open or not (soonest.measured_sellers(execution, sellers) and apply_to(execution, sellers)):
+        return None
+    line = _Line(execution, PlacementCache(), sellers, execution.now_ms)
+    line.place(Task(offer_id, offer, 0, execution.now_ms))
+    return line.first_choice
+
+
 def pass_over_unwanted(execution: Execution, placements: PlacementCache) -> None:
     """In a long queue, send accounts from the front to the back if no server would take their next tasks even when idle.
 
@@ -102,6 +112,8 @@ class _Line:
         """Whether a task is left waiting for room."""
         self.narrow: list[OpenTask] = []
         """The placed tasks, each open only to the soonest servers that had room in its turn."""
+        self.first_choice: int | None = None
+        """Where greedy puts the task that was placed last."""
         self.wide: list[OpenTask] = []
         """The same, also open to servers that earlier tasks of this round have filled."""
         for offer_id in execution.state.assigned:
@@ -167,7 +179,9 @@ class _Line:
         if offer.is_channel:
             soon = packs.nearest_first(self._execution, seen, free, self._by_id.get(offer.source))[:1]
         else:  # a generous limit on the output says nothing about the time
-            soon = self._loads.soonest(replace(seen, output_octets=min(seen.output_octets, _USUAL_OUTPUT)), free)
+            usual = replace(seen, output_octets=min(seen.output_octets, _USUAL_OUTPUT))
+            soon = self._loads.soonest(usual, free, offer)
+        self.first_choice = soon[0].id
         self._hold(offer, soon[0], rules.pair_weight(seen, soon[0]))
         self._loads.add(seen, soon[0], is_pack=offer.is_channel)
         had_room = [seller for seller in takers if rules.pair_weight(seen, seller) <= rules.room_of(seller)]

@@ -82,6 +82,7 @@ def create_app(
             development=services.faucet is not None,
             receipts=chain.receipts,
             lies_on_request=false_outputs is not None,
+            distant_servers=data.peers.distant_servers,
         ),
         contract.router(member.genesis, services.proofs),
         explorer.router(member, services.queries, chain.receipts, chain.contract_use),

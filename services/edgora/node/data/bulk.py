@@ -16,6 +16,7 @@ from edgora.crypto.seal import Envelope, SealError
 from edgora.crypto.sign import recover
 from edgora.market.audits.auditors import holders_in_order
 from edgora.node.data.content_keys import ContentKeys
+from edgora.node.data.early_results import EarlyResults
 from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.peers import Peers
 from edgora.node.data.quota import Owner
@@ -29,7 +30,7 @@ from edgora.ports.blobs import StorageArea
 from edgora.timeouts import shielded
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import TooMany, Unavailable, WireError
-from edgora.wire.market.transactions import MAX_MODULE, Held, HeldPart, Offer
+from edgora.wire.market.transactions import MAX_MODULE, Held, HeldPart, LongOffer, Offer, OfferFlag
 
 __all__ = ["Bulk", "has_stated_size"]
 
@@ -39,6 +40,8 @@ HOLD_PATIENCE_S = 1.0
 """If no server confirms its copy of a result within this time, one more server is asked."""
 _SLOW_HOLDER_MS = 60_000
 """A server that was overtaken in that way is asked last for so long."""
+_EQUALLY_NEAR_S = 0.02
+"""Holders whose round trips are in the same such step take turns."""
 HOLD_BYTES_PER_S = 32 * 2**20
 """A result that travels as a file adds to that patience, at this rate."""
 MAX_LINK_MODULE = 256 * 1024
@@ -81,6 +84,7 @@ class Bulk:
         self.builds: dict[bytes, Path] = {}
         """The builds of installed runtimes that other members may fetch like modules, by digest."""
         self.snippets = SnippetCache()
+        self.early_results = EarlyResults(member, storage)
         self._slow_until_ms: dict[int, int] = {}
         self._large_reads = asyncio.Semaphore(MAX_LARGE_READS)
         self._fetching: dict[tuple[bytes, bytes], asyncio.Future[tuple[Envelope, int]]] = {}
@@ -89,6 +93,18 @@ class Bulk:
     @property
     def own_server(self) -> int:
         return self._member.index
+
+    def distant_servers(self) -> list[int]:
+        return self._peers.distant_servers()
+
+    @property
+    def needs_distant_holder(self) -> bool:
+        """Whether this server's results get enough copies only if a distant server holds one."""
+        execution = self._member.market.execution
+        if not any(map(self._peers.is_distant, self._peers.round_trip_s)) or not execution.is_trusted(self.own_server):
+            return False
+        holders = holders_in_order(execution, b"", self.own_server)
+        return sum(not self._peers.is_distant(server) for server in holders) <= execution.f
 
     @property
     def files(self) -> TaskFiles:
@@ -129,9 +145,11 @@ class Bulk:
         part = await to_thread_if_large(count, self._storage.blobs.read, area, key, offset, count)
         return None if part is None else (size, part)
 
-    async def put(self, area: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
+    async def put(
+        self, area: StorageArea, key: bytes, data: bytes, *, durable: bool = True, owner: bytes | None = None
+    ) -> None:
         """Store a blob. `durable=False` skips the fsync, for data that other servers also hold."""
-        await self._storage.put(area, key, data, durable=durable)
+        await self._storage.put(area, key, data, owner, durable=durable)
 
     def reserve(self, area: StorageArea, key: bytes, octets: int) -> None:
         """See `Storage.reserve`."""
@@ -257,10 +275,10 @@ class Bulk:
             "no holder of the result can be reached, or all have cleared it", fix="ask one of the holders itself"
         )
 
-    async def store_log(self, offer_id: bytes, log: Envelope) -> None:
+    async def store_log(self, offer_id: bytes, log: Envelope, owner: bytes | None = None) -> None:
         """Store the sealed log of a run if there is space. A full store is not an error: logs are optional."""
         with contextlib.suppress(TooMany):
-            await self.put(StorageArea.LOGS, offer_id, encode(log), durable=False)
+            await self.put(StorageArea.LOGS, offer_id, encode(log), durable=False, owner=owner)
 
     async def read_log(self, offer_id: bytes) -> Envelope | None:
         """Return the sealed log of a run that this server has made or holds, or None."""
@@ -272,13 +290,18 @@ class Bulk:
     # ---- copies of a result at other servers
 
     async def replicate_result(
-        self, result: ResultRecord, on_progress: Callable[[int, int], None], file: SealedBytes | None = None
+        self,
+        result: ResultRecord,
+        on_progress: Callable[[int, int], None],
+        file: SealedBytes | None = None,
+        ahead: LongOffer | None = None,
     ) -> tuple[HeldPart, ...]:
         """Store a result locally and replicate it to f+1 other servers. Return their signed confirmations.
 
         At most f servers are faulty, so at least one holder is honest. `on_progress` is called with the number of
         servers that hold the result and the number needed. The method retries until it succeeds or is cancelled.
         `file` is the output if the envelope only refers to it. Raises NoSpace or TooMany if there is no room here.
+        `ahead` is the task's offer if the run began before its assignment.
         """
         patience_s = HOLD_PATIENCE_S
         if file is not None:
@@ -288,7 +311,7 @@ class Bulk:
         needed = self._member.market.execution.f + 1
         confirmations: dict[int, HeldPart] = {}
         while True:
-            await self._request_holds(result, confirmations, needed, on_progress, patience_s)
+            await self._request_holds(result, confirmations, needed, on_progress, patience_s, ahead)
             if len(confirmations) >= needed:
                 return tuple(confirmations[server] for server in sorted(confirmations))
             await self._member.wait_for_block(RETRY_S)
@@ -300,6 +323,7 @@ class Bulk:
         needed: int,
         on_progress: Callable[[int, int], None],
         patience_s: float,
+        ahead: LongOffer | None,
     ) -> None:
         """Ask one server for each missing copy, and one more whenever a server fails or is slow.
 
@@ -314,7 +338,7 @@ class Bulk:
         def request_copies(count: int) -> None:
             for server in islice(candidates, count):
                 asked.append(server)
-                pending.add(asyncio.ensure_future(self._hold(server, result)))
+                pending.add(asyncio.ensure_future(self._hold(server, result, ahead)))
 
         request_copies(needed - len(confirmations))
         try:
@@ -338,11 +362,11 @@ class Bulk:
                 task.cancel()
             await asyncio.gather(*pending, return_exceptions=True)  # one may have failed meanwhile
 
-    async def _hold(self, server: int, result: ResultRecord) -> HeldPart:
+    async def _hold(self, server: int, result: ResultRecord, ahead: LongOffer | None) -> HeldPart:
         """Have a server hold a result. Raises Unavailable for a confirmation that would cost us the task."""
         member = self._member
         log = await self.read_log(result.offer_id)
-        reply = await self._peers.hold(server, result, b"" if log is None else bare_log(log))
+        reply = await self._peers.hold(server, result, b"" if log is None else bare_log(log), ahead)
         signature, holder, task = (
             reply.signature or b"",
             member.market.server(server),
@@ -351,7 +375,8 @@ class Bulk:
         held = Held(result.offer_id, result.result_digest, result.envelope.cipher_digest, reply.seen_ms)
         if holder is None or recover(held.digest(member.genesis.ledger_domain()), signature) != holder.signer:
             raise Unavailable(f"the confirmation of server {server} is not signed by it")
-        if task is not None and member.ledger_ms() <= task.offer.deadline_ms < reply.seen_ms:
+        offer = ahead if task is None else task.offer
+        if offer is not None and member.ledger_ms() <= offer.deadline_ms < reply.seen_ms:
             raise Unavailable(f"server {server} dates its confirmation after the deadline, which is still to come")
         return HeldPart(server, reply.seen_ms, signature)
 
@@ -359,4 +384,13 @@ class Bulk:
         member = self._member
         execution, now_ms = member.market.execution, member.clock.now_ms()
         holders = holders_in_order(execution, offer_id, member.index)
-        return sorted(holders, key=lambda i: (not execution.is_trusted(i), self._slow_until_ms.get(i, 0) > now_ms))
+        offer = None if (task := member.market.task(offer_id)) is None else task.offer
+        # The ledger spares the first holders of a native result from verifying it, since they could copy it.
+        keeps_order = offer is not None and offer.flags & OfferFlag.VERIFY and not offer.runtime_kind.is_repeatable
+
+        def rank(server: int) -> tuple[bool, bool, int]:
+            is_due = keeps_order or (offer is not None and server == offer.source)
+            distance = 0 if is_due else int(self._peers.round_trip_s.get(server, 0) / _EQUALLY_NEAR_S)
+            return not execution.is_trusted(server), self._slow_until_ms.get(server, 0) > now_ms, distance
+
+        return sorted(holders, key=rank)

@@ -4,6 +4,7 @@ Rule 1: an input or result is handed out only if the ledger authorizes it, throu
         filed result. This node may be a few blocks behind the caller, so it waits briefly for the authorization.
 Rule 2: an input's content key is resealed to the caller's certified RSA key and to no other key.
 Rule 3: `Held`, this server's statement that it has a copy of a result, is signed only after the copy is on disk.
+        A copy is taken from the task's executor, or before that from its source (`early_results`).
 """
 
 import asyncio
@@ -52,6 +53,16 @@ async def _no_self_test(_part: peer.TestedPart) -> peer.Timing:
 
 def _no_progress(offer_id: bytes) -> peer.Progress:
     raise NotFound(f"task 0x{offer_id.hex()} does not run here")
+
+
+def _announced(request: peer.HoldResult, sealed: bytes) -> Envelope:
+    """Return the sealed result of a request. Raises an EdgoraError if it or its log cannot be held."""
+    envelope = decode(sealed, Envelope)
+    if envelope.cipher_digest != request.cipher_digest:
+        raise Refused("the sealed result is not the announced one")
+    if isinstance(request, peer.HoldWithLog) and len(request.log) > peer.MAX_LOG:
+        raise TooLarge(f"a log of {len(request.log)} bytes; at most {peer.MAX_LOG} are held")
+    return envelope
 
 
 class PeerAnswers:
@@ -116,6 +127,8 @@ class PeerAnswers:
             case peer.Attestation():
                 self.take_attestation(caller, request)
                 return peer.Chunk(0, b"")
+            case peer.HoldAhead():
+                return await self._hold_ahead(caller, request)
             case peer.HoldResult():
                 return await self._hold_result(caller, request)
             case peer.GetResult():
@@ -211,6 +224,18 @@ class PeerAnswers:
             self._shared_keys[caller_key.digest] = SharedKey(caller_key, secrets.token_bytes)
         return self._shared_keys[caller_key.digest].reseal(metadata, key, secrets.token_bytes)
 
+    async def _hold_ahead(self, caller: int, request: peer.HoldAhead) -> peer.Kept:
+        bulk, offer_id = self._bulk, request.offer_id
+        await bulk.early_results.sweep()
+        envelope = _announced(request, request.data)
+        if is_reference(envelope) or (owner := bulk.early_results.admit(caller, request)) is None:
+            return await self._hold_result(caller, request)
+        # Both writes are queued at once, so that neither can follow those of a later executor.
+        record = encode(ResultRecord(offer_id, request.code, request.result_digest, envelope))
+        logs = [bulk.store_log(offer_id, held_log(request.log, envelope), owner)] if request.log else []
+        await asyncio.gather(bulk.put(StorageArea.RESULTS, offer_id, record, owner=owner), *logs)
+        return self._confirm(request, self._member.clock.now_ms())
+
     async def _hold_result(self, caller: int, request: peer.HoldResult) -> peer.Kept:
         member, offer_id = self._member, request.offer_id
         reason = f"server {caller} is not the executor of this task"
@@ -219,12 +244,8 @@ class PeerAnswers:
         sealed = self._add_chunk(caller, request)
         if sealed is None:
             return peer.Kept(member.index, seen_ms=0, signature=None)  # more chunks must follow
-        envelope = decode(sealed, Envelope)
-        if envelope.cipher_digest != request.cipher_digest:
-            raise Refused("the sealed result is not the announced one")
-        if isinstance(request, peer.HoldWithLog):
-            if len(request.log) > peer.MAX_LOG:
-                raise TooLarge(f"a log of {len(request.log)} bytes; at most {peer.MAX_LOG} are held")
+        envelope = _announced(request, sealed)
+        if isinstance(request, peer.HoldWithLog) and request.log:
             await self._bulk.store_log(offer_id, held_log(request.log, envelope))
         if is_reference(envelope) and not await self._bulk.files.hold_result(offer_id, envelope, caller):
             return peer.Kept(member.index, seen_ms=0, signature=None)
@@ -232,8 +253,12 @@ class PeerAnswers:
         await self._bulk.put(StorageArea.RESULTS, offer_id, record)
         # A cancelled task is paid by when it was done. The run had ended when its digest was known, before the copying.
         task = member.market.task(offer_id)
-        seen_ms = announced_ms if task is not None and task.run.cancel_ms else member.clock.now_ms()
-        held = Held(offer_id, request.result_digest, request.cipher_digest, seen_ms)
+        return self._confirm(
+            request, announced_ms if task is not None and task.run.cancel_ms else member.clock.now_ms()
+        )
+
+    def _confirm(self, request: peer.HoldResult, seen_ms: int) -> peer.Kept:
+        member, held = self._member, Held(request.offer_id, request.result_digest, request.cipher_digest, seen_ms)
         return peer.Kept(member.index, seen_ms, member.signer.sign(held.digest(member.genesis.ledger_domain())))
 
     def _add_chunk(self, caller: int, request: peer.HoldResult) -> bytes | None:

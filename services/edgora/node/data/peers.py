@@ -7,7 +7,9 @@ Rule 3: a peer may answer as slowly as it likes, so the caller sets a deadline.
 
 import asyncio
 import math
+from collections import Counter
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import TypeVar
@@ -22,7 +24,7 @@ from edgora.ports.consensus import Consensus
 from edgora.wire.encoding.codec import decode, decode_with, encode
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Unavailable, WireError
-from edgora.wire.market.transactions import MAX_INPUT, MAX_MODULE, MAX_OUTPUT
+from edgora.wire.market.transactions import MAX_INPUT, MAX_MODULE, MAX_OUTPUT, LongOffer
 from edgora.wire.tasks import peer
 
 __all__ = ["MAX_MODULE", "MAX_SEALED_RESULT", "Peers", "decode_answer", "decode_request"]
@@ -35,6 +37,8 @@ MAX_SEALED_RESULT = MAX_OUTPUT + 1024 * 1024
 TIMEOUT_MS = 5_000
 _DISTANT_S = 0.045
 """Below this round trip, an input that travels twice costs more than half a trip saves."""
+_SURE_CALLS = 4
+"""The quickest of fewer calls may have waited for a processor, as just after a start."""
 _ASK_AGAIN_S = 0.05
 _ALONE_S, _ALONE_BYTES_PER_S = 1.0, 8 * 2**20
 """How long one server alone is asked for something."""
@@ -69,6 +73,7 @@ class Peers:
     """The servers that lack `GetInputShared`, the faster `GetInput` that uses a shared AES key instead of RSA."""
     round_trip_s: dict[int, float] = field(default_factory=dict)
     """The quickest call so far to each server."""
+    _timed_calls: Counter[int] = field(default_factory=Counter)
     _awaited_inputs: dict[tuple[int, bytes], asyncio.Future[bytes]] = field(default_factory=dict)
 
     async def _exchange(self, server: int, request: peer.Request) -> bytes:
@@ -77,6 +82,7 @@ class Peers:
         if not (isinstance(request, peer.GetInputShared) and not request.offset and self.is_distant(server)):
             answer = await call
             self.round_trip_s[server] = min(loop.time() - began_s, self.round_trip_s.get(server, math.inf))
+            self._timed_calls[server] += 1
             return answer
         pushed = self._awaited_inputs[server, request.offer_id] = loop.create_future()
         asked = asyncio.ensure_future(call)
@@ -89,6 +95,12 @@ class Peers:
 
     def is_distant(self, server: int) -> bool:
         return self.round_trip_s.get(server, 0) > _DISTANT_S
+
+    def distant_servers(self) -> list[int]:
+        """Those that are surely distant. Users are told, and may then pay more to keep a short call here."""
+        return sorted(
+            each for each, calls in self._timed_calls.items() if calls >= _SURE_CALLS and self.is_distant(each)
+        )
 
     async def push_input(self, server: int, offer_id: bytes, answer: bytes) -> None:
         await self._call(server, peer.PushInput(offer_id, answer), peer.Chunk)
@@ -189,11 +201,21 @@ class Peers:
             raise Unavailable(f"server {server} sent an input that does not match {input_digest.hex()}")
         return envelope, first.result_key
 
-    async def hold(self, server: int, result: ResultRecord, log: bytes = b"") -> peer.Kept:
-        """Send a sealed result and log for `server` to hold. Return its last answer, which has its signed confirmation."""
+    async def hold(
+        self, server: int, result: ResultRecord, log: bytes = b"", ahead: LongOffer | None = None
+    ) -> peer.Kept:
+        """Send a sealed result and log for `server` to hold. Return its last answer, which has its signed confirmation.
+
+        `ahead` is the offer of a small result whose task `server` may not have on its ledger yet.
+        """
         offer_id, code, digest, envelope = result.offer_id, result.code, result.result_digest, result.envelope
         data = encode(envelope)
         log = log if len(log) <= peer.MAX_LOG else b""
+        if ahead is not None and len(data) + len(log) <= peer.CHUNK // 2:
+            early = peer.HoldAhead(offer_id, code, digest, envelope.cipher_digest, len(data), 0, data, log, ahead)
+            with suppress(_UnknownRequest):  # an older release holds it once the task is assigned
+                if (reply := await self._call(server, early, peer.Kept)).signature is not None:
+                    return reply
         offsets = list(range(0, len(data), peer.CHUNK))
         if len(data) - offsets[-1] + len(log) > peer.CHUNK:  # the last request needs room for the log
             offsets.append(len(data) - 1)

@@ -23,7 +23,7 @@ from edgora.wire.errors import TooMany
 from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.transactions import TaskState
 
-__all__ = ["Storage"]
+__all__ = ["EARLY_BYTES", "EARLY_MS", "Storage"]
 
 STRANGER_DIVISOR = 16
 """All strangers together get 1/STRANGER_DIVISOR of each quota."""
@@ -31,6 +31,8 @@ NOBODY = b""
 """The placeholder owner of blobs that belong to no task, such as modules that this node fetched."""
 STARTUP_OWNER = ""
 """The placeholder stranger who owns the inputs that were on disk at startup and belong to no task."""
+EARLY_BYTES, EARLY_MS = 2**17, 300_000
+"""The largest result that may come before its task, and the longest that it may then have to wait (`early_results`)."""
 _TEST_KEY, _TEST_BLOB = bytes(32), bytes(4096)
 _WRITE_MS, _BYTES_PER_MS = 50, 5_000
 """What a modest disk needs for a write."""
@@ -56,6 +58,8 @@ class Storage:
         self._needed_modules = frozenset[bytes]()
         """The modules of unfinished tasks, as of `_modules_height`."""
         self._modules_height = -1
+        self._expected_ms: dict[bytes, int] = {}
+        """The tasks whose result is here already, each with the ledger time after which it cannot come."""
         self._index_stored_blobs()
         member.follower.listen(self._on_block)
 
@@ -64,6 +68,8 @@ class Storage:
         for area in StorageArea:
             for stored in sorted(self.blobs.all(area), key=lambda stored: stored.stored_ms):
                 payer = self._payer(stored.key)
+                if payer == NOBODY and area is StorageArea.RESULTS and stored.octets < 2 * EARLY_BYTES:
+                    self.expect_task(stored.key, stored.stored_ms + EARLY_MS)  # it may have come early
                 if payer != NOBODY or area is not StorageArea.INPUTS:
                     self._account_quotas[area].add_existing(payer, stored.key, stored.octets)
                 else:  # an uploaded input may never become a task
@@ -97,6 +103,15 @@ class Storage:
             if earlier:
                 quota.add_existing(owner, key, earlier)
             raise
+
+    def expect_task(self, offer_id: bytes, until_ms: int) -> None:
+        """Evict nothing of a task that the ledger may yet admit, up to the ledger time `until_ms`."""
+        self._expected_ms[offer_id] = until_ms
+
+    def charge_to(self, area: StorageArea, key: bytes, owner: bytes) -> None:
+        """Move a blob from one account to another."""
+        if octets := self._account_quotas[area].size_of(key):
+            self._account_quotas[area].add_existing(owner, key, octets)
 
     async def time_write(self) -> int:
         """Return the milliseconds of a small write, less a fair time for those before it in line. Raises OSError."""
@@ -155,9 +170,13 @@ class Storage:
             self._stranger_quotas[area].drop(key)
 
     def _on_block(self, applied: AppliedBlock) -> None:
+        if self._expected_ms:
+            now_ms = applied.stored.block.header.time_ms
+            self._expected_ms = {key: until_ms for key, until_ms in self._expected_ms.items() if until_ms >= now_ms}
         for item in applied.events:
             if isinstance(item.event, TaskOpened):
                 offer = item.event.offer
+                self._expected_ms.pop(item.event.offer_id, None)
                 self.claim(StorageArea.INPUTS, item.event.offer_id, offer.ue)
                 self.claim(StorageArea.MODULES, offer.module_digest, offer.ue)
 
@@ -168,7 +187,7 @@ class Storage:
 
     def _is_task_unfinished(self, key: bytes) -> bool:
         task = self._member.market.task(key)
-        return task is not None and task.state not in FINISHED
+        return key in self._expected_ms if task is None else task.state not in FINISHED
 
     def _may_be_audited(self, key: bytes) -> bool:
         task = self._member.market.task(key)

@@ -232,6 +232,7 @@ class Uploads:
             keep_until_ms=offer.deadline_ms + genesis.market.keep_ms,
             account=account_of(member, offer.ue),
             keeps_snippets=bool(snippets),
+            distant_servers=self._bulk.distant_servers(),
         )
         return stored, is_new
 

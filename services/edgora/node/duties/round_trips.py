@@ -13,7 +13,7 @@ from edgora.wire.errors import EdgoraError
 __all__ = ["RoundTrips"]
 
 _PAUSE_S = 60.0
-_FIRST_PAUSE_S = 1.0
+_FIRST_PAUSE_S = 0.25
 """Pauses grow from here, since links are down and processors are busy just after a start."""
 _KEPT_CALLS = 2
 """The quickest counts, because a call may wait for a processor or behind a large message."""
@@ -39,7 +39,7 @@ class RoundTrips:
             others = [server.id for server in self._member.market.servers() if server.id != self._member.index]
             await asyncio.gather(*map(self._measure, others))
             self.says = f"{len(self._recent_ms)} of {len(others)} other servers have answered"
-            pause_s = min(4 * pause_s, _PAUSE_S)
+            pause_s = min(2 * pause_s, _PAUSE_S)
 
     async def _measure(self, server: int) -> None:
         loop = asyncio.get_running_loop()

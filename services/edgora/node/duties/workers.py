@@ -46,6 +46,10 @@ class TaskWorkers:
             if offer_id not in wanted:
                 task.cancel()
 
+    def cancel(self, offer_id: bytes) -> None:
+        if (task := self._tasks.get(offer_id)) is not None:
+            task.cancel()
+
     async def stop(self) -> None:
         tasks = list(self._tasks.values())
         for task in tasks:

@@ -3,6 +3,7 @@
     fetch input, files and module -> run -> seal the result to the UE -> copy it to f+1 other servers -> file RESULT_HASH
 
 f is the number of faulty servers that the platform tolerates. A task's source is the server that its UE uploaded to.
+A source may start a short call before the ledger has assigned it (`ahead`), and then takes the same steps.
 
 If the ledger takes a task away again, the task's worker is cancelled at whatever step it has reached. If anything that
 the task needs does not arrive in time, this server asks once to keep the task, so that the UE can bring it. Then it
@@ -12,7 +13,7 @@ another server gets the task. A run that is stopped, for its time or by its UE, 
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
@@ -27,6 +28,7 @@ from edgora.node.data.bulk import Bulk, has_stated_size
 from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.records import InputRecord, ResultRecord
 from edgora.node.duties.workers import TaskWorkers
+from edgora.node.runs.ahead import MAX_GUESS_S, Guess, Guesses
 from edgora.node.runs.control import RunControl, Work
 from edgora.node.runs.native_time import spent_of
 from edgora.node.runs.pacing import FILE_LEAD_MS, Pacing
@@ -36,9 +38,20 @@ from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
 from edgora.ports.tracing import Stage
 from edgora.wire.errors import EdgoraError, NoSpace, NotFound, TooMany, Unavailable
-from edgora.wire.ledger.blocks import Kind
+from edgora.wire.ledger.blocks import Kind, LedgerCode
 from edgora.wire.market.events import CancelAsked, Event, TaskAssigned, TaskEnded, TaskReopened
-from edgora.wire.market.transactions import PAID_CODES, HeldPart, Reason, ResultCode, ResultHash, code_name
+from edgora.wire.market.short_calls import MAX_SHORT_BYTES
+from edgora.wire.market.transactions import (
+    PAID_CODES,
+    HeldPart,
+    LongOffer,
+    Offer,
+    Reason,
+    ResultCode,
+    ResultHash,
+    TaskState,
+    code_name,
+)
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import NOT_COMPILED, RunLog
 
@@ -63,6 +76,8 @@ _REPAIR_SHARE = 4
 _PROMPT_MS, _USUAL_STRETCH = 2_000, 3
 """A task puts its server in doubt once it has taken so long, plus so many times its processor time."""
 _LOOK_S = 1.0
+_TICK_S = 0.001
+"""A loop may run a timer this much early."""
 
 
 class _Fetched(NamedTuple):
@@ -87,6 +102,12 @@ class _ActiveTask:
     computing: Work | None = None
     """Set while it runs with a limit on its processor time."""
     next_look: asyncio.TimerHandle | None = None
+    guess: Guess | None = None
+    """Set if it began before its assignment."""
+
+    @property
+    def open_guess(self) -> Guess | None:
+        return None if self.guess is None or self.guess.confirmed.is_set() else self.guess
 
     def advance(self, done: int, total: int) -> None:
         self.done, self.total = done, total
@@ -133,6 +154,8 @@ class Runs:
         """
         self._starts: dict[bytes, tuple[int, int]] = {}
         """For each offer id, when the task was assigned and how many times we have started it since."""
+        self._guesses: Guesses | None = None
+        """Set while the duty runs."""
 
     @property
     def running(self) -> int:
@@ -159,11 +182,13 @@ class Runs:
     async def run(self) -> None:
         """Start a worker for each assigned task, and cancel the workers of tasks that were taken away."""
         member = self._member
+        guesses = self._guesses = Guesses(member, self._bulk, self._runner)
         try:
             while True:
                 self._alarm.clear()
                 owed = {duty.offer_id: duty for duty in runs_owed(member.market, member.index)}
-                self._workers.keep_only(owed.keys() | self._filing)
+                self._decide_guesses(guesses, owed)
+                self._workers.keep_only(owed.keys() | self._filing | guesses.open.keys())
                 self._works = {offer_id: work for offer_id, work in self._works.items() if offer_id in self._workers}
                 self._starts = {offer_id: starts for offer_id, starts in self._starts.items() if offer_id in owed}
                 for offer_id, duty in owed.items():
@@ -174,21 +199,48 @@ class Runs:
                                 _log.error("channel not served: Runs has no open_pack", extra={"task": offer_id})
                                 continue
                             control = self._open_pack(duty)
-                        control.measures_time, control.speed = member.market.rules.measured_time, duty.speed
-                        work = self._works[offer_id] = _ActiveTask(control, member.ledger_ms())
-                        self._workers.start(offer_id, self._serve_traced(duty, work))
+                        self._start(duty, control)
                     if duty.cancelled and offer_id in self._works:
                         self._works[offer_id].cancel()
                 self.says = f"{len(self._workers)} tasks in progress" if self._workers else "nothing assigned"
                 await self._alarm.wait()
         finally:
-            self._works = {}
+            self._works, self._guesses = {}, None
             await self._workers.stop()
+
+    def start_ahead(self, offer_id: bytes, offer: Offer) -> None:
+        """Start a task that is being ordered, if that is worthwhile. It must have passed this node's checks."""
+        if (
+            self._guesses is not None
+            and offer_id not in self._workers
+            and (guess := self._guesses.make(offer_id, offer))
+        ):
+            self._start(guess.duty, RunControl(guess.duty.budget_ms, guess.duty.promised_ms), guess)
+            asyncio.get_running_loop().call_at(guess.ends_s + _TICK_S, self._alarm.set)
+
+    def _start(self, duty: RunDuty, control: RunControl, guess: Guess | None = None) -> None:
+        control.measures_time, control.speed = self._member.market.rules.measured_time, duty.speed
+        work = self._works[duty.offer_id] = _ActiveTask(control, self._member.ledger_ms(), guess=guess)
+        self._workers.start(duty.offer_id, self._serve_traced(duty, work))
+
+    def _decide_guesses(self, guesses: Guesses, owed: Mapping[bytes, RunDuty]) -> None:
+        """Let the runs that the ledger has assigned here go on as any other, and stop those that it has not."""
+        member, now_s = self._member, asyncio.get_running_loop().time()
+        for offer_id, guess in list(guesses.open.items()):
+            task, duty = member.market.task(offer_id), owed.get(offer_id)
+            if duty is not None and guess.fits(duty) and offer_id in self._workers:
+                self._claim_start(duty)
+                guesses.open.pop(offer_id).confirm(duty)
+            elif task is not None and task.executor == member.index and task.result is not None:  # filed already
+                guesses.open.pop(offer_id).confirm(guess.duty)
+            elif now_s >= guess.ends_s or (task is not None and task.state is not TaskState.OPEN):
+                guesses.lose(offer_id)
+                self._workers.cancel(offer_id)
 
     def _is_relevant(self, event: Event) -> bool:
         """Whether the event assigns a task to this server, or concerns one that this server is running."""
         if isinstance(event, (TaskAssigned, CancelAsked)):
-            return event.executor == self._member.index
+            return event.executor == self._member.index or event.offer_id in self._workers
         return isinstance(event, (TaskReopened, TaskEnded)) and event.offer_id in self._workers
 
     def _claim_start(self, duty: RunDuty) -> bool:
@@ -291,12 +343,15 @@ class Runs:
         output_file = outcome.output_file
         size = len(outcome.sealed_output.ciphertext) + (0 if output_file is None else output_file.manifest.size)
         await self._pacing.transfer(self._member.index, size)
+        if (guess := work.open_guess) is not None and size > MAX_SHORT_BYTES:
+            await guess.confirmed.wait()
+        ahead = duty.offer if work.open_guess is not None and isinstance(duty.offer, LongOffer) else None
         result_record = ResultRecord(duty.offer_id, int(outcome.code), outcome.digest, outcome.sealed_output)
         # A slow source must not make this server miss its filing, which would put it last.
         left_s = self._seconds_until(duty.file_by_ms - FILE_LEAD_MS // 2) if came_late else None
         try:
             async with asyncio.timeout(left_s):
-                held = await self._bulk.replicate_result(result_record, report_copies, outcome.output_file)
+                held = await self._bulk.replicate_result(result_record, report_copies, outcome.output_file, ahead)
         except TimeoutError:
             await self._file(duty, await self._runner.give_up(record, too_late))
             return too_late
@@ -454,13 +509,22 @@ class Runs:
         work.stage = "running"
         work.advance(0, 0)
         end_ms = duty.file_by_ms - FILE_LEAD_MS
-        timer = None
-        if duty.budget_ms:
-            # The sandbox's own limit begins only after compiling and queueing, and gives no result to file.
+        timer: asyncio.TimerHandle | None = None
+
+        def stop_in_time(duty: RunDuty) -> int:
+            """The sandbox's own limit begins only after compiling and queueing, and gives no result to file."""
+            nonlocal timer
             stop_ms = self._plan_stop(duty, work)
             timer = asyncio.get_running_loop().call_later(self._seconds_until(stop_ms), work.control.meet_deadline)
-            end_ms = max(stop_ms + FILE_LEAD_MS, duty.file_by_ms)
             work.computing = Work(duty, work.control, self._member.ledger_ms(), stop_ms)
+            return stop_ms
+
+        if (guess := work.open_guess) is not None:  # the assignment decides when it must stop
+            guess.on_assigned, end_ms = stop_in_time, duty.file_by_ms + round(1000 * MAX_GUESS_S)
+            guess.run_began_s = asyncio.get_running_loop().time()
+        elif duty.budget_ms:
+            duty = duty if work.guess is None else work.guess.duty
+            end_ms = max(stop_in_time(duty) + FILE_LEAD_MS, duty.file_by_ms)
         wall_ms = end_ms - self._member.ledger_ms()
         try:
             outcome = await self._runner.run(
@@ -468,6 +532,8 @@ class Runs:
             )
         finally:
             work.computing = None
+            if guess is not None:
+                guess.on_assigned, guess.run_ended_s = lambda _: None, asyncio.get_running_loop().time()
             if timer is not None:
                 timer.cancel()
         self.progress.pop(duty.offer_id, None)
@@ -482,15 +548,20 @@ class Runs:
         self, duty: RunDuty, outcome: RunOutcome, cipher_digest: bytes | None = None, held: tuple[HeldPart, ...] = ()
     ) -> None:
         """File the RESULT_HASH. `held` has the signatures of the servers that keep a copy of the sealed result."""
-        began_ms = self._member.clock.now_ms()
+        member, work = self._member, self._works.get(duty.offer_id)
+        if (guess := None if work is None else work.open_guess) is not None and not held:
+            await guess.confirmed.wait()  # nobody waits for a failure, and it may not be this server's to report
+        began_ms = member.clock.now_ms()
         self._filing.add(duty.offer_id)
-        member = self._member
         if outcome.proof_key is not None:  # a paid run yields this key; signing with it proves that we ran the task
             proof = proof_of_run(outcome.proof_key, duty.offer_id, member.index, member.genesis.ledger_domain())
             proof = replace(proof, seen_ms=spent_of(duty.offer, outcome.cpu_ms, duty.speed))
             held = (*held, proof)  # the proof travels with the holders' signatures
         filing = ResultHash(duty.offer_id, int(outcome.code), outcome.digest, outcome.fuel_used, cipher_digest, held)
         receipt = await member.submit_tx(Kind.RESULT_HASH, filing, offer_id=duty.offer_id)
+        if guess is not None and held and receipt.code != LedgerCode.OK:  # it has overtaken its assignment
+            await guess.confirmed.wait()
+            receipt = await member.submit_tx(Kind.RESULT_HASH, filing, offer_id=duty.offer_id)
         rule = code_name(receipt.code)
         self._record_span(duty, Stage.FILE, began_ms, rule=rule)
         detail = outcome.detail if outcome.sealed_output is None else ""

@@ -57,6 +57,7 @@ class Services:
         data.peer_answers.file_head = chain.facts.look
         heads = HeadRequests(member, chain.facts, data.peers)
         self.submissions = Submissions(member, self.gateway, heads, self.queries, shedder, chain.journal)
+        self.submissions.start_ahead = runs.start_ahead
         self.health = Health(member, consensus, duties, lambda: runs.running, earnings)
         self.roll_call = RollCall(self.health, data.directory, data.peer_api)
         self.streams = EventStreams(follower, limits.streams)

@@ -52,6 +52,8 @@ class Submissions:
         self._member, self._gateway, self._chain_watch = member, gateway, chain_watch
         self._queries, self._shedder = queries, shedder
         self._idempotency_keys = IdempotencyKeys("tasks", journal)
+        self.start_ahead: Callable[[bytes, Offer], None] = lambda _offer_id, _offer: None
+        """Hears of each task that has passed the checks, before it is ordered."""
         self._unordered: dict[bytes, int] = {}
         """The arrival time in ms of each task that is not ordered yet, by offer id."""
 
@@ -104,6 +106,7 @@ class Submissions:
                 self._gateway.check_window(signed)
                 timeout_ms = await self._precheck(offer, signed.tx, tx_hash, timeout_ms)
                 self._idempotency_keys.bind(idempotency_key, tx_hash, offer.ue)
+                self.start_ahead(offer_id, offer)
             ordered = await self._gateway.order(signed, tx_hash, "committed", timeout_ms)
             failure = None
         except EdgoraError as error:

@@ -266,6 +266,8 @@ class Info:
     """The gas that the chain charges for 1,000 gas of the settlement model, as the validators have measured it."""
     lies_on_request: bool = False
     """Whether this node takes PUT /v1/dev/lie: its chain is for development, and its scenario allows faults."""
+    distant_servers: list[int] = field(default_factory=list)
+    """The servers whose round trip from this one exceeds 45 ms. A short call offers more to stay here instead."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -77,6 +77,8 @@ class StoredInput:
     """
     keeps_snippets: bool = False
     """Whether the server has the snippets that the upload has listed, so that later uploads may leave them out."""
+    distant_servers: list[int] = field(default_factory=list)
+    """As in `Info`, for the next task."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

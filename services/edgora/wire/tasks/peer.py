@@ -11,6 +11,7 @@ from typing import Literal
 import msgspec
 
 from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U48
+from edgora.wire.market.transactions import LongOffer
 
 __all__ = [
     "CHUNK",
@@ -33,6 +34,7 @@ __all__ = [
     "GetProgress",
     "GetResult",
     "History",
+    "HoldAhead",
     "HoldResult",
     "HoldWithLog",
     "InputAnswer",
@@ -95,6 +97,12 @@ class HoldWithLog(HoldResult, frozen=True, tag=20):
 
     log: bytes
     """From `records.bare_log`: its IV, ciphertext and tag."""
+
+
+class HoldAhead(HoldWithLog, frozen=True, tag=23):
+    """A whole small result from its source, whose task may not be on the ledger yet. Servers up to 0.8 cannot decode it."""
+
+    offer: LongOffer
 
 
 class GetResult(msgspec.Struct, frozen=True, array_like=True, tag=4, forbid_unknown_fields=True):
@@ -176,6 +184,7 @@ Request = (
     _Push
     | _OfFollower
     | HoldWithLog
+    | HoldAhead
     | GetHistory
     | SelfTest
     | (Describe | GetCalls | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress | GetPrepared)

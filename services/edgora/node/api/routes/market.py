@@ -1,6 +1,6 @@
 """Routes for platform information, node status, servers, allocation rounds and settlement batches."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Annotated, Literal
 
 from fastapi import APIRouter, Path, Query
@@ -58,6 +58,7 @@ def router(
     development: bool,
     receipts: Receipts | None = None,
     lies_on_request: bool = False,
+    distant_servers: Callable[[], list[int]] = list,
 ) -> APIRouter:
     """Build the market routes.
 
@@ -93,6 +94,7 @@ def router(
             chain_seen=follower.chain_seen(now),
             development=development,
             lies_on_request=lies_on_request,
+            distant_servers=distant_servers(),
             params=resources.build(
                 rest.MarketParams,
                 member.market.params,

@@ -1,0 +1,109 @@
+"""Decides which short calls a source starts while the ledger still orders them (market.md 5).
+
+Among distant servers, running a call and copying its result then overlap with its first block. The ledger takes the
+result only from the server that it has assigned, so a wrong guess costs nobody but this server.
+
+Rule 1: a guess needs a signed and funded task, which this node expects the ledger to assign to it.
+Rule 2: a guess that the ledger has not confirmed after `MAX_GUESS_S` is stopped, and only `_MAX_GUESSES` are open.
+Rule 3: wrong guesses may use a twentieth of a core. An account whose task was never ordered gets none for a minute.
+"""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from math import inf
+
+from edgora.market.duties import RunDuty, likely_run
+from edgora.node.data.bulk import Bulk
+from edgora.node.limits.bounded_map import BoundedMap
+from edgora.node.runs.task_run import TaskRunner
+from edgora.node.view.member import Member
+from edgora.ports.blobs import StorageArea
+from edgora.wire.market.short_calls import is_short_call
+from edgora.wire.market.transactions import LongOffer, Offer
+
+__all__ = ["MAX_GUESS_S", "Guess", "Guesses"]
+
+MAX_GUESS_S = 2.0
+_MAX_GUESSES, _MAX_OF_ACCOUNT = 16, 2
+_WASTE_SHARE, _MAX_WASTE_MS = 20, 2_000
+_LEAST_WASTE_MS = 20
+"""What a wrong guess counts for its copies and its refused transaction, besides its run."""
+_PAUSE_MS = 60_000
+_REMEMBERED = 4_096
+
+
+@dataclass(slots=True, eq=False)
+class Guess:
+    """A run that began before its assignment."""
+
+    duty: RunDuty
+    """As the ledger is expected to assign it."""
+    ends_s: float
+    """When it is given up, by the loop's clock."""
+    run_began_s: float = inf
+    run_ended_s: float = inf
+    confirmed: asyncio.Event = field(default_factory=asyncio.Event)
+    on_assigned: Callable[[RunDuty], object] = lambda _: None
+
+    def fits(self, duty: RunDuty) -> bool:
+        """Whether the run has the terms of this assignment."""
+        guessed = self.duty
+        is_same = (duty.engine, duty.speed, duty.budget_ms) == (guessed.engine, guessed.speed, guessed.budget_ms)
+        return is_same and duty.promised_ms == guessed.promised_ms and not duty.reopened
+
+    def confirm(self, duty: RunDuty) -> None:
+        self.duty = duty
+        self.confirmed.set()
+        self.on_assigned(duty)
+
+
+class Guesses:
+    """The guesses that the ledger has not decided yet, and what the wrong ones have cost."""
+
+    def __init__(self, member: Member, bulk: Bulk, runner: TaskRunner) -> None:
+        self._member, self._bulk, self._runner = member, bulk, runner
+        self.open: dict[bytes, Guess] = {}
+        self._repaid_ms = 0
+        """When the time that wrong guesses have used will have been made up for."""
+        self._paused_ms = BoundedMap[bytes, int](_REMEMBERED)
+        """By account or offer id, until when it gets no guess."""
+
+    def make(self, offer_id: bytes, offer: Offer) -> Guess | None:
+        """Return a new guess for a task that has passed this node's checks, or None if it should wait for the ledger."""
+        member, own = self._member, self._member.own_record
+        if own is None or own.advert is None or not self._is_worthwhile(offer, own.advert.speed):
+            return None
+        if offer_id in self.open or not self._is_allowed(offer_id, offer):
+            return None
+        has_copy = not offer.runtime_kind.has_module or self._bulk.has(StorageArea.MODULES, offer.module_digest)
+        if not (has_copy and self._runner.has_module(offer.module_digest, offer.runtime)):  # compiling has no bound
+            return None
+        if (duty := likely_run(member.market, offer_id, offer, member.index, member.ledger_ms())) is None:
+            return None
+        guess = self.open[offer_id] = Guess(duty, asyncio.get_running_loop().time() + MAX_GUESS_S)
+        return guess
+
+    def lose(self, offer_id: bytes) -> None:
+        """Close a wrong guess. Its run counts by the clock, since not every run tells its processor time when stopped."""
+        guess, now_ms = self.open.pop(offer_id), self._member.clock.now_ms()
+        offer, ended_s = guess.duty.offer, min(guess.run_ended_s, asyncio.get_running_loop().time())
+        wasted_ms = _LEAST_WASTE_MS + round(1000 * max(0, ended_s - guess.run_began_s))
+        self._repaid_ms = max(now_ms, self._repaid_ms) + _WASTE_SHARE * wasted_ms
+        was_ordered = self._member.market.task(offer_id) is not None
+        self._paused_ms[offer_id if was_ordered else offer.ue] = now_ms + _PAUSE_MS
+
+    def _is_worthwhile(self, offer: Offer, speed: int) -> bool:
+        """Native work is paid by the ledger's clock, which would not count its start."""
+        is_own = offer.source == self._member.index and isinstance(offer, LongOffer)
+        is_metered = offer.runtime_kind.is_repeatable and not offer.runtime_kind.is_paid_by_time
+        return is_own and is_metered and is_short_call(offer, speed) and self._bulk.needs_distant_holder
+
+    def _is_allowed(self, offer_id: bytes, offer: Offer) -> bool:
+        now_ms = self._member.clock.now_ms()
+        return (
+            len(self.open) < _MAX_GUESSES
+            and sum(guess.duty.offer.ue == offer.ue for guess in self.open.values()) < _MAX_OF_ACCOUNT
+            and self._repaid_ms - now_ms < _WASTE_SHARE * _MAX_WASTE_MS
+            and all(self._paused_ms.get(key, 0) <= now_ms for key in (offer_id, offer.ue))
+        )
