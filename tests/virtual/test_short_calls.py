@@ -92,7 +92,7 @@ async def test_a_result_that_ran_ahead_has_its_copies_and_is_audited_and_paid():
         assert (executor_of(result), len(result.delivery.sealed.holders)) == (2, 2)
         final = await edge.finish(result.ticket.task)
         assert (final.state, int(final.amount)) == ("SETTLED", result.delivery.cost)
-        assert final.auditors
+        assert final.confirmed_by
         await platform.kill(2)
         assert (await platform.user(0, wallet=edge.wallet).deliver(result.ticket)).output == result.delivery.output
 
