@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from edgora import Client, Journal
+from edgora import Client, Journal, Wallet
 
 _MATRICES = b'{"a": [[2]], "b": [[3]]}'
 
@@ -29,7 +29,8 @@ def _serve(call: Callable[[], object], server: Callable[[], int | None]) -> None
 
 
 def main(kind: str, file: str, *urls: str) -> None:
-    with Client(urls, journal=Journal(Path("journal"))) as edge:  # with which it remembers its files
+    wallet = Wallet.load(Path("home/ue.key"))  # which `edgora submit` has made
+    with Client(urls, wallet, journal=Journal(Path("journal"))) as edge:  # with a journal, it remembers its files
         if kind == "tasks":
             _serve(lambda: edge.run("matmul", _MATRICES), lambda: None)
         elif kind == "channel":
