@@ -1,7 +1,10 @@
 """Certifies the receipt of a result in one round of signatures, so that its user waits for no later block (ledger.md 3).
 
 Each validator that has executed a small block with a result signs that block's `executed_header`, and sends the
-signature to the task's source. Nothing depends on this: a later block certifies the same receipts in any case.
+signature to the task's source. Among distant servers a later block takes long, so they sign large blocks too. A proof also
+needs the receipt of the TASK, so the block that opened the task is signed as well if no header certifies it yet.
+
+Nothing depends on this: a later block certifies the same receipts in any case.
 """
 
 import asyncio
@@ -26,12 +29,13 @@ from edgora.wire.ledger.blocks import (
     executed_header,
     quorum,
 )
-from edgora.wire.market.events import ResultFiled
+from edgora.wire.market.events import ResultFiled, TaskOpened
 from edgora.wire.tasks import peer
 
 __all__ = ["Attestations"]
 
-_KEPT_HEIGHTS = 16
+_KEPT_HEIGHTS = 128
+"""A near validator's signature must stay until a far one's arrives. This is three seconds of the quickest blocks."""
 _MAX_AGE_MS = 5_000
 """Nobody waits for the results of an older block, which a node executes while it catches up."""
 
@@ -47,6 +51,10 @@ class Attestations:
         self._signatures = defaultdict[int, BoundedMap[int, bytes]](partial(BoundedMap, _KEPT_HEIGHTS))
         """By server and height. They are checked only when they are needed."""
         self._certified = BoundedMap[int, SignedHeaders](_KEPT_HEIGHTS)
+        self._uncertified: list[AppliedBlock] = []
+        """The executed blocks whose results no header certifies yet. The ledger's window bounds their number."""
+        self._told = BoundedMap[int, set[int]](_KEPT_HEIGHTS)
+        """The sources that were sent our signature, by height."""
         self._sending: asyncio.TaskGroup | None = None
         self._changed = asyncio.Event()
         member.follower.listen(self._on_block)
@@ -97,21 +105,35 @@ class Attestations:
     def _on_block(self, applied: AppliedBlock) -> None:
         self._wake()
         member, header = self._member, applied.stored.block.header
+        earlier = [one for one in self._uncertified if one.stored.block.header.height > header.exec_height]
+        self._uncertified = [*earlier, applied]
         if (
             self._sending is None
-            or header.tx_count > MAX_ATTESTED_TXS
+            or (header.tx_count > MAX_ATTESTED_TXS and not self._peers.distant_servers())
             or member.clock.now_ms() - header.time_ms > _MAX_AGE_MS
         ):
             return
         filed = (member.market.task(one.event.offer_id) for one in applied.events if isinstance(one.event, ResultFiled))
-        sources = {task.offer.source for task in filed if task is not None}
-        if not sources or member.index not in member.follower.executor.members.server_ids_in(header.epoch):
+        sources = {task.offer_id: task.offer.source for task in filed if task is not None}
+        if not sources:
             return
-        attestation = peer.Attestation(header.height, member.signer.sign(self._statement(applied.stored)[1]))
+        for block in earlier:  # these go first, so a source that has the result's signatures need not wait for more
+            opened = (one.event.offer_id for one in block.events if isinstance(one.event, TaskOpened))
+            self._attest(block.stored, {sources[task] for task in opened if task in sources}, self._sending)
+        self._attest(applied.stored, set(sources.values()), self._sending)
+
+    def _attest(self, stored: StoredBlock, sources: set[int], sending: asyncio.TaskGroup) -> None:
+        member, header = self._member, stored.block.header
+        untold = sources - self._told.get(header.height, set())
+        if not untold or member.index not in member.follower.executor.members.server_ids_in(header.epoch):
+            return
+        self._told.setdefault(header.height, set()).update(untold)
+        signature = self._signatures[member.index].get(header.height) or member.signer.sign(self._statement(stored)[1])
+        attestation = peer.Attestation(header.height, signature)
         self.take(member.index, attestation)
         self.says = f"the results of block {header.height} were attested"
-        for source in sorted(sources - {member.index}):
-            self._sending.create_task(self._send(source, attestation))
+        for source in sorted(untold - {member.index}):
+            sending.create_task(self._send(source, attestation))
 
     async def _send(self, source: int, attestation: peer.Attestation) -> None:
         with suppress(EdgoraError):  # it is away, or runs an older release

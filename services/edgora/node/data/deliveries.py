@@ -148,7 +148,12 @@ class Deliveries:
         if record.filed_height <= follower.certified_height:  # it waits for confirmations
             await change()
             return
-        is_attested = attestations is not None and attestations.come_here(record.offer.source)
+        is_attested = (
+            attestations is not None
+            and attestations.come_here(record.offer.source)
+            # If a quorum has attested the result but not its TASK, some of them run a release that never does.
+            and attestations.certified(record.filed_height) is None
+        )
         try:
             async with asyncio.timeout(_ATTESTATION_WAIT_S if is_attested else BLOCK_WAIT_S):
                 await change()
@@ -188,4 +193,6 @@ class Deliveries:
         if attestations is None or attestations.certified(record.filed_height) is None or record.tx_hash is None:
             return False
         opening = follower.receipt(record.tx_hash)  # a saved proof needs this one too
-        return opening is not None and opening.height <= follower.certified_height
+        if opening is None:
+            return False
+        return opening.height <= follower.certified_height or attestations.certified(opening.height) is not None

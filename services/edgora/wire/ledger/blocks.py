@@ -208,7 +208,7 @@ class Vote(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
 
 
 MAX_ATTESTED_TXS = 2
-"""Validators attest the results of no larger block. The ledger is then busy, and the next block serves all at once."""
+"""Near validators attest the results of no larger block. The ledger is then busy, and the next block serves all at once."""
 EXECUTED_PHASE = 3
 """The phase of a certificate whose signatures are over `Executed`. It is no `Phase`: no replica takes such a vote."""
 
