@@ -51,6 +51,9 @@ _SLOW_SYNC_MS = 20
 """A median latency of synced writes above this gives a warning."""
 _MAX_HEAD_AGE_S = 60
 """A warning is given if the time of the chain's latest block differs from the local clock by more than this."""
+_FAR_PRIMARY_MS = 40
+"""A primary is far if the round trip to it is this much longer than that to a quorum, and over twice as long."""
+_MAX_ROUND_TRIP_MS = 60_000
 
 
 class Finding(msgspec.Struct):
@@ -242,6 +245,37 @@ async def _check_tolerance(http: httpx2.AsyncClient, statuses: Mapping[str, rest
     return Finding("failures", "bad" if found.spare < 0 else "warn", found.sentence, fix, numbers)
 
 
+def _trips_to_primary_and_quorum(status: rest.Status) -> tuple[float, float] | None:
+    """Return a backup's round trips in ms to its primary and to the nearest quorum, if it has measured both."""
+    validators = {voter.index for voter in status.voters}
+    said = {server: status.round_trips_ms.get(str(server), -1) for server in validators - {status.server}}
+    trips = {server: ms for server, ms in said.items() if 0 <= ms <= _MAX_ROUND_TRIP_MS}
+    if status.server not in validators or status.primary not in trips or not 2 <= status.quorum <= len(trips) + 1:
+        return None
+    return trips[status.primary], sorted(trips.values())[status.quorum - 2]  # the backup itself is one of the quorum
+
+
+def _check_primary(statuses: Mapping[str, rest.Status]) -> list[Finding]:
+    """Name a primary that most of the backups asked find far. Every block waits for it, and it stays while it works."""
+    by_server = {status.server: status for status in statuses.values() if status.view_active}
+    known = [(one.primary, trips) for one in by_server.values() if (trips := _trips_to_primary_and_quorum(one))]
+    for primary in sorted({server for server, _ in known}):
+        far = sorted((ms, near) for of, (ms, near) in known if of == primary and ms > near + max(near, _FAR_PRIMARY_MS))
+        if 2 * len(far) > len(known):
+            primary_ms, quorum_ms = far[len(far) // 2]
+            sentence = (
+                f"server {primary} is the primary, and is far from the others: their round trip to it takes "
+                f"{primary_ms:.0f} ms, and that to a quorum {quorum_ms:.0f} ms. Every task waits for it"
+            )
+            fix = (
+                f"if `edgora status --spare 1` succeeds, stop the node of server {primary}, "
+                "and start it again once `edgora status` shows a higher view"
+            )
+            numbers = {"primary": primary, "primary_ms": primary_ms, "quorum_ms": quorum_ms}
+            return [Finding("primary", "warn", sentence, fix, numbers)]
+    return []
+
+
 async def _check_clock(http: httpx2.AsyncClient, url: str) -> Finding:
     """The node reads its clock at an unknown moment of the round trip, so only a time outside of it shows an error.
 
@@ -374,7 +408,7 @@ async def examine(
         for node_findings in await asyncio.gather(*(_check_node(http, url.rstrip("/"), statuses) for url in nodes)):
             findings += node_findings
         if statuses:
-            findings.append(await _check_tolerance(http, statuses))
+            findings += [await _check_tolerance(http, statuses), *_check_primary(statuses)]
             findings += await _check_servers(http, next(iter(statuses)), {each.server for each in statuses.values()})
     if slots:
         findings.append(await asyncio.to_thread(_check_speed, slots, advertised))
