@@ -114,6 +114,7 @@ class UE {
     if (maximum > (preferences.maxCost ?? maximum)) throw tooDear(preferences.maxCost ?? 0n, maximum);
     return {
       price: Math.max(...quotes.map(({ price }) => price)),
+      ...(quotes.some(({ usualPrice }) => usualPrice) && { usualPrice: Math.max(...quotes.map(({ price, usualPrice }) => usualPrice ?? price)) }),
       maxPrice: quotes[0].maxPrice,
       maximum,
       settling: quotes.reduce((total, { settling }) => total + settling, 0n),
@@ -277,7 +278,7 @@ function preferencesOf({ agreed, maxPrice, deadlineMs, verify, maxCost, servers 
   if (servers !== undefined && servers !== "members") throw refused(`servers is ${servers}`, { field: "servers", fix: 'give "members", or leave it out' });
   if (maxPrice !== undefined && maxPrice !== "lowest" && !(maxPrice >= 0)) throw refused(`maxPrice is ${maxPrice}`, { field: "maxPrice", fix: "give gwei per Mfuel, such as 0.02" });
   if (maxCost !== undefined && !/^\d+$/.test(String(maxCost))) throw refused(`maxCost is ${maxCost}`, { field: "maxCost", fix: "give a bigint of wei" });
-  return { price: agreed?.price, maxPrice, deadlineMs, verify, servers, maxCost: maxCost === undefined ? undefined : BigInt(maxCost) };
+  return { price: agreed?.price, usualPrice: agreed?.usualPrice, maxPrice, deadlineMs, verify, servers, maxCost: maxCost === undefined ? undefined : BigInt(maxCost) };
 }
 
 /**

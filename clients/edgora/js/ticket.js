@@ -232,7 +232,7 @@ export class Ticket {
     this.outcome.then(({ code, fuelUsed }) => code === "OK" && program.remember?.(fuelUsed), () => {});
     this.#bringFiles = fileBringer(uploads, this.#report, signal);
     await this.#retry(() => chooseHolder(session, plan, this.#bringFiles, this.#report, entry.wishes));
-    entry.wishes = { ...entry.wishes, price: plan.price, maxCost: undefined }; // the plan keeps to the total
+    entry.wishes = { ...entry.wishes, price: plan.price, usualPrice: plan.usualPrice, maxCost: undefined }; // the plan keeps to the total
     await journal.saveEntry(entry);
     journal.saveInput(entry.id, plan);
     return plan;

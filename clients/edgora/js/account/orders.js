@@ -11,6 +11,7 @@ import { costWei, FINE_PER_WHOLE, gasFlags, maxCost, minTaskPay, maxSettlementFe
 import { allowedMs, auditMaxMs, budgetMs, ceilDiv, MAX_RUN_MS, payableAfterMs, transferMs } from "../wire/times.js";
 import { isForMembers, isMember, isUnnamedStranger, mayRead, membersOrAll, mustRunAtSource, preferably } from "./readers.js";
 import { advertisers, fileBytes, haveTerms, liveSellers, median, rulesOf, upgradeNeeded } from "./sellers.js";
+import { canAfford, isShortCall, isWorthStaying } from "./near-prices.js";
 import { CACHE_TTL_MS } from "./session.js";
 
 /** @import { LongFields } from "../wire/structures.js" */
@@ -38,8 +39,9 @@ import { CACHE_TTL_MS } from "./session.js";
 
 /** @typedef {(server: number, url: string) => Promise<void>} BringFiles uploads what a server lacks of an order's files */
 /**
- * @typedef {{price?: number, maxPrice?: number | "lowest", deadlineMs?: number, verify?: boolean, maxCost?: bigint, servers?: "members", avoidsStrangers?: boolean}} Preferences
- *   `price` is from an accepted quote. `avoidsStrangers` is set for a repeat of what a stranger has failed
+ * @typedef {{price?: number, usualPrice?: number, maxPrice?: number | "lowest", deadlineMs?: number, verify?: boolean, maxCost?: bigint, servers?: "members", avoidsStrangers?: boolean}} Preferences
+ *   `price` is from an accepted quote, and `usualPrice` replaces it unless the task is a short call.
+ *   `avoidsStrangers` is set for a repeat of what a stranger has failed
  */
 
 /**
@@ -47,6 +49,7 @@ import { CACHE_TTL_MS } from "./session.js";
  * @property {number} source
  * @property {string} sourceUrl
  * @property {number} price gwei per Mfuel, derived from certified asks
+ * @property {number} [usualPrice] set if a short call offers more to stay near its user: what it would offer otherwise
  * @property {number} maxPrice no higher price is offered, whatever the servers ask
  * @property {bigint} maximum the highest possible cost in wei: fuel limit x price for each run that may be paid, + `settling`
  * @property {bigint} settling the settlement cost in wei if the task is alone in its batch; 0 where gas is free
@@ -83,9 +86,10 @@ export const finePrice = (price) => Math.floor(price * FINE_PER_WHOLE + 1e-4); /
  * @param {Order[]} orders
  * @param {Preferences} preferences
  * @param {number} [maxAgeMs]
+ * @param {bigint} [limitWei] the `maxCost` of the work that the orders are part of
  * @returns {Promise<OrderQuote[]>}
  */
-export async function quoteOrders(session, orders, preferences, maxAgeMs) {
+export async function quoteOrders(session, orders, preferences, maxAgeMs, limitWei = preferences.maxCost) {
   const { info, servers } = await session.getListing(maxAgeMs);
   for (const order of orders) checkLimits(order, info.limits);
   const atSource = mustRunAtSource(session, preferences, info, servers);
@@ -94,7 +98,17 @@ export async function quoteOrders(session, orders, preferences, maxAgeMs) {
   // A pack that its source does not take may go to a stranger, whom the user would have to reach.
   const shouldRun = atSource || (orders[0].isChannel && membersOrAll(session, live).length < live.length);
   const source = await chooseSource(session, live, orders[0].source, shouldRun ? ableToRun(session, live, orders[0], preferences) : undefined);
-  return orders.map((order) => computeQuote(session, order, preferences, info, servers, source));
+  return Promise.all(orders.map(async (order) => {
+    const quoteAt = (/** @type {number | undefined} */ price) => computeQuote(session, order, { ...preferences, price }, info, servers, source);
+    const { price, usualPrice } = preferences;
+    const usual = quoteAt(usualPrice === undefined || isShortCall(order, preferences, source) ? price : usualPrice);
+    const [ask, fine] = [source.terms.fineAsk, finePrice(usual.price)];
+    const takers = live.filter(({ terms }) => terms.fineAsk <= fine);
+    if (!(fine < ask && ask <= finePrice(usual.maxPrice) && usual.terms.long && isWorthStaying(session, info, order, preferences, source, takers))) return usual;
+    const near = computeQuote(session, order, { ...preferences, price: ask / FINE_PER_WHOLE, maxCost: undefined }, info, servers, source);
+    const isAffordable = await canAfford(session, BigInt(orders.length) * near.maximum, limitWei);
+    return isAffordable ? { ...near, maxPrice: usual.maxPrice, usualPrice: usual.price } : usual;
+  }));
 }
 
 /** The servers that would run an order themselves, within its price. @param {Session} session @param {Seller[]} live @param {Order} order @param {Preferences} preferences */

@@ -88,7 +88,7 @@ export const haveTerms = (listed) => listed.some(({ terms }) => terms);
 /** What this client needs of the record in edgora.wire.versions. @param {any} info */
 export function rulesOf(info) {
   const version = info.rules?.version ?? 1;
-  return { version, longForms: version >= 3, admission: version >= 4, channels: version >= 4, membersOnly: version >= 7 };
+  return { version, longForms: version >= 3, admission: version >= 4, channels: version >= 4, membersOnly: version >= 7, prefersSource: version >= 10 };
 }
 
 /**

@@ -60,6 +60,10 @@ export class Session extends Nodes {
   earlyAccount = null;
   /** @type {Map<string, number>} by file, how often it has kept a task from the nearest server (files/holders.js) */
   farUses = new Map();
+  /** @type {Map<unknown, unknown>} by server, those that it last said were distant from it */
+  distantServers = new Map();
+  /** @type {bigint | null} what the account had free when a node last said so */
+  freeWei = null;
   _nextContactCheckMs = 0; // when `leaveIfCutOff` may ask again
   _lastAcceptedMs = 0; // when the ledger last accepted one of our tasks, which showed a quorum and enough funds
   /** The highest cap that this key is known to have signed, in wei. No claim above it is believed (vouchers.js). */
@@ -127,6 +131,9 @@ export class Session extends Nodes {
     await Promise.all(servers.map(async (server) => { server.admitted &&= await this._isAdmitted(server.id); }));
     const urls = new Map(servers.map((server) => [server.signer, this.serverUrl(server)]));
     this.learnMembers(this.trust.validators.flatMap((address) => urls.get(hex0x(address)) ?? []));
+    for (const [url, { server, distant_servers: distant }] of answers) { // no server speaks for another
+      if (servers.every((each) => this.serverUrl(each) !== url || each.id === server)) this.distantServers.set(server, distant);
+    }
     const clocksAgree = answers.every(([, { time_ms: ms }]) => askedMs - MAX_SKEW_MS <= ms && ms <= fetchedMs + MAX_SKEW_MS);
     if (!clocksAgree && await checkClocks(this)) return this.getListing();
     this._listing = { fetchedMs, info, servers };

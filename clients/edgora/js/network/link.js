@@ -8,7 +8,7 @@ import { monotonicMs } from "./waits.js";
 
 const MIN_RATE = 4; // the least that counts as moving: half of 64 kbit/s. Simultaneous transfers share it
 const SMALL_BYTES = 8_000; // a smaller body measures the round trip, and a larger one the rate
-const LARGE_REPLY_BYTES = 32_000;
+export const LARGE_REPLY_BYTES = 32_000;
 const MAX_ROUND_TRIP_MS = 2_000;
 const MAX_EXTRA_MS = 15_000; // the most that a transfer's size or age adds to its timeout
 const GAP_MS = 500;
@@ -58,6 +58,11 @@ export class Link {
   /** @param {string} server @param {number} ms */
   addRoundTrip(server, ms) {
     this.#roundTrips.set(server, [...this.#roundTrips.get(server) ?? [], ms].slice(-8));
+  }
+
+  /** Whether a large body has been on its way for over a second. */
+  get isBusy() {
+    return [...this.transfers].some((each) => (each.isUploading || each.isLargeReply) && monotonicMs() - each.beganMs > 1_000);
   }
 
   /** The shortest recent round trip of each server that has been measured. */

@@ -23,7 +23,7 @@ export async function surveyIfDue(nodes) {
   const nowMs = monotonicMs();
   if (nowMs < nodes.nextSurveyMs || !nodes.hasChoice || nodes.link.isOffline) return;
   const isFirst = !nodes.nextSurveyMs;
-  if (!isFirst && isSettled(nodes, nowMs)) return;
+  if (!isFirst && (nodes.link.isBusy || isSettled(nodes, nowMs))) return; // probes would wait behind a large body
   nodes.nextSurveyMs = nowMs + INTERVAL_MS;
   await (isFirst ? firstSurvey(nodes, nowMs) : survey(nodes, nowMs));
 }

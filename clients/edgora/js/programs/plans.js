@@ -44,6 +44,8 @@ import { WASI } from "./program.js";
  * @property {number} runMs the most processor time of an attempt
  * @property {boolean} isTimed whether the user set that
  * @property {number} price gwei per Mfuel
+ * @property {number} [usualPrice] that of attempts with more than `shortFuel`, if a short call offers more
+ * @property {number} [shortFuel]
  * @property {number} runs how many an attempt's reserve covers
  * @property {bigint} settling
  * @property {bigint} total the most that all attempts together may cost
@@ -62,14 +64,17 @@ export const orderOf = ({ runtime = WASI, module, plaintext, files, source, ladd
   label: "", module, plaintext, files, source, runtime, fuelLimit: fuel, memoryPages, outputOctets: outputBytes, runMs: budgetMs(fuel, runMs, ladder.speed),
 });
 
-/** @typedef {Pick<Plan, "price" | "runs" | "settling">} Pricing */
+/** @typedef {Pick<Plan, "price" | "usualPrice" | "shortFuel" | "runs" | "settling">} Pricing */
 
 /** The most that an attempt with this much fuel can cost. @param {Pricing} pricing @param {number} fuel */
-export const reserve = ({ price, runs, settling }, fuel) => BigInt(runs) * fineCost(fuel, finePrice(price)) + settling;
+export const reserve = ({ price, usualPrice = price, shortFuel = 0, runs, settling }, fuel) =>
+  BigInt(runs) * fineCost(fuel, finePrice(fuel > shortFuel ? usualPrice : price)) + settling;
 
 /** The most fuel of an attempt that cannot cost more than `wei`. @param {Pricing} pricing @param {bigint} wei */
-export const affordableFuel = (pricing, wei) =>
-  FINE_PER_WHOLE * Math.max(0, Number((wei - pricing.settling) / (reserve(pricing, 1) - pricing.settling || 1n)));
+export function affordableFuel({ price, usualPrice = price, shortFuel = 0, runs, settling }, wei) {
+  const fuelAt = (/** @type {number} */ each) => FINE_PER_WHOLE * Math.max(0, Number((wei - settling) / (reserve({ price: each, runs, settling: 0n }, 1) || 1n)));
+  return fuelAt(usualPrice) > shortFuel ? fuelAt(usualPrice) : fuelAt(price);
+}
 
 /**
  * Plan a run. The files are read, but nothing is signed, sent or paid.
@@ -109,7 +114,7 @@ export async function makePlan(session, storage, program, options, preferences, 
   const executors = membersOrAll(session, sellers);
   const sources = fileSources(session, sellers);
   let { ladder, runMs } = ladderFor(executors);
-  const quoteFor = async (/** @type {Order} */ order) => (await quoteOrders(session, [order], { ...preferences, maxCost: undefined }, CACHE_TTL_MS))[0];
+  const quoteFor = async (/** @type {Order} */ order) => (await quoteOrders(session, [order], { ...preferences, maxCost: undefined }, CACHE_TTL_MS, preferences.maxCost))[0];
   if (program.uploads.length) { // refuse what is too large before it is read
     const files = program.uploads.map(({ blob }) => ({ id: new Uint8Array(32), size: blob.size }));
     await quoteFor(orderOf({ runtime, module, plaintext: program.plaintext([]), files, ladder, runMs }, firstRung(ladder)));
@@ -131,9 +136,11 @@ export async function makePlan(session, storage, program, options, preferences, 
     if (able.length && !able.some(({ id }) => id === quote.source)) quote = await quoteFrom(able[0].id);
   }
   const { price, maxPrice, settling, source, sourceUrl, refusals } = quote;
-  const pricing = { price, runs, settling };
+  const usualPrice = quote.usualPrice ?? preferences.usualPrice;
+  const usual = usualPrice === undefined ? {} : { usualPrice };
+  const pricing = { price, runs, settling, ...usual, ...(usualPrice !== undefined && { shortFuel: servers.find(({ id }) => id === source).advert.speed }) };
   // The price follows from the first attempt. Later ones must fit a server that accepts it.
-  const takers = membersOrAll(session, sellers.filter(({ terms }) => terms.fineAsk <= finePrice(price)));
+  const takers = membersOrAll(session, sellers.filter(({ terms }) => terms.fineAsk <= finePrice(usualPrice ?? price)));
   ({ ladder, runMs } = ladderFor(takers, exact, source));
   const { maxCost } = preferences;
   if (maxCost !== undefined) ladder.top.fuel = Math.min(ladder.top.fuel, affordableFuel(pricing, maxCost));
@@ -148,7 +155,7 @@ export async function makePlan(session, storage, program, options, preferences, 
   return {
     plan: { runtime, module, plaintext, files, source, job, ladder, first: first(), runMs, isTimed: program.limits.runMs !== undefined, ...pricing, total },
     quote: {
-      runtime, inputBytes: plaintext.length, expectedFuel: program.expectedFuel, price, maxPrice, maximum: total, settling, fuelLimit: ladder.top.fuel, tasks: 1, servers: quote.servers, source, sourceUrl, refusals,
+      runtime, inputBytes: plaintext.length, expectedFuel: program.expectedFuel, price, ...usual, maxPrice, maximum: total, settling, fuelLimit: ladder.top.fuel, tasks: 1, servers: quote.servers, source, sourceUrl, refusals,
       expectedMs: knownMs === null ? quote.expectedMs : Math.ceil((preferences.verify ? 2 : 1) * (LEDGER_MS + knownMs)),
       limits: { seconds: budgetMs(ladder.top.fuel, runMs, ladder.speed) / 1000, memory: PAGE_BYTES * ladder.top.memoryPages, output: program.limits.outputBytes ?? ladder.top.outputBytes },
     },

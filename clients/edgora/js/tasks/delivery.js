@@ -11,6 +11,8 @@ import { runCost } from "../wire/prices.js";
 import { sealContext, openResult, decodeEnvelope, isReference, resultKeyAndIv, saltedDigest } from "../keys/sealing.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { dispute } from "./transactions.js";
+import { LARGE_REPLY_BYTES } from "../network/link.js";
+import { isClearlyNearer } from "../network/nearness.js";
 import { Turns } from "../network/turns.js";
 import { monotonicMs, pause } from "../network/waits.js";
 import { newestEpoch, offerOf } from "../keys/trust.js";
@@ -24,7 +26,7 @@ import { isSlow } from "../wire/times.js";
 /** @import { OfferFields } from "../wire/structures.js" */
 
 const FIRST_POLL_MS = 600; // the first long-poll timeout if there are several nodes; halved for a node that may be dead
-const FAR_ROUND_TRIPS = 4; // it also lasts so many round trips to the next node, so that a look there seldom delays a result
+const FAR_ROUND_TRIPS = 4; // it lasts up to so many round trips longer if the next node is far, so that a look there seldom delays a result
 const MAX_POLL_MS = 10_000;
 const STANDBY_POLL_MS = 3_000; // a node that hangs is noticed only after its poll is due
 const QUIET_MS = 1_000; // how long `watch` waits for an event before it asks another node
@@ -99,7 +101,8 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
       try {
         const delivery = await verifyAndOpen(session, record, result, proofs, isOwnModule, report);
         session.sealedInputs.delete(task);
-        if (session.hasChoice && nearest !== sender && !session.isDemoted(nearest)) session.missed.set(nearest, { path: `/v1/tasks/${task}/delivery`, missedMs: monotonicMs() });
+        const isCheapToRepeat = delivery.output.length <= LARGE_REPLY_BYTES;
+        if (session.hasChoice && isCheapToRepeat && nearest !== sender && !session.isDemoted(nearest)) session.missed.set(nearest, { path: `/v1/tasks/${task}/delivery`, missedMs: monotonicMs() });
         const { height, executor } = delivery.certified;
         report("verified", `certified by a quorum at height ${height}, run by server ${[executor, ...delivery.confirmedBy].join(" and by server ")}`, { task });
         return delivery;
@@ -151,8 +154,9 @@ async function resubmit(session, body) {
  * @param {boolean} isLook whether the node is to answer at once
  */
 async function pollDelivery(session, task, polls, isLook) {
-  const farMs = session.hasChoice ? Math.round(session.link.roundTrips.get(session.byNearness[1]) ?? 0) : 0;
-  const firstMs = (session.responsive.has(session.firstNode) ? FIRST_POLL_MS : FIRST_POLL_MS / 2) + FAR_ROUND_TRIPS * farMs;
+  const [nearMs = 0, farMs = 0] = (session.hasChoice ? session.byNearness : []).map((url) => Math.round(session.link.roundTrips.get(url) ?? 0));
+  const extraMs = isClearlyNearer(nearMs, farMs) ? Math.min(FAR_ROUND_TRIPS * farMs, FIRST_POLL_MS) : 0;
+  const firstMs = (session.responsive.has(session.firstNode) ? FIRST_POLL_MS : FIRST_POLL_MS / 2) + extraMs;
   const aloneMs = session.standby.length ? STANDBY_POLL_MS : MAX_POLL_MS;
   const longPollMs = isLook ? 1 : session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_POLL_MS) : aloneMs;
   try {

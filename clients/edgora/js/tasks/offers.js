@@ -69,6 +69,8 @@ export async function prepareOffer(session, order, preferences, report, maxWaitM
   report("stored", `server ${offer.source} keeps the sealed input, ${formatBytes(offer.inputOctets)}`);
   // The source's answer may include the account. Take the newer of that and `fundedAccount`; null if neither is known.
   const account = reply.account && reply.account.height >= (fundedAccount?.height ?? 0) ? reply.account : fundedAccount;
+  session.distantServers.set(offer.source, reply.distant_servers);
+  session.freeWei = account && /^\d+$/.test(account.free) ? BigInt(account.free) : null;
   return { quote, offer, secrets, sourceSignature, account };
 }
 

@@ -175,6 +175,8 @@ export interface Quote {
   expectedFuel?: number;
   /** gwei per Mfuel, with up to three decimals */
   price: number;
+  /** Set if a short call offers more to stay at the near server: the price of all other tasks and attempts. */
+  usualPrice?: number;
   /** No higher price is offered, whatever the servers ask. */
   maxPrice: number;
   /** The highest possible cost, in wei; of a program, for all its attempts together. */

@@ -24,7 +24,7 @@ const { AT_SOURCE, MEMBERS, Offer, TaskPayload, Tx, Voucher } = await load("wire
 const { readRequest, prepareOrders } = await load("kernels/request.js");
 const { fileCipher, packManifest } = await load("files/chunks.js");
 const { rungAbove } = await load("programs/ladder.js");
-const { makePlan, orderOf } = await load("programs/plans.js");
+const { affordableFuel, makePlan, orderOf, reserve } = await load("programs/plans.js");
 const { readProgram } = await load("programs/program.js");
 const { maxCost } = await load("wire/prices.js");
 
@@ -210,7 +210,7 @@ test("the same servers make the same price, time and refusals", async () => {
     const { fuel_limit: fuelLimit = 1e6, max_price: maxPrice, patience_ms: deadlineMs, plaintext = 0, gas_price: gasPrice = 0 } = vector.wishes;
     const order = { module: new Uint8Array(), plaintext: new Uint8Array(plaintext), fuelLimit, outputOctets: 1, memoryPages: 1 };
     const session = {
-      nodes: ["http://node0"], byNearness: ["http://node0"], responsive: new Set(), trust: Object.create(trust, { gasPrice: { value: gasPrice } }),
+      nodes: ["http://node0"], byNearness: ["http://node0"], distantServers: new Map(), responsive: new Set(), trust: Object.create(trust, { gasPrice: { value: gasPrice } }),
       getListing: async () => ({ info: vectors.info, servers: trust.verifyServers(vector.servers, trust.verifyStates(vector.proof, { multiKey: true }), vectors.info.time_ms) }),
       serverUrl: ({ keys }) => keys?.public_url ?? null, isDemoted: () => false, askSeveral: async (method, path, accept, { among }) => [[among[0], null]],
     };
@@ -233,11 +233,32 @@ function sessionWithStranger(version, isStrangerLive = true) {
   }));
   return {
     wallet, trust: Object.create(trust, { serverKey: { value: () => wallet.rsaSpki } }),
-    nodes: ["node4"], byNearness: ["node4"], responsive: new Set(servers.map(({ id }) => `node${id}`)), sealedInputs: new Map(), latencyMs: 0,
+    nodes: ["node4"], byNearness: ["node4"], distantServers: new Map(), responsive: new Set(servers.map(({ id }) => `node${id}`)), sealedInputs: new Map(), latencyMs: 0,
     getListing: async () => ({ info: { ...vectors.info, rules: { version } }, servers }), serverUrl: ({ id }) => `node${id}`,
     isDemoted: () => false, nodeTimeMs: async () => 0, uploadQuery: async () => "", askSeveral: async () => [["", { reply: {} }]],
   };
 }
+
+test("only a short call among distant servers offers its source's ask, and only within its limits", async () => {
+  const short = { module: new Uint8Array(), plaintext: new Uint8Array(1), fuelLimit: 1e6, outputOctets: 1, memoryPages: 1, source: 0 };
+  const priceOf = async (wishes, order = short, { version = 10, distant = [3], free = 10n ** 18n } = {}) => {
+    const session = { ...sessionWithStranger(version), nodes: ["node0"], distantServers: new Map([[0, distant]]), account: async () => ({ free }) };
+    const { getListing } = session;
+    session.getListing = async () => getListing().then(({ info, servers }) => ({ info: { ...info, params: { ...info.params, prefer: "" } }, servers }));
+    const [{ price, usualPrice }] = await quoteOrders(session, [order], wishes);
+    return [price, usualPrice];
+  };
+  assert.deepEqual(await priceOf({}), [0.02, 0.018]);
+  const usual = [
+    priceOf({ maxPrice: 0.019 }), priceOf({ verify: true }), priceOf({ maxCost: 10n ** 8n }), priceOf({}, { ...short, fuelLimit: 1e9 + 1 }),
+    priceOf({}, { ...short, plaintext: new Uint8Array(2 ** 16 + 1) }), priceOf({}, short, { version: 9 }), priceOf({}, short, { distant: [1] }),
+    priceOf({}, short, { distant: "all" }), priceOf({}, short, { free: 79_999_999n }), priceOf({ price: 0.02, usualPrice: 0.018 }, { ...short, fuelLimit: 2e9 }),
+  ];
+  assert.deepEqual(await Promise.all(usual), usual.map(() => [0.018, undefined]));
+  const pricing = { price: 0.02, usualPrice: 0.018, shortFuel: 1e9, runs: 2, settling: 7n };
+  assert.deepEqual([1e9, 2e9].map((fuel) => reserve(pricing, fuel)), [40_000_000_007n, 72_000_000_007n]);
+  assert.deepEqual([20_000_000_007n, 72_000_000_007n].map((wei) => affordableFuel(pricing, wei)), [5e8, 2e9]);
+});
 
 test("a verified task is bound to a validator where the rules could give it to a stranger", async () => {
   const order = { module: new Uint8Array(), plaintext: new Uint8Array(1), fuelLimit: 1e6, outputOctets: 1, memoryPages: 1 };
