@@ -3,14 +3,14 @@
 import asyncio
 import json
 import random
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from functools import wraps
 
 import httpx2
 import pytest
 from wasmtime import wat2wasm
 
-from edgora.client import AsyncClient, Program
+from edgora.client import AsyncClient, Journal, Program
 from edgora.lab.platform_sim.idle_time import run_in_virtual_time
 from support.runtimes.python_runtime import python_offered
 from virtual.distant import Distant, now_s
@@ -64,7 +64,8 @@ class Tampering(httpx2.AsyncBaseTransport):
         if request.url.host != self.host or not request.url.path.endswith("/delivery") or reply.status_code != 200:
             return reply
         reply.request = request
-        return self.change(json.loads(await reply.aread()))
+        changed = self.change(json.loads(await reply.aread()))
+        return await asyncio.Future() if changed is None else changed
 
 
 @pytest.mark.parametrize(("near", "is_pinned", "far_waits"), [(0, False, 1), (3, True, 1), (3, False, 2)])
@@ -141,13 +142,38 @@ def unknown(_):
     return httpx2.Response(404, json=problem)
 
 
-@pytest.mark.parametrize("lie", [withheld, forged, unknown])
+def hung(_):
+    return None
+
+
+@pytest.mark.parametrize("lie", [withheld, forged, unknown, hung])
 @in_virtual_time
 async def test_a_near_node_that_does_not_deliver_loses_its_user(lie):
     async with user_at(2, wrap=Tampering("node2.test", lie).wrap) as (_, place, edge):
         await keep_calling(lambda: multiply(edge), 6)
         assert place.sources()[0] == 2
-        assert 2 not in place.sources()[2:]
+        place.requests.clear()
+        await keep_calling(lambda: multiply(edge), 3)
+        assert 2 not in place.sources()
+
+
+@pytest.mark.slow
+@in_virtual_time
+async def test_so_does_one_that_withholds_large_results():
+    column = json.dumps({"a": [[1]] * 70, "b": [[1] * 70]}).encode()
+    async with user_at(2, wrap=Tampering("node2.test", withheld).wrap) as (_, place, edge):
+        for _ in range(5):
+            await edge.run("matmul", column)
+        assert [source == 2 for source in place.sources()[::4]] == [True, False]
+
+
+@in_virtual_time
+async def test_a_first_node_that_stalled_at_first_contact_gets_its_user_back_soon():
+    async with user_at(0) as (_, place, edge):
+        began_s = now_s()
+        place.to_ms = lambda server: 20 if server == 0 and now_s() - began_s < 0.15 else 0.5
+        await keep_calling(lambda: multiply(edge), 11)
+        assert place.sources()[-1] == 0
 
 
 @in_virtual_time
@@ -232,3 +258,17 @@ async def test_a_files_holder_wins_while_it_is_near_or_the_upload_costs_more(
             edge.session.link.up_rate = up_rate  # these links have no rate to measure
             await edge.run(Program(DOES_NOTHING, stdin=b"%d" % number, **limits))
         assert [place.sources()[1], place.sources()[-1]] == [first, last]
+
+
+@pytest.mark.slow
+@in_virtual_time
+async def test_commands_that_keep_using_a_far_file_bring_it_near_in_the_end(tmp_path):
+    (path := tmp_path / "w.bin").write_bytes(random.Random(0).randbytes(10**7))
+    limits = {"public_files": {"w.bin": path}, "fuel_limit": 10**7}
+    async with user_at(2) as (platform, place, first):
+        await first.run(Program(DOES_NOTHING, source=0, **limits))
+        for number in range(4):
+            with closing(Journal(tmp_path / "journal")) as journal:
+                edge = platform.user(2, wrap=place.wrap, wallet=first.wallet, journal=journal)
+                await edge.run(Program(DOES_NOTHING, stdin=b"%d" % number, **limits))
+        assert [place.sources()[1], place.sources()[-1]] == [0, 2]

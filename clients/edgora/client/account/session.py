@@ -160,8 +160,8 @@ class Session(Nodes):
     """By server, those that it last said were distant from it."""
     free_wei: int | None = None
     """What the account had free when a node last said so."""
-    early_account: StateProof | None = None
-    """The proof of the account that came with the first listing, until a voucher uses it."""
+    early_account: tuple[StateProof, int] | None = None
+    """The proof of the account that came with the first listing, and until when (`Now`) one voucher may use it."""
     cancelling: set[bytes] = field(default_factory=set)
     """The tasks that nobody waits for, and that are not cancelled yet."""
     is_closing: bool = False
@@ -269,7 +269,8 @@ def _fetch_infos(session: Session) -> Flow[tuple[Sequence[tuple[str, rest.Info]]
 
 def _fetch_early_account(session: Session) -> Flow[None]:
     with suppress(errors.EdgoraError):  # a voucher that needs it asks again
-        session.early_account = yield from fetch_state_proof(session, account_key(session.wallet.address))
+        proof = yield from fetch_state_proof(session, account_key(session.wallet.address))
+        session.early_account = proof, (yield Now()) + _MAX_FRESH_MS
 
 
 def _is_admitted(session: Session, server: int) -> Flow[bool]:

@@ -16,7 +16,7 @@ from edgora.client.account.session import Session, fetch_state_proof
 from edgora.client.amounts import format_money
 from edgora.client.keys.marks import sign_marked
 from edgora.client.keys.trust import Untrusted
-from edgora.client.network.steps import Entropy, Flow, Pause
+from edgora.client.network.steps import Entropy, Flow, Now, Pause
 from edgora.crypto.sign import recover
 from edgora.wire.chain.settlement import Voucher
 from edgora.wire.encoding.codec import U32, U96, from_u96
@@ -84,7 +84,8 @@ class VoucherCaps:
 
     def _prove_owed(self, session: Session, claimed: int) -> Flow[int]:
         """Return what a quorum certifies as spent and reserved, and learn from the voucher that it holds."""
-        proof, session.early_account = session.early_account, None
+        early, session.early_account = session.early_account, None
+        proof = early[0] if early is not None and (yield Now()) < early[1] else None
         if proof is None or proof.value is None or _owed(read_record(proof.value, _ProvenAccount)) != claimed:
             proof = yield from fetch_state_proof(session, account_key(session.wallet.address))
         if proof.value is None:

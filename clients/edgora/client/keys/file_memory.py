@@ -25,6 +25,7 @@ __all__ = ["FileMemory", "KnownFile"]
 
 _KEEP_S = 30 * 24 * 3600
 """How long an unused note is kept; well beyond the week for which servers keep an unused file."""
+_FAR_USES = b"far uses"
 _MAX_CACHED = 4_096
 _CHECK_BYTES = 8
 
@@ -52,8 +53,6 @@ class FileMemory:
         """The files that are on their way now, by the node's URL and their fingerprint."""
         self.confirmed: dict[tuple[str, bytes], int] = {}
         """When a node last had a whole file, on the monotonic clock in ms, by the node's URL and the file's id."""
-        self.far_uses: dict[bytes, int] = {}
-        """How often a file has drawn a task away from the nearest server, by its fingerprint."""
 
     def recall(self, account: bytes, fingerprint: bytes) -> KnownFile | None:
         content = self._read(_name(account, fingerprint))
@@ -78,6 +77,15 @@ class FileMemory:
         if self._folder is not None:
             with suppress(OSError):
                 (self._folder / name.hex()).unlink()
+
+    def far_uses(self, fingerprint: bytes) -> int:
+        """Return how often a file has drawn a task away from the nearest server."""
+        return int.from_bytes(self._read(_name(_FAR_USES, fingerprint)) or b"")
+
+    def count_far_use(self, fingerprint: bytes) -> None:
+        uses = self.far_uses(fingerprint) + 1
+        self.forget(_FAR_USES, fingerprint)
+        self._add(_name(_FAR_USES, fingerprint), uses.to_bytes(8))
 
     def _read(self, name: bytes) -> bytes | None:
         note = self._notes.get(name)

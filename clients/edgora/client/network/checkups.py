@@ -10,7 +10,6 @@ from http import HTTPStatus
 from typing import NamedTuple
 
 from edgora.client.network.nodes import SLOW_MS, Nodes, decode_reply, shun_node, weak_quorum_size
-from edgora.client.network.probes import is_from_node
 from edgora.client.network.refusals import Unreadable
 from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Together
 from edgora.wire import rest
@@ -67,11 +66,15 @@ def checkup_if_due(nodes: Nodes, now_ms: int) -> Flow[None] | None:
 def _ask_again(nodes: Nodes, url: str, path: str) -> Flow[None]:
     """Shun a node that still has no result, although another has delivered one that a quorum certified."""
     request = Http("GET", f"{url}{path}?attested=true&timeout_ms={_SECOND_LOOK_MS}", headers=nodes.headers)
-    reply = yield request
-    if isinstance(reply, Reply) and is_from_node(request, reply) and reply.status != HTTPStatus.TOO_MANY_REQUESTS:
+    outages, reply = nodes.link.outages, (yield request._replace(timeout_ms=_TIMEOUT_MS))
+    if isinstance(reply, Reply):
         with suppress(Unreadable):
-            if reply.status < 300 and decode_reply(reply, rest.TaskDelivery).result is not None:
+            if (
+                reply.status == HTTPStatus.TOO_MANY_REQUESTS
+                or decode_reply(reply, rest.TaskDelivery).result is not None
+            ):
                 return
+    if not nodes.link.was_down_since(outages):
         yield from shun_node(nodes, url, "lacks a result that another node has")
 
 

@@ -56,7 +56,7 @@ class FirstSurvey:
     @property
     def best(self) -> str:
         """The first node by the answers so far."""
-        return ranked(self.urls, {url: min(samples) for url, samples in self.samples.items()})[0]
+        return ranked(self.urls, {url: min(samples) for url, samples in list(self.samples.items())})[0]
 
     def nearest(self, now_ms: int) -> str | None:
         """Return `best`, or None while a node that the user lists before it may yet prove about as near.

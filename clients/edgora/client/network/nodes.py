@@ -146,6 +146,8 @@ class Nodes:
     """The nodes that were silent while a later one answered. They are asked after the others until they answer."""
     missed: dict[str, tuple[str, int]] = field(default_factory=dict)
     """By node, the path of a delivery that another node has made in its place, and when (`checkups`)."""
+    misses: dict[str, int] = field(default_factory=dict)
+    """By node, how many such deliveries there have been in a row."""
     turn: Turn | None = None
     """That of the operation whose flow is running at this moment."""
     tunnels: Mapping[int, str] = field(default_factory=dict)
@@ -166,7 +168,8 @@ class Nodes:
         """The given node that is first by its round trip, whether or not it works."""
         if self.first_survey is not None and (best := self.first_survey.best) in self.nodes and self.is_own(best):
             return best
-        return self.nodes[self.preferred % len(self.nodes)]
+        url = self.nodes[self.preferred % len(self.nodes)]
+        return self.nodes[0] if url in self.identities and not self.is_own(url) else url
 
     @property
     def given(self) -> list[str]:

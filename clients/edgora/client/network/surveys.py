@@ -52,7 +52,9 @@ def await_nearest(nodes: Nodes) -> Flow[None]:
     """Wait until a new client knows its nearest node."""
     while (survey := nodes.first_survey) is not None:
         now_ms = yield Now()
-        if nearest := survey.nearest(now_ms):
+        if nodes.link.was_near_since(survey.urls[0], survey.began_ms):
+            _end_first_survey(nodes, survey.urls[0])
+        elif nearest := survey.nearest(now_ms):
             _end_first_survey(nodes, nearest)
         elif now_ms - survey.began_ms >= _MAX_WAIT_MS:
             _end_first_survey(nodes, survey.best)
@@ -79,7 +81,7 @@ def _first_survey(nodes: Nodes, survey: FirstSurvey) -> Flow[None]:
             ms = yield from _probe(nodes, url)
             del survey.asked_ms[url]
             if ms is not None:
-                survey.samples.setdefault(url, []).append(ms)
+                survey.samples[url] = [*survey.samples.get(url, ()), ms]
             if ms is None or ms < TIE_MS:
                 break
         survey.ended.add(url)
@@ -92,7 +94,8 @@ def _first_survey(nodes: Nodes, survey: FirstSurvey) -> Flow[None]:
 
 
 def _end_first_survey(nodes: Nodes, nearest: str) -> None:
-    nodes.first_survey = None
+    """It had few samples, so the next survey looks at the user's first node again."""
+    nodes.first_survey, nodes.surveyed_ms = None, nodes.surveyed_ms - _NEAR_INTERVAL_MS
     nodes.put_first(nearest)
 
 

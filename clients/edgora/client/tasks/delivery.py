@@ -297,9 +297,10 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
             turns.go_to(None)
         else:
             turns.next()
-    is_cheap_to_repeat = len(delivery.output) <= LARGE_REPLY_BYTES
-    if session.has_choice and is_cheap_to_repeat and nearest not in {sender, *session.demoted}:
-        session.missed[nearest] = f"{path}/delivery", (yield Now())
+    if session.has_choice and nearest not in session.demoted:
+        misses = session.misses[nearest] = 0 if sender == nearest else session.misses.get(nearest, 0) + 1
+        if misses > (len(delivery.output) > LARGE_REPLY_BYTES):  # a large one is not fetched again for a first miss
+            session.missed[nearest] = f"{path}/delivery", (yield Now())
     if ticket.offer.runtime_kind.is_paid_by_time and delivery.log is not None and state.done_ms and state.assigned_ms:
         # The next limit follows this time, so a server may not claim more than the ledger has seen pass.
         cpu_ms = min(delivery.log.cpu_ms, max(1, state.done_ms - state.assigned_ms))

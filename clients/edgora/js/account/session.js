@@ -11,7 +11,7 @@ import { Nodes } from "../network/nodes.js";
 import { SILENCE_MESSAGE } from "../network/outages.js";
 import { EventFeed } from "../network/transport.js";
 import { Turns } from "../network/turns.js";
-import { pause } from "../network/waits.js";
+import { monotonicMs, pause } from "../network/waits.js";
 import { serverStateKey } from "../keys/trust.js";
 import { unpack } from "../wire/msgpack.js";
 import { Upload } from "../wire/structures.js";
@@ -58,6 +58,7 @@ export class Session extends Nodes {
   _freshMs = 0; // how long the listing counts as new
   /** @type {ProvenValue | null} the proof of the account that came with the first listing, until a voucher uses it */
   earlyAccount = null;
+  earlyUntilMs = 0; // when that proof is too old
   /** @type {Map<string, number>} by file, how often it has kept a task from the nearest server (files/holders.js) */
   farUses = new Map();
   /** @type {Map<unknown, unknown>} by server, those that it last said were distant from it */
@@ -122,7 +123,7 @@ export class Session extends Nodes {
     const early = this.isNew && this.hasChoice && !this.maxOwedWei ? this.fetchAccountProof().catch(() => null) : null; // a voucher that needs it asks again
     // With several nodes, each of these waits for one that may be far.
     const [{ answers, fetchedMs }, listed, account] = await Promise.all([this._fetchInfos(), this.hasChoice ? this._fetchServers() : null, early]);
-    if (this.isNew) [this.isNew, this.earlyAccount] = [false, account];
+    if (this.isNew) [this.isNew, this.earlyAccount, this.earlyUntilMs] = [false, account, monotonicMs() + MAX_FRESH_MS];
     const clockSkew = (/** @type {any} */ info) => Math.abs(info.time_ms - fetchedMs);
     // A node may lie about the time, so take the answer closest to our own clock.
     const sound = answers.filter(([base]) => !this.shunned.has(base));

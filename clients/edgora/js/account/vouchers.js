@@ -13,7 +13,7 @@ import { formatMoney } from "../wire/amounts.js";
 import { bigEndian, bytesEqual, fromBigEndian, unhex } from "../wire/bytes.js";
 import { EdgoraError, untrusted } from "../wire/errors.js";
 import { isSignedBy, signDigest } from "../keys/wallet.js";
-import { pause } from "../network/waits.js";
+import { monotonicMs, pause } from "../network/waits.js";
 import { maxCost, maxSettlementFee } from "../wire/prices.js";
 import { decode } from "../wire/shapes.js";
 import { ProvenAccount, Voucher } from "../wire/structures.js";
@@ -110,7 +110,7 @@ const owedBy = ({ spent, reserved }) => fromBigEndian(spent) + fromBigEndian(res
 async function proveOwed(session, caps, claimed) {
   const { wallet: { address, signingKey }, earlyAccount: early } = session;
   session.earlyAccount = null;
-  const { value } = early?.value && owedBy(decode(ProvenAccount, early.value)) === claimed ? early : await session.fetchAccountProof();
+  const { value } = early?.value && monotonicMs() < session.earlyUntilMs && owedBy(decode(ProvenAccount, early.value)) === claimed ? early : await session.fetchAccountProof();
   if (!value) return 0n;
   const proven = decode(ProvenAccount, value);
   const { voucher: last } = proven;

@@ -55,13 +55,15 @@ export async function checkupIfDue(nodes) {
  * @param {Nodes} nodes @param {string} url @param {string} path
  */
 async function askAgain(nodes, url, path) {
-  const reply = await askOnce(nodes.link, url, `${path}?attested=true&timeout_ms=${SECOND_LOOK_MS}`, SECOND_LOOK_MS + TIMEOUT_MS + nodes.link.delayMs(url));
-  if (!isFromNode(reply) || reply.status === 429) return;
+  const { link } = nodes;
+  const { outages } = link;
+  const reply = await askOnce(link, url, `${path}?attested=true&timeout_ms=${SECOND_LOOK_MS}`, SECOND_LOOK_MS + TIMEOUT_MS + link.delayMs(url));
   try {
-    if (reply.status < 300 && JSON.parse(reply.text).result) return;
+    if (isFromNode(reply) && (reply.status === 429 || JSON.parse(reply.text).result)) return;
   } catch {
     // a malformed answer has no result
   }
+  if (link.closing.signal.aborted || link.wasDownSince(outages)) return;
   nodes.shunNode(url, "lacks a result that another node has");
 }
 

@@ -111,6 +111,8 @@ export class Nodes {
   overtaken = new Set();
   /** @type {Map<string, {path: string, missedMs: number}>} by node, a delivery that another has made in its place */
   missed = new Map();
+  /** @type {Map<string, number>} by node, how many of those there have been in a row */
+  misses = new Map();
   // Moving average of recent latency. Under load all nodes are slow, so asking more of them early would not help.
   latencyMs = 0;
   /** @type {Set<string>} nodes that gave a good answer and were not demoted since */

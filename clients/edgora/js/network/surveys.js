@@ -32,7 +32,8 @@ export async function surveyIfDue(nodes) {
 export async function awaitNearest(nodes) {
   for (let survey; (survey = nodes.firstSurvey); ) {
     const nowMs = monotonicMs();
-    if (survey.nearest(nowMs) || nowMs - survey.beganMs >= MAX_WAIT_MS) endFirstSurvey(nodes, survey);
+    if (nodes.link.wasNearSince(survey.urls[0], survey.beganMs)) endFirstSurvey(nodes, { best: survey.urls[0] });
+    else if (survey.nearest(nowMs) || nowMs - survey.beganMs >= MAX_WAIT_MS) endFirstSurvey(nodes, survey);
     else await pause(LOOK_MS);
   }
 }
@@ -73,9 +74,10 @@ async function firstSurvey(nodes, beganMs) {
   if (nodes.firstSurvey) endFirstSurvey(nodes, survey);
 }
 
-/** @param {Nodes} nodes @param {FirstSurvey} survey */
+/** It had few samples, so the next survey looks at the user's first node again. @param {Nodes} nodes @param {{best: string}} survey */
 function endFirstSurvey(nodes, { best }) {
   nodes.firstSurvey = null;
+  nodes.surveyedMs -= NEAR_INTERVAL_MS;
   nodes.putFirst(best);
 }
 

@@ -101,8 +101,12 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
       try {
         const delivery = await verifyAndOpen(session, record, result, proofs, isOwnModule, report);
         session.sealedInputs.delete(task);
-        const isCheapToRepeat = delivery.output.length <= LARGE_REPLY_BYTES;
-        if (session.hasChoice && isCheapToRepeat && nearest !== sender && !session.isDemoted(nearest)) session.missed.set(nearest, { path: `/v1/tasks/${task}/delivery`, missedMs: monotonicMs() });
+        if (session.hasChoice && !session.isDemoted(nearest)) {
+          const misses = nearest === sender ? 0 : (session.misses.get(nearest) ?? 0) + 1;
+          session.misses.set(nearest, misses);
+          // A large result is not fetched again for a first miss.
+          if (misses > Number(delivery.output.length > LARGE_REPLY_BYTES)) session.missed.set(nearest, { path: `/v1/tasks/${task}/delivery`, missedMs: monotonicMs() });
+        }
         const { height, executor } = delivery.certified;
         report("verified", `certified by a quorum at height ${height}, run by server ${[executor, ...delivery.confirmedBy].join(" and by server ")}`, { task });
         return delivery;

@@ -63,6 +63,7 @@ class UserLinks(LinkRelays):
         ]
         self.connected_s: list[float] = []
         """When each connection began, by `time.perf_counter`."""
+        self.genesis_id = ""
         self.source: int | None = None
         """The server that got the latest input."""
 
@@ -91,6 +92,7 @@ async def distant_platform(progress: Console) -> AsyncIterator[UserLinks]:
     """Start the default platform with delays between its servers, and yield the links to it."""
     scenario, links = load(None, ["ports.api=0"]), UserLinks()
     with tempfile.TemporaryDirectory(prefix="edgora-bench-") as folder:
-        ensure_setup(scenario, links.endpoints, Path(folder), time.time_ns() // 1_000_000)
+        setup = ensure_setup(scenario, links.endpoints, Path(folder), time.time_ns() // 1_000_000)
+        links.genesis_id = f"0x{setup.genesis.id.hex()}"
         async with node_processes(scenario, progress, folder=Path(folder), relays=links):
             yield links
