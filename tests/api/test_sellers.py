@@ -47,7 +47,7 @@ def test_the_task_of_a_seller_that_loses_its_links_moves_within_seconds(platform
     dying = []
     ledger.listeners.append(kill_first_executor)
     with platform.client() as edge:
-        assert edge.compute(spin(patience_ms=300_000)).code == 0
+        assert edge.compute(spin(patience_ms=300_000, fuel_limit=10**10)).code == 0
     (first, first_ms), (second, second_ms) = assigned
     assert first == SELLER != second
     assert second_ms - first_ms < 10_000

@@ -7,8 +7,9 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec import structs
 
-from edgora.client import Budget, Program
+from edgora import Budget, Program, order_for_kernel
 from edgora.deploy.scenario import Scenario
+from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.units import FINE_PER_WHOLE
 from support.runtimes.python_runtime import python_offered
@@ -153,6 +154,22 @@ async def test_a_call_whose_source_stops_running_goes_elsewhere_and_is_paid_once
         assert executor_of(result) != 2
         finals = [await edge.finish(task) for task in result.tasks]
         assert [final.state for final in finals].count("SETTLED") == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["hangs", "is closed"])
+@in_virtual_time
+async def test_the_ledger_moves_the_very_task_whose_source_cannot_run_it(fault):
+    async def run(_job):
+        if fault == "is closed":
+            raise Unavailable("the runner is closed")
+        await asyncio.Future()
+
+    async with warm_users(50, [2]) as (platform, [edge]):
+        platform.runners[2].run = run
+        for _ in range(2):
+            delivery = await edge.compute(order_for_kernel("spin", b"", {"rounds": 1000}))
+            assert (delivery.code, delivery.executor != 2) == (ResultCode.OK, True)
 
 
 @pytest.mark.slow

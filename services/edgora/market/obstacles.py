@@ -14,7 +14,7 @@ from edgora.market.tasks import soonest
 from edgora.market.tasks.absence import is_unreached
 from edgora.market.tasks.standing import excused_ms, most_excused_ms, why_last
 from edgora.wire.market.events import Choice, RoundClosed
-from edgora.wire.market.transactions import LiveServer, Offer, OfferFlag, OpenTask, Reason, RoundInstance
+from edgora.wire.market.transactions import LiveServer, OfferFlag, OpenTask, Reason, RoundInstance
 
 __all__ = ["with_causes"]
 
@@ -37,8 +37,10 @@ class _Round:
         self._measured = soonest.measured_sellers(execution, instance.servers)
         self._left = {seller.id: rules.room_of(seller) for seller in instance.servers}
         """Each server's room after the winning plan."""
-        self._loads = soonest.Loads(execution, instance.servers, self._measured) if execution.state.open else None
-        """The servers' runs before the task that is explained next. Without a task that waits, nothing is reserved."""
+        has_stayed = any(choice.server == self._tasks[choice.offer_id].source for choice in closed.choices)
+        needs_loads = execution.state.open or (has_stayed and execution.rules.prefers_source)
+        self._loads = soonest.Loads(execution, instance.servers, self._measured) if needs_loads else None
+        """The servers' runs before the task that is explained next. None if every soonest server stayed open to it."""
         for choice in closed.choices:
             if choice.server is not None:
                 task, seller = self._tasks[choice.offer_id], self._sellers[choice.server]
@@ -52,12 +54,6 @@ class _Round:
             task = self._tasks[choice.offer_id]
             self._loads.add(task, self._sellers[choice.server], is_pack=self._is_pack(task))
         return replace(choice, alternatives=alternatives)
-
-    def _is_preferred(self, offer: Offer, server: int) -> bool:
-        if server != offer.source or not self._execution.rules.prefers_source:
-            return False
-        loads = self._loads or soonest.Loads(self._execution, self._instance.servers, self._measured)
-        return loads.is_preferred(offer, self._sellers[server])
 
     def _is_pack(self, seen: OpenTask) -> bool:
         task = self._execution.state.tasks.get(seen.offer_id)
@@ -117,11 +113,11 @@ class _Round:
             return "FULL"
         if weight > self._left[seller.id]:
             return "CLAIMED"
-        if chosen is not None and self._is_preferred(offer, chosen):
-            return "NOT_SOURCE"
-        # The first task that still waits may have reserved it.
         if self._loads and chosen is not None and seller in self._loads.soonest(seen, [seller, self._sellers[chosen]]):
-            return "RESERVED"
+            if self._loads.is_preferred(offer, self._sellers[chosen]):
+                return "NOT_SOURCE"
+            if execution.state.open:  # the first task that still waits may have reserved it
+                return "RESERVED"
         return "ENDS_LATER" if self._measured else "CLAIMED"
 
 

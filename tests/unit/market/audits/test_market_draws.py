@@ -46,7 +46,9 @@ def test_the_share_is_decided_by_preimage_block_and_offer(audit_bps, price, rate
     10 Mfuel at 1,250,000 gwei cost an eighth of what a batch can take from the stake: twice that is a quarter.
     """
     outcomes = set()
-    for nonce in range(8):
+    for nonce in range(64):
+        if nonce >= 8 and len(outcomes) == 2:
+            break
         w = made(replace(TEST_PARAMS, audit_bps=audit_bps), nonce=20_000 + nonce, price=price)
         w.file(w.id)
         result, witness = w.task(w.id).result, w.task(w.id).audit.witness

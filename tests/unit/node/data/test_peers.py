@@ -47,7 +47,7 @@ async def test_a_damaged_input_is_missing_and_does_not_make_a_server_look_old(mo
     monkeypatch.setattr("edgora.market.duties.may_fetch_input", lambda *_: True)
     blobs = SimpleNamespace(size_of=lambda *_: 3, get=lambda *_: b"cut")
     member, storage = (
-        cast(Any, SimpleNamespace(market=None)),
+        cast(Any, SimpleNamespace(market=None, follower=SimpleNamespace(listen=lambda _: None))),
         cast(Any, SimpleNamespace(blobs=blobs, touch=lambda *_: None)),
     )
     answers = PeerAnswers(member, cast(Any, None), Bulk(member, storage, cast(Any, None)), cast(Any, None))
@@ -61,7 +61,7 @@ async def test_a_large_result_is_read_once_for_all_its_chunks(monkeypatch: pytes
     context, offer_id = Context(1, bytes(32), bytes(20), 1, bytes(32)), bytes(32)
     own, stored, reads = SealingKey.generate(), {}, []
     blobs = SimpleNamespace(size_of=lambda *_: 3, get=lambda _, key: reads.append(key) or stored[key])
-    follower = SimpleNamespace(archive=SimpleNamespace(tasks={}))
+    follower = SimpleNamespace(archive=SimpleNamespace(tasks={}), listen=lambda _: None)
     member: Any = SimpleNamespace(market=SimpleNamespace(task=lambda _: None), follower=follower)
     storage: Any = SimpleNamespace(blobs=blobs, touch=lambda *_: None)
     answers = PeerAnswers(member, cast(Any, None), Bulk(member, storage, cast(Any, None)), cast(Any, None))
