@@ -2,6 +2,7 @@
 
 import math
 from collections import deque
+from itertools import islice
 
 from edgora.lab.policy_sim.consensus.blocks import Block, Transaction
 from edgora.ledger.config import Params
@@ -10,14 +11,15 @@ __all__ = ["Pacing"]
 
 _LATENCY_FACTOR, _MAX_GAP_FACTOR = 4, 4
 _BUSY_TXS, _BUSY_GAPS = 5, 20
-_NEAR_MS = 12
+_NEAR_MS, _FAR_MS, _AVERAGED_BLOCKS = 12, 60, 8
 
 
 class Pacing:
     """The primary's pool of transactions, and what it remembers of its last blocks."""
 
-    def __init__(self, params: Params) -> None:
-        self._params = params
+    def __init__(self, params: Params, waits_ms: float = 0) -> None:
+        """`waits_ms` of each commit are for disks and a shared machine. Real ones vary, so they never pass for distance."""
+        self._params, self._waits_ms = params, waits_ms
         self._pool: deque[Transaction] = deque()
         self._pool_bytes = self._in_flight = self._last_batch_size = 0
         self._batch_since_ms = self._latency_ms = 0.0
@@ -43,11 +45,13 @@ class Pacing:
             return now_ms
         is_busy, max_gap_ms = now_ms < self._busy_until_ms, _MAX_GAP_FACTOR * params.block_gap_ms
         usual_max_ms, least_ms = max_gap_ms, min(self._recent_latencies_ms, default=math.inf)
-        if is_busy and least_ms <= _NEAR_MS and self._latency_ms > 2 * least_ms:
+        latency_ms, min_gap_ms, recent_ms = self._latency_ms, float(params.block_gap_ms), self._recent_latencies_ms
+        if is_busy and least_ms <= _NEAR_MS and latency_ms > 2 * least_ms:
             max_gap_ms = 2 * max_gap_ms
-        gap_ms = min(
-            max(_LATENCY_FACTOR * (1 + is_busy) * self._latency_ms, params.block_gap_ms), params.capped(max_gap_ms)
-        )
+        elif least_ms - self._waits_ms > _FAR_MS and len(recent_ms) >= _AVERAGED_BLOCKS:
+            latency_ms = sum(islice(reversed(recent_ms), _AVERAGED_BLOCKS)) / _AVERAGED_BLOCKS - least_ms
+            min_gap_ms = max(min_gap_ms, least_ms // params.window + 1)
+        gap_ms = min(max(_LATENCY_FACTOR * (1 + is_busy) * latency_ms, min_gap_ms), params.capped(max_gap_ms))
         is_calm = self._last_batch_size <= 1 and not is_busy
         is_light = is_calm and (not self._in_flight or (self._latency_ms > usual_max_ms and len(pool) <= 1))
         due_ms = self._batch_since_ms + params.capped(params.batch_delay_ms) if pool else self._seal_ms

@@ -35,7 +35,7 @@ class Consensus:
         self._audience = self._servers - 1
         """The receivers of a proposal or a vote."""
         self.links = Links(scenario)
-        self._pacing = Pacing(params_of(scenario.consensus_params()))
+        self._pacing = Pacing(params_of(scenario.consensus_params()), costs.commit_ms)
         self._primary, self._backup = Processor(timeline, self._propose_due), Processor(timeline)
         self._vote_ms = costs.sign_ms + self._audience * costs.message_ms
         """Signing a vote, and sending it to all."""
