@@ -117,6 +117,15 @@ def distance(found: Any) -> Iterator[str]:
     yield table("near one of four servers | Python | JavaScript", ([r.what, r.python, r.javascript] for r in rows))
 
 
+def layouts(found: Any) -> Iterator[str]:
+    heads = "servers | users | median ms | the messages alone, ms | calls a second | blocks a call | one consensus process, ms"
+    yield table(heads, columns(found["layouts"], "layout users median_ms least_ms per_s blocks consensus_ms"))
+
+
+def loops(found: Any) -> Iterator[str]:
+    yield table(f"in the sandbox | as a multiple of {found['baseline']}", found["multiples"].items())
+
+
 def packages(found: Any) -> Iterator[str]:
     """A lone call stands under `crowds`, and a large array under `data`."""
     rows = columns(found["packages"][1:], "what edgora_s joblib_s dask_s")
@@ -217,6 +226,8 @@ TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
         calls,
         link,
         distance,
+        layouts,
+        loops,
         offload,
         packages,
         data,

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
+from msgspec.structs import astuple
 
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 
@@ -22,6 +23,8 @@ _UNUSED_OPTIONS = {
     "rest": {*_SIZES, "turns"},
     "link": {*_SIZES, "turns"},
     "offload": {*_SIZES, "turns"},
+    "layouts": {*_SIZES, "turns"},
+    "loops": {*_SIZES, "turns"},
 }
 
 
@@ -35,14 +38,28 @@ def bench_calls(
     item_seconds: Annotated[float, typer.Option(min=0.01, max=60, help="Time of each of those, in the sandbox.")] = 1.0,
     quick: Annotated[bool, typer.Option("--quick", help="5 calls, 500 items, 0.1 s, and 4 items of 0.1 s.")] = False,
     part: Annotated[
-        Literal["all", "plain", "packages", "link", "offload", "crowds", "paired", "limits", "data", "rest"],
+        Literal[
+            "all",
+            "plain",
+            "packages",
+            "link",
+            "offload",
+            "crowds",
+            "paired",
+            "limits",
+            "data",
+            "rest",
+            "layouts",
+            "loops",
+        ],
         typer.Option(
             help="Plain Python, numpy and sympy, traffic over a slow link, or all three. "
             "`offload` is a slow device that decides for each frame. "
             "`crowds` is many calls at once, in three runs. "
             "`paired` alternates with another release every few seconds. "
             "`limits` is what native work is billed, and how users take turns. `data` is large values, and a search. "
-            "`rest` is the gateway beside plain FastAPI."
+            "`rest` is the gateway beside plain FastAPI. `layouts` is short calls among distant servers. "
+            "`loops` is pure Python in the sandbox beside this interpreter."
         ),
     ] = "all",
     release: Annotated[
@@ -82,6 +99,10 @@ def bench_calls(
         raise Refused("this part measures no other release", field="release", fix="add --part crowds")
     if part == "offload":
         return _offload(quick=quick)
+    if part == "layouts":
+        return _layouts(quick=quick)
+    if part == "loops":
+        return _loops(quick=quick)
     if part == "link":
         link_rows, link_table = _link(quick=quick)
         return CommandResult({"link": link_rows}, link_table)
@@ -149,6 +170,24 @@ def _offload(*, quick: bool) -> CommandResult:
     cells = [(r.link, r.here_ms, r.away_ms, r.offload_ms, r.ratio, r.within_ms, r.late_percent) for r in rows]
     heads = "link | always here | always away | offload | over the best choice | with `within` | late, %"
     return CommandResult({"offload": rows}, build_table("mean latency in ms", heads, cells))
+
+
+def _layouts(*, quick: bool) -> CommandResult:
+    from edgora.lab.benchmarks.work.layouts import LayoutSizes, bench_layouts
+
+    rows = bench_layouts(LayoutSizes((2,), 0, 0, has_allocators=False) if quick else LayoutSizes(), progress)
+    heads = (
+        "servers | users | median ms | the messages alone | calls a second | blocks a call | one consensus process, ms"
+    )
+    return CommandResult({"layouts": rows}, build_table("a trivial call", heads, list(map(astuple, rows))))
+
+
+def _loops(*, quick: bool) -> CommandResult:
+    from edgora.lab.benchmarks.work.loops import bench_loops
+
+    found = bench_loops(0.02, 1) if quick else bench_loops(0.5, 5)
+    title = f"pure Python in the sandbox, beside {found.baseline}"
+    return CommandResult(found, build_table(title, "loop | times as long", list(found.multiples.items())))
 
 
 def _crowds(calls: int, release: Path | None, *, quick: bool) -> CommandResult:

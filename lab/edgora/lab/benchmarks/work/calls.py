@@ -10,6 +10,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from statistics import median
@@ -21,7 +22,6 @@ from rich.console import Console
 
 from edgora.client import Client, Journal
 from edgora.client.functions.calls import Function
-from edgora.compute.limits import MAX_WALL_MS, Limits
 from edgora.compute.sandbox import Sandbox
 from edgora.deploy.scenario import load
 from edgora.lab.benchmarks.machine import Machine
@@ -29,28 +29,13 @@ from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.lab.benchmarks.work.channels import ChannelRow, channel_rows
 from edgora.lab.benchmarks.work.link import LinkRow
+from edgora.lab.benchmarks.work.loops import SCRIPT, run_in_sandbox
 from edgora.lab.benchmarks.work.packages import PackageRow
 from edgora.wire.errors import Broken
-from edgora.wire.tasks.runtimes import PYTHON, RUNTIMES
-from edgora.wire.units import Fuel, Millis, Octets
 
 __all__ = ["CallsResult", "Row", "Sizes", "bench_calls"]
 
-_SCRIPT = '''
-def trivial(n):
-    return n + 1
-
-
-def words(rounds):
-    """Arithmetic, strings, a dictionary and a sort."""
-    counts, state = {}, 1
-    for _ in range(rounds):
-        state = (1103515245 * state + 12345) % 2**31
-        word = f"w{state % 5000}"
-        counts[word] = counts.get(word, 0) + len(word)
-    return sorted(counts.items(), key=lambda entry: (-entry[1], entry[0]))[0]
-'''
-"""A user's script. As functions of this module, they would be sent along with the whole package."""
+_SCRIPT = f"def trivial(n):\n    return n + 1\n\n{SCRIPT}"
 _DEPOSIT_WEI = 10**18
 _CALIBRATION_ROUNDS = 200_000
 _DASK_WORKERS = 2
@@ -179,15 +164,7 @@ def _timed(function: Callable[..., Any], *args: Any) -> tuple[float, Any]:
 
 def _in_the_sandbox(words: Function, sizes: Sizes, cores: int) -> tuple[int, float]:
     """Return the rounds of an item of the second map, and the seconds of all items."""
-    sandbox, most = Sandbox(), RUNTIMES[PYTHON]
-    limits = Limits(Fuel(most.fuel), 4_096, Octets(2**20), Millis(MAX_WALL_MS))
-
-    def run(rounds: int) -> None:
-        program = words.batch([words.encode((rounds,))]).program
-        result = sandbox.run(None, program.plaintext(), limits, digest=program.info.digest, runtime=PYTHON)
-        if result.code:
-            raise Broken(f"the function fails in the sandbox: {result.reason}")
-
+    run = partial(run_in_sandbox, Sandbox(), words)
     with ThreadPoolExecutor(cores) as pool:
         list(pool.map(run, [_CALIBRATION_ROUNDS] * cores))  # starts the worker processes, as a server has them ready
         rounds = _CALIBRATION_ROUNDS
