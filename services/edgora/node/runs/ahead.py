@@ -43,6 +43,8 @@ class Guess:
     """When it is given up, by the loop's clock."""
     run_began_s: float = inf
     run_ended_s: float = inf
+    awaits_receipt: bool = False
+    """Whether the ledger may yet take its filing. A second run would then replace the copies which that filing names."""
     confirmed: asyncio.Event = field(default_factory=asyncio.Event)
     on_assigned: Callable[[RunDuty], object] = lambda _: None
 

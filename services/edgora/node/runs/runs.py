@@ -13,8 +13,8 @@ another server gets the task. A run that is stopped, for its time or by its UE, 
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
-from contextlib import AsyncExitStack
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import AsyncExitStack, contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple, TypeVar
@@ -233,6 +233,8 @@ class Runs:
                 guesses.open.pop(offer_id).confirm(duty)
             elif task is not None and task.executor == member.index and task.result is not None:  # filed already
                 guesses.open.pop(offer_id).confirm(guess.duty)
+            elif guess.awaits_receipt:
+                continue
             elif now_s >= guess.ends_s or (task is not None and task.state is not TaskState.OPEN):
                 guesses.lose(offer_id)
                 self._workers.cancel(offer_id)
@@ -544,6 +546,15 @@ class Runs:
         )
         return outcome
 
+    @contextmanager
+    def _kept_open(self, guess: Guess) -> Iterator[None]:
+        guess.awaits_receipt = True
+        try:
+            yield
+        finally:
+            guess.awaits_receipt = False
+            self._alarm.set()
+
     async def _file(
         self, duty: RunDuty, outcome: RunOutcome, cipher_digest: bytes | None = None, held: tuple[HeldPart, ...] = ()
     ) -> None:
@@ -558,7 +569,8 @@ class Runs:
             proof = replace(proof, seen_ms=spent_of(duty.offer, outcome.cpu_ms, duty.speed))
             held = (*held, proof)  # the proof travels with the holders' signatures
         filing = ResultHash(duty.offer_id, int(outcome.code), outcome.digest, outcome.fuel_used, cipher_digest, held)
-        receipt = await member.submit_tx(Kind.RESULT_HASH, filing, offer_id=duty.offer_id)
+        with nullcontext() if guess is None else self._kept_open(guess):
+            receipt = await member.submit_tx(Kind.RESULT_HASH, filing, offer_id=duty.offer_id)
         if guess is not None and held and receipt.code != LedgerCode.OK:  # it has overtaken its assignment
             await guess.confirmed.wait()
             receipt = await member.submit_tx(Kind.RESULT_HASH, filing, offer_id=duty.offer_id)
