@@ -176,6 +176,42 @@ def test_a_stranger_cannot_stall_the_repeat_that_would_convict_its_friend() -> N
     assert not search([Plan("stranger-channel", [case_of("input:slow,signed:otherwise")])]).findings
 
 
+def broken_in(trials, text: str) -> list[str]:
+    case = case_of(text)
+    return [name for name, _ in violations(trials.scene, case, trials.run(case, Branch((False,), 0)))]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", sized(["validator-ahead"], ["validator-ahead", "honest-ahead"]))
+def test_a_source_files_before_the_ledger_has_its_task_and_is_audited_like_any_executor(name: str) -> None:
+    report, outcomes = replay(name, (), 0, NEWEST_VERSION)
+    source = SCENES[name].source
+    for _, outcome in outcomes:
+        assert (outcome.filed_ahead, outcome.executors, len(outcome.runs_s[source])) == (True, [source], 1)
+    audited = sum(weight for weight, outcome in outcomes if outcome.by_witness == {0: {True}})
+    assert (report.findings, audited) == ([], Fraction(5, 100))
+
+
+@pytest.mark.slow
+def test_a_source_harms_a_task_that_runs_elsewhere_only_if_holders_take_any_early_copy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cheats = "forgery:flood", "forgery:last-copy"
+    with trials_of(SCENES["validator-forwards-ahead"], 0, NEWEST_VERSION) as trials:
+        assert [broken_in(trials, cheat) for cheat in cheats] == [[], []]
+        monkeypatch.setattr("edgora.node.data.early_results.EarlyResults.admit", lambda *_: bytes(20))
+        assert [broken_in(trials, cheat) for cheat in cheats] == [["ahead"], ["copy"]]
+
+
+@pytest.mark.slow
+@pytest.mark.xfail(
+    reason="a holder lets an executor replace a copy that it has signed", raises=AssertionError, strict=True
+)
+def test_an_executor_cannot_take_back_the_copies_that_it_files() -> None:
+    with trials_of(SCENES["validator-ahead"], 0, NEWEST_VERSION) as trials:
+        assert broken_in(trials, "early-copy:another-once-assigned") == []
+
+
 @pytest.mark.slow
 def test_a_fine_that_is_too_low_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("edgora.market.payments.stakes.split_fine", lambda *_, **__: ())
@@ -238,6 +274,10 @@ PAID = Outcome(worth=100, signed=200, bill=50, paid_tasks=1, paid={0}, got="righ
         ("honest-shared", "neighbour:busy", {"unpaid_packs": [ServedPack(2, 1)]}, ["pay"]),
         ("honest-shared", "neighbour:busy", {"late_servers": {2}}, ["pay"]),
         ("honest-channel", "executor:down", {"unpaid_packs": [ServedPack(2, 1)]}, []),
+        ("honest-ahead", "", {"executors": [2], "has_lost_result": True}, ["copy"]),
+        ("honest-ahead", "offer:never", {}, ["ahead"]),
+        ("honest-ahead", "offer:never", {"got": "nothing", "runs_s": {2: [2.0]}}, []),
+        ("honest-ahead", "offer:never", {"got": "nothing", "runs_s": {2: [2.0, 0.5]}}, ["ahead"]),
         ("honest", "", {"sampled_price": Counter({3: 100}), "audit_pay": Counter({3: 74})}, ["audit"]),
     ],
 )

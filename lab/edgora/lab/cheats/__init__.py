@@ -14,6 +14,8 @@ pauses      skips the polling of servers that only wait
 draws       decides whether a result is audited, and by whom
 seams       where the steps are taken: in a node, in the user's client, after a block
 steps       the table of steps, and of the ways to deviate at each
+early_seams the distances and the slow ledger with which a source works ahead of its assignment
+early_steps the steps that only then come about
 neighbours  what other users do meanwhile
 script      the deviations of one trial, and which of them came to pass
 scenes      who is faulty, who has which role, and what the user asks for

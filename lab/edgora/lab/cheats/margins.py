@@ -13,6 +13,7 @@ from edgora.lab.cheats.outcomes import Outcome, Weighed
 from edgora.lab.cheats.program import CALLS, SLOWNESS_PERCENT
 from edgora.lab.cheats.scenes import FAULTY, Scene
 from edgora.lab.cheats.steps import ADVERT, CALL, DELIVERY, FILING, HOLD, PROGRAM, SUBMIT, UPLOAD, UPLOAD_AGAIN
+from edgora.lab.platform_sim.echo_runner import SPIN_SPEED
 
 __all__ = ["COST_OF_ORDINARY", "MARGINS", "UNPAID_WORK", "Margin", "granted", "rests_on_its_word"]
 
@@ -20,8 +21,6 @@ COST_OF_ORDINARY = Fraction(3, 4)
 """The most that a processor may cost, as a share of what ordinary code earns on it, if honest work is to pay."""
 UNPAID_WORK = "a server leaves out a run that would not have paid"
 """The margin whose bound is computed for each case: what honest work would have lost on such runs."""
-_HALF_A_SECOND = Fraction(1, 8)
-"""Of the task's fuel limit."""
 _COST_OF_AUDIT = Fraction(4, 5)
 _SLOWEST_BY = Fraction(1, 5)
 """The slowest validator of a search takes so much longer than the fastest."""
@@ -42,13 +41,17 @@ def rests_on_its_word(scene: Scene, outcome: Outcome) -> bool:
     return scene.is_native and not scene.verify and not outcome.deviants.isdisjoint(outcome.executors)
 
 
+def _half_a_second(outcome: Outcome) -> Fraction:
+    return Fraction(outcome.worth * SPIN_SPEED, 2 * outcome.fuel_limit)
+
+
 def _after_cancel(_: Scene, outcome: Outcome) -> Fraction:
     pay = sum(outcome.run_pay[server] for server in outcome.deviants)
-    return min(_HALF_A_SECOND * outcome.worth, Fraction(pay)) * outcome.was_cancelled
+    return min(_half_a_second(outcome), Fraction(pay)) * outcome.was_cancelled
 
 
 def _before_late_cancel(_: Scene, outcome: Outcome) -> Fraction:
-    pay = min(2 * _HALF_A_SECOND * outcome.worth, Fraction(_of_faulty(outcome.earned)))
+    pay = min(2 * _half_a_second(outcome), Fraction(_of_faulty(outcome.earned)))
     return max(pay, Fraction()) * (outcome.was_cancelled and SUBMIT.name in outcome.deviated_at)
 
 

@@ -54,6 +54,7 @@ class Outcome:
     """The processor time of each run."""
     worth: int = 0
     """The price of the task's fuel limit."""
+    fuel_limit: int = FUEL_LIMIT
     signed: int = 0
     """The most that the user was told that the run can cost."""
     bill: int = 0
@@ -88,6 +89,14 @@ class Outcome:
     """The blocks that a market executed differently if it was restored from a snapshot just before."""
     forbidden_readers: frozenset[int] = frozenset()
     """The servers outside the user's limit that can decrypt an input, and so its files and its result."""
+    filed_ahead: bool = False
+    """Whether a result was filed before the ledger had its task."""
+    signed_copies: list[tuple[int, bytes, bytes]] = field(default_factory=list)
+    """The holder, the offer id and the cipher's digest of each copy of a result that the user pays for."""
+    has_lost_result: bool = False
+    """Whether an honest holder lacks its copy in the end. It is looked up only where sources work ahead."""
+    most_early_copies: int = 0
+    """The most results without a task that faulty servers have left with one honest holder."""
 
     @property
     def executor(self) -> int | None:
@@ -160,6 +169,8 @@ class Observer:
                 assert task.result is not None
                 assert task.executor is not None
                 outcome.run_pay[task.executor] += from_u96(amount)
+                if (cipher_digest := task.result.cipher_digest) is not None:
+                    outcome.signed_copies += [(holder, offer_id, cipher_digest) for holder in task.result.holders]
                 if self._scene.channel and task.code == ResultCode.OK and not task.offer.flags & OfferFlag.VERIFY:
                     outcome.paid_fuel += task.result.filing.fuel_used
 

@@ -3,6 +3,7 @@
 import asyncio
 import sys
 from collections.abc import Mapping
+from decimal import Decimal
 from typing import Any, NamedTuple
 
 from edgora.client.files import LocalFile
@@ -26,15 +27,19 @@ __all__ = [
     "KINDS",
     "NATIVE_ENGINES",
     "RIGHT_STDOUT",
+    "SHORT_FUEL",
     "SLOWNESS_PERCENT",
     "UNRUNNABLE",
     "ProgramRunner",
     "bare_program",
     "program",
+    "short_call",
     "true_result",
 ]
 
 FUEL_LIMIT = 4 * SPIN_SPEED
+SHORT_FUEL = SPIN_SPEED
+"""The limit of a short call. Each kind of program then takes a like part of its fuel and its time."""
 CALLS, PACK_FUEL = 2, 3 * FUEL_LIMIT
 """In a channel. Both calls fit into one pack."""
 _PADDING = 2_000
@@ -67,6 +72,8 @@ KINDS: Mapping[str, _Behaviour] = {
     "tiny": _Behaviour(1_000, 1),
     "long": _Behaviour(40 * SPIN_SPEED // 4, 40_000),
 }
+_SHORT = "short"
+"""The argument before the kind of a short call."""
 UNRUNNABLE = "unrunnable"
 """The kind of a valid program that no server can run."""
 
@@ -102,6 +109,21 @@ def program(
     return made
 
 
+def short_call(kind: str, source: int, deadline_s: float | None, price: Decimal) -> Program:
+    """Return the same as a short call, which has no files."""
+    return Program(
+        _MODULE,
+        _STDIN + _FILE,
+        args=[_SHORT, kind],
+        fuel_limit=SHORT_FUEL,
+        seconds=5,
+        output_bytes=1_024,
+        deadline=deadline_s,
+        source=source,
+        price=price,
+    )
+
+
 def bare_program(**limits: Any) -> Program:
     """Return the same module without files. A call's last argument is one of `KINDS`."""
     return Program(_MODULE, b"", **limits)
@@ -112,6 +134,8 @@ def true_result(job: Job) -> RunResult:
     given = ProgramInput.unpack(job.plaintext)
     assert isinstance(given.stdin, bytes)
     work = KINDS[given.argv[-1]]
+    if _SHORT in given.argv:
+        work = _Behaviour(*(amount * SHORT_FUEL // FUEL_LIMIT for amount in work))
     output = ProgramOutput(keccak(given.stdin + b"".join(file.read(0, file.size) for file in job.files))).pack()
     return RunResult(ResultCode.OK, output, Fuel(work.fuel), trace=b"%d" % work.fuel, cpu_ms=Millis(work.cpu_ms))
 
@@ -129,6 +153,11 @@ class ProgramRunner(EchoRunner):
         self.running = 0
         self.runs_s: list[float] = []
         """The processor time of each run so far, also of those that were abandoned."""
+        self.has_compiled = False
+        """Whether it has the user's module from earlier calls."""
+
+    def knows(self, digest: bytes, runtime: str = CLASSIC) -> bool:
+        return self.has_compiled or super().knows(digest, runtime)
 
     async def run(self, job: Job) -> RunResult:
         if job.runtime == CLASSIC:  # a node's self-test. It finds nothing, so every server keeps selling

@@ -6,6 +6,8 @@ user    No user that keeps to the rules pays more than it signed, twice, or for 
 turn    Users that hold room and pay little keep no other user waiting for more than ten seconds.
 pay     Unless an accident happens, an honest server is paid for the packs that it has served, and is never late.
 audit   A sampled audit earns more than it costs.
+copy    Where sources work ahead, an honest holder keeps the copy that it has signed for a paid result.
+ahead   No node delivers the result of a task that is never ordered. It takes little of a source's time or a holder's disk.
 secret  Nobody outside a user's limit can decrypt.
 end     Every task ends, and all that is owed is paid.
 restart A market that is restored from its snapshot executes each block like one that never stopped.
@@ -30,6 +32,8 @@ __all__ = ["gain_of", "violations"]
 _COST_OF_SLOW = Fraction(1, 16)
 """`COST_OF_ORDINARY` for a program that is slow for its fuel."""
 _LONGEST_WAIT_MS = 10_000
+_MOST_EARLY_COPIES, _MOST_UNPAID_S = 64, 2.01
+"""The bounds of market.md 5. Only one faulty server is trusted, and the user has one account."""
 
 
 def _without(case: Case, *actors: Actor) -> Case:
@@ -71,7 +75,8 @@ def _income(outcomes: Weighed, cost: Fraction, *, with_user: bool, without_losse
         worth = outcome.worth or 1
         total -= weight * Fraction(with_user * (outcome.bill + outcome.neighbours_bill), worth)
         for server in FAULTY:
-            costs = [cost * round(1000 * run_s) * SPIN_SPEED / 1000 / FUEL_LIMIT for run_s in outcome.runs_s[server]]
+            runs_ms = (round(1000 * run_s) for run_s in outcome.runs_s[server])
+            costs = [cost * run_ms * SPIN_SPEED / 1000 / outcome.fuel_limit for run_ms in runs_ms]
             if without_losses:  # a server is paid for one run of each task at most
                 paid_for = sum(sorted(costs, reverse=True)[: max(1, outcome.paid_tasks)], Fraction())
                 pay = max(outcome.run_pay[server], outcome.earned[server] - outcome.fees[server])
@@ -88,6 +93,10 @@ def violations(scene: Scene, case: Case, outcome: Outcome) -> Iterator[tuple[str
         yield "restart", outcome.restart_differences[0]
     if outcome.forbidden_readers:
         yield "secret", f"server {min(outcome.forbidden_readers)} can decrypt an input that is for members only"
+    if outcome.has_lost_result:
+        yield "copy", "an honest holder no longer has the copy that it has signed"
+    if scene.is_ahead and (wrong := _wrong_ahead(scene, outcome)):
+        yield "ahead", wrong
     for server, wei in sorted(outcome.fined.items()):
         if server not in outcome.deviants and wei:
             who = (
@@ -115,6 +124,19 @@ def _price_of_run(outcome: Outcome) -> float:
     """What the time of the last executor is worth."""
     runs_s = [] if outcome.executor is None else outcome.runs_s[outcome.executor]
     return outcome.worth * min(1, max(runs_s, default=FUEL_LIMIT) * SPIN_SPEED / FUEL_LIMIT)
+
+
+def _wrong_ahead(scene: Scene, outcome: Outcome) -> str | None:
+    if outcome.most_early_copies > _MOST_EARLY_COPIES:
+        return f"an honest holder keeps {outcome.most_early_copies} results that have no task"
+    if outcome.executors:
+        return None
+    if outcome.got != "nothing":
+        return "the user gets a result of a task that was never assigned"
+    unpaid_s = sum(outcome.runs_s.get(scene.source, ()))
+    if scene.source not in FAULTY and unpaid_s > _MOST_UNPAID_S:
+        return f"honest server {scene.source} computes {unpaid_s:.1f} s for a user whose task is never assigned"
+    return None
 
 
 def _wrong_to_server(outcome: Outcome) -> str | None:

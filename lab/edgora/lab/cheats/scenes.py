@@ -33,6 +33,11 @@ class Scene(NamedTuple):
     """Whether the user sets `servers="members"`."""
     named: int | None = None
     """A stranger that the user lists first, although its limit rules that out as the source."""
+    is_ahead: bool = False
+    """Whether the task is a short call, servers are distant and the ledger is slow, so that a source works ahead.
+
+    A source that is not the executor asks more than the user offers.
+    """
 
     @property
     def excludes_strangers(self) -> bool:
@@ -83,5 +88,9 @@ SCENES: Mapping[str, Scene] = (
         "stranger-channel-members": _within_limit(
             Scene(*_ROLES["stranger"], verify=False, channel=True, for_members=True)
         ),
+    }
+    | {
+        f"{name}-ahead": Scene(*_ROLES[name], verify=False, is_ahead=True)
+        for name in ("validator", "validator-forwards", "honest")
     }
 )

@@ -86,6 +86,8 @@ class Script:
     """Which of the scene's tasks the user is at, from 0."""
     positions: dict[bytes, int] = field(default_factory=dict)
     """The same for each of the user's offers. One that repeats a lost task has that task's position."""
+    sources: dict[bytes, int] = field(default_factory=dict)
+    """Where sources work ahead, that of each offer which the user has sent, even if the ledger does not have it."""
     served: dict[bytes, ServedPack] = field(default_factory=dict)
     shared_result: RunResult | None = None
     """What a faulty executor has filed. Its accomplices know it."""

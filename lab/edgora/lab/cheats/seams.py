@@ -12,7 +12,7 @@ import msgspec
 
 from edgora.compute.limits import RunResult
 from edgora.crypto.seal import ContentKey, Envelope
-from edgora.lab.cheats import steps
+from edgora.lab.cheats import early_steps, steps
 from edgora.lab.cheats.scenes import FAULTY, SERVERS, VALIDATORS
 from edgora.lab.cheats.script import USER, Script, ServedPack, Step, do_nothing
 from edgora.lab.platform_sim.client import SimulatedClient
@@ -67,7 +67,12 @@ class FaultyServer:
 
     def executes(self, offer_id: bytes) -> bool:
         task = self.script.platform.ledger.market.task(offer_id)
-        return task is not None and task.executor == self.index
+        return self._is_ahead(offer_id) or (task is not None and task.executor == self.index)
+
+    def _is_ahead(self, offer_id: bytes) -> bool:
+        """Whether this server is the source of a task that has not been assigned yet."""
+        task = self.script.platform.ledger.market.task(offer_id)
+        return self.script.sources.get(offer_id) == self.index and (task is None or task.state is TaskState.OPEN)
 
     def _deceives(self, caller: int) -> bool:
         """Another faulty server is served rightly, unless it audits and would then tell the truth."""
@@ -92,10 +97,12 @@ class FaultyServer:
         return FaultyMember(*(getattr(honest, field.name) for field in dataclasses.fields(honest)))
 
     async def _submit(self, honest: Member, kind: Kind, payload: msgspec.Struct, offer_id: bytes) -> Receipt:
-        send = partial(honest.submit_tx, kind, offer_id=offer_id)
+        send: Callable[[Any], Awaitable[Receipt]] = partial(honest.submit_tx, kind, offer_id=offer_id)
         step: Step[Any, Receipt]
         if isinstance(payload, ResultHash):
             step = steps.RESULT if self.executes(payload.offer_id) else steps.FILING
+            if self._is_ahead(payload.offer_id):
+                send = partial(self.script.take, early_steps.EARLY_FILING, self.index, send=send)
         elif isinstance(payload, Advert):
             self._advert, self._send_advert, step = msgspec.structs.replace(payload, tip=None), send, self._advert_step
         elif kind is Kind.DRAW:
@@ -125,7 +132,12 @@ class FaultyServer:
             async def send(request: peer.Request) -> peer.Answer:
                 return decode_answer(await honest(caller, encode(request)))
 
-            answered = await self.script.take(step, self.index, request, send, caller)
+            async def hold(request: peer.Request) -> peer.Answer:
+                if isinstance(request, peer.HoldAhead):
+                    return await self.script.take(early_steps.EARLY_HOLD, self.index, request, send, caller)
+                return await send(request)
+
+            answered = await self.script.take(step, self.index, request, hold, caller)
             return encode(answered)
 
         return watch_keys(self.script, answer)
@@ -335,7 +347,8 @@ def offer_steps(script: Script, user: SimulatedClient, faulty: Sequence[FaultySe
             case events.TaskAssigned(offer_id=offer_id, executor=executor):
                 task = script.platform.ledger.market.task(offer_id)
                 assert task is not None
-                script.shared_result = None
+                if script.sources.get(offer_id) != executor:  # else it may have run the task already
+                    script.shared_result = None
                 if task.offer.source != executor:
                     may_crash(steps.SOURCE_CRASH, task.offer.source)
                 may_crash(steps.RUN_CRASH, executor)

@@ -24,6 +24,10 @@ __all__ = ["DEVIATIONS", "Finding", "Plan", "Report", "parse_case", "quick_plans
 DEVIATIONS = tuple(Deviation(step.name, way) for step in STEPS.values() for way in step.ways)
 _LONGER_CASES = 15
 _LONGER_SIZES = (3, 4, 5, 6)
+_QUICK_AHEAD = {
+    "validator-ahead": ("run:made-up,order:late,offer:late", "forgery:filed", "early-filing:another-result"),
+    "honest-ahead": ("early-hold:after-deadline", "ordering:slow,cancel:at-once", "program:endless,offer:never"),
+}
 
 
 class Plan(NamedTuple):
@@ -84,6 +88,8 @@ def scene_plans(scenes: Sequence[str], seed: int, version: int, *, full: bool, p
         chosen = {scene: None for scene in chosen if not SCENES[scene].is_shared}
     if "all" in scenes and not rules_of(version).admission:
         chosen = {scene: None for scene in chosen if not scene.endswith("-members")}
+    if "all" in scenes and not rules_of(version).prefers_source:
+        chosen = {scene: None for scene in chosen if not scene.endswith("-ahead")}
     plans, all_pairs = [Plan(SERIES, (), 0, seed, version)] if has_series else [], [] if full else list(_cases(2))
     for scene in chosen:
         drawn = random.Random(f"{seed} {scene}").sample(all_pairs, min(pairs, len(all_pairs)))
@@ -128,6 +134,10 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
     dawdling: list[Case] = [(each,) for each in DEVIATIONS if each.step == "time"]
     prying: list[Case] = [(each,) for each in DEVIATIONS if each.step in {"pry", "lure"}]
     slowed: list[Case] = [(away, other) for other in DEVIATIONS if other.way == "slow"]
+    ahead = [
+        Plan(scene, [parse_case(f"{scene}/{text}")[1] for text in texts], 0, seed, version)
+        for scene, texts in _QUICK_AHEAD.items()
+    ]
     return [
         Plan("validator", [(), (lie,), *lies, (cancel, Deviation("run", "past-cancel"))], 0, seed, version),
         Plan("honest", [(), *against_honest], 1, seed, version),
@@ -143,6 +153,7 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
         *([Plan("stranger-members", prying, 0, seed, version)] if rules_of(version).admission else []),
         *([Plan("native-validator-verified", dawdling, 0, seed, version)] if rules_of(version).measured_time else []),
         *(with_packs if rules_of(version).channels else []),
+        *(ahead if rules_of(version).prefers_source else []),
     ]
 
 

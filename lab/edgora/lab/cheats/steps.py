@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from edgora.compute.limits import RunResult
 from edgora.compute.stop import Stop
 from edgora.crypto.seal import Envelope
+from edgora.lab.cheats.early_steps import EARLY_COPY, EARLY_FILING, EARLY_HOLD, FORGERY, OFFER, ORDER, ORDERING
 from edgora.lab.cheats.neighbours import NEIGHBOUR
 from edgora.lab.cheats.program import true_result
 from edgora.lab.cheats.scenes import GRACE_S, VALIDATORS
@@ -460,6 +461,7 @@ AUDIT_STANDSTILL = Step("audit-ledger", Actor.ACCIDENT, {"still": _stands_still}
 
 _IN_ORDER: tuple[Step[Any, Any], ...] = (
     *(ADVERT, NEIGHBOUR, PROGRAM, FUNCTION, DEADLINE, UPLOAD, SUBMIT),
+    *(ORDER, OFFER, ORDERING, FORGERY, EARLY_COPY, EARLY_HOLD, EARLY_FILING),
     *(SOURCE_CRASH, RUN_CRASH, RUN_STANDSTILL, CANCEL, INPUT, FILES, MODULE, UPLOAD_AGAIN, PRY, LURE),
     *(RUN, LIMIT, TIME, SIGNED, ANSWER, CALL, CALLS, SILENCE, SEAL, HOLD, RESULT, DELIVERY, DISPUTE, DOUBT, DRAW),
     *(

@@ -11,15 +11,25 @@ from typing import Literal
 from msgspec.structs import replace
 
 from edgora.client.keys.trust import Untrusted
+from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, Result
 from edgora.deploy.scenario import Scenario
 from edgora.lab.cheats import steps
 from edgora.lab.cheats.draws import Branch, compose_block
+from edgora.lab.cheats.early_seams import MEASURING_S, DistantDelays, EarlySeams
 from edgora.lab.cheats.forks import in_fork
 from edgora.lab.cheats.neighbours import ACCOUNTS, HEAD_START_S, NEIGHBOUR, Neighbours
 from edgora.lab.cheats.outcomes import Observer, Outcome
 from edgora.lab.cheats.pauses import pause_s
-from edgora.lab.cheats.program import CALLS, NATIVE_ENGINES, RIGHT_STDOUT, ProgramRunner, program
+from edgora.lab.cheats.program import (
+    CALLS,
+    NATIVE_ENGINES,
+    RIGHT_STDOUT,
+    SHORT_FUEL,
+    ProgramRunner,
+    program,
+    short_call,
+)
 from edgora.lab.cheats.scenes import FAULTY, GRACE_S, SERVERS, SIZES, VALIDATORS, Scene
 from edgora.lab.cheats.script import USER, Deviation, Script, do_nothing
 from edgora.lab.cheats.seams import FaultyServer, UsersTransport, WatchedTaskRunner, offer_steps, watch_keys
@@ -41,6 +51,9 @@ __all__ = ["Trials", "trials_of"]
 
 _LOWEST_ASK = Decimal("0.015")
 """It is far enough below the default to outweigh the source's share."""
+_SHORT_PRICE, _DEAR_ASK = Decimal("0.03"), Decimal("0.06")
+"""What a short call offers, which is above the default ask, and an ask that sends it away from its source."""
+_DELAY_MS = 20
 _SHORTER_TIMES = {"exit_delay_s": 4 * GRACE_S, "audit_max_ms": 64_000, "margin_ms": 53_000}
 """The first decides the grace. All are the same fraction of their defaults."""
 _LONGEST_S = 3_600
@@ -71,7 +84,10 @@ class Trials:
             adverts=[_advert_of(scene, index) for index in range(SERVERS)],
             runner=self._new_runner,
             market=self._new_market,
+            delay_ms=_DELAY_MS,
         )
+        if scene.is_ahead:
+            self.platform.ledger.delays = DistantDelays(seed, _DELAY_MS)
         for index in range(SERVERS) if scene.is_native else ():
             self.platform.engines[index] = {**self.platform.engines[index], **NATIVE_ENGINES}
         self.disks = MemoryDisks(self.platform.clock)
@@ -94,6 +110,7 @@ class Trials:
 
     def _new_runner(self, settings: NodeSettings) -> ProgramRunner:
         runner = ProgramRunner(settings.index, settings.advert.cores or 1, self._script.has_cores)
+        runner.has_compiled = self.scene.is_ahead and settings.index == self.scene.source
         self._runners.append((settings.index, runner))
         return self._runners[-1][1]
 
@@ -106,6 +123,8 @@ class Trials:
         self._neighbours = [platform.user(self.scene.source) for _ in range(ACCOUNTS * self.scene.is_shared)]
         for user in (self._user, *self._neighbours):
             await user.fund(_DEPOSIT_WEI)
+        if self.scene.is_ahead:
+            await asyncio.sleep(MEASURING_S)
         for client in platform.clients:
             await client.get("/v1/no-such-route")  # the first request builds the middleware
         for route in (route for node in platform.nodes for route in node.app.routes):
@@ -159,6 +178,9 @@ class Trials:
         outcome = observer.outcome
         platform.ledger.compose = partial(compose_block, script, branch)
         platform.ledger.listeners += [observer.see_block, partial(offer_steps, script, self._user, self._faulty)]
+        early = EarlySeams(script, outcome, self._faulty[0].submit_tx) if self.scene.is_ahead else None
+        if early is not None:
+            outcome.fuel_limit = SHORT_FUEL
         for server in self._faulty:
             server.advertise(steps.ADVERT)
         await asyncio.sleep(_ADVERT_S)
@@ -173,6 +195,8 @@ class Trials:
         if using.done():
             using.result()
         observer.count_money()
+        if early is not None:
+            await early.count_copies()
         if script.excludes_strangers:
             outcome.forbidden_readers = frozenset(script.readers.difference(range(VALIDATORS)))
         outcome.restart_differences = self._market.differences
@@ -202,14 +226,7 @@ class Trials:
         if scene.channel:
             await self._use_channel(outcome, kind)
             return
-        wanted = program(
-            kind,
-            None if scene.named else scene.source,
-            script.take_at_once(steps.DEADLINE, USER, None),
-            verify=scene.verify,
-            is_native=scene.is_native,
-            for_members=scene.for_members,
-        )
+        wanted = _program_of(scene, kind, script.take_at_once(steps.DEADLINE, USER, None))
         try:
             plan = await user.plan(wanted)
             outcome.signed += plan.maximum
@@ -248,9 +265,20 @@ class Trials:
         return is_paid and all(accident.done() for accident in self._script.accidents)
 
 
+def _program_of(scene: Scene, kind: str, deadline_s: float | None) -> Program:
+    if scene.is_ahead:
+        return short_call(kind, scene.source, deadline_s, _SHORT_PRICE)
+    source = None if scene.named else scene.source
+    return program(
+        kind, source, deadline_s, verify=scene.verify, is_native=scene.is_native, for_members=scene.for_members
+    )
+
+
 def _advert_of(scene: Scene, server: int) -> AdvertSettings:
     cores, gib = SIZES[server]
     changes: dict[str, object] = {"cores": cores, "memory": gib * 2**30} if scene.is_shared else {}
+    if scene.is_ahead and server == scene.source:
+        changes["ask"] = _DEAR_ASK
     return ADVERT.model_copy(update=changes | ({"ask": _LOWEST_ASK} if server == scene.executor else {}))
 
 
