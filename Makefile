@@ -366,7 +366,7 @@ mutants-contracts: $(VENV)/.dev node_modules/.ready
 invariants: node_modules/.ready ## what the contract must never do, on random calls, by forge
 	cd contracts && FOUNDRY_PROFILE=invariants ../node_modules/@foundry-rs/forge-*/bin/forge test --offline
 
-slither: $(VENV)/.dev node_modules/.ready ## static analysis of the contract; what it may say is in contracts/slither.config.json
+slither: $(VENV)/.dev node_modules/.ready ## static analysis of the contract; what it may say is in contracts/slither.config.json and slither.db.json
 	cd contracts && PATH="$$(echo $(CURDIR)/node_modules/@foundry-rs/forge-*/bin):$$PATH" \
 	  $(CURDIR)/$(BIN)/uv tool run --python $(CURDIR)/$(BIN)/python --from slither-analyzer==0.11.6 slither .
 
