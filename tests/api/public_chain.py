@@ -13,6 +13,7 @@ from typing import Any
 from unittest.mock import patch
 
 from api.world import Platform
+from chain.provider import Ordinary
 from chain.unreliable import Direct
 from edgora.adapters.chain.anvil_chain import start_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
@@ -30,6 +31,7 @@ PAYER = SigningKey.derived("pays on a public chain")
 class PublicProvider:
     def __init__(self, anvil: Direct, block_s: int) -> None:
         self.anvil, self._block_s = anvil, block_s
+        self._ordinary = Ordinary(anvil, kept_states=KEPT_STATES + 1)  # besides the newest
         self.head = 0
         self.requests = defaultdict[object, Counter[str]](Counter)
         self.hides: Callable[[dict[str, Any], dict[str, Any]], bool] = lambda _query, _log: False
@@ -56,24 +58,16 @@ class PublicProvider:
             await asyncio.sleep(self._block_s)
             self.mine()
 
-    def _is_pruned(self, block: Any) -> bool:
-        number = (
-            self.anvil("eth_getBlockByHash", block["blockHash"], False)["number"] if "blockHash" in block else block
-        )
-        return number.startswith("0x") and int(number, 16) < self.head - KEPT_STATES
-
-    async def _post(self, caller: object, method: str, request: bytes) -> tuple[int, bytes]:
+    async def _post(self, caller: object, method: str, request: bytes) -> tuple[int, bytes, str]:
         self.requests[caller][method] += 1
         params = json.loads(request)["params"]
         if method in self.unknown_methods and caller is not None:
             reply = {"error": {"code": -32601, "message": "method not found"}}
-        elif method in {"eth_call", "eth_getBalance", "eth_getProof"} and self._is_pruned(params[-1]):
-            reply = {"error": {"code": -32000, "message": "missing trie node"}}
         else:
-            reply = json.loads(self.anvil.post(request))
-            if method == "eth_getLogs":
+            reply = self._ordinary(method, params)[1]
+            if method == "eth_getLogs" and "result" in reply:
                 reply["result"] = [log for log in reply["result"] if not self.hides(params[0], log)]
-        return 200, json.dumps(reply).encode()
+        return 200, json.dumps(reply).encode(), ""
 
 
 class PublicPlatform(Platform):

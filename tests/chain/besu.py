@@ -5,18 +5,19 @@ Each comment names the class of Besu that it follows.
 
 import rlp
 
-from chain.provider import error, result
+from chain.provider import Ordinary, error, result
 from edgora.wire.encoding.hashing import keccak
 
 KEPT_STATES = 512  # Bonsai's default
 
 
-class Besu:
+class Besu(Ordinary):
     """An `answer` for `provider`, of a quiet chain whose validators want at least `floor` wei for a unit of gas."""
 
     def __init__(self, anvil, floor, *, refuses, old_tip=0):
         """Unless it `refuses`, it takes a cheaper transaction as a local one. `old_tip` is what recent blocks show."""
-        self.anvil, self.floor, self.refuses, self.old_tip = anvil, floor, refuses, old_tip
+        super().__init__(anvil, kept_states=KEPT_STATES)
+        self.floor, self.refuses, self.old_tip = floor, refuses, old_tip
         self.max_fee, self.max_gas = 10**18, 2**24
         self.offers = []
 
@@ -28,22 +29,16 @@ class Besu:
         if method == "eth_feeHistory":  # EthFeeHistory
             history = self.anvil(method, *params)
             return result(history | {"reward": [[hex(self.old_tip)] for _ in history["gasUsedRatio"]]})
-        if method in {"eth_getCode", "eth_getBalance"} and self._is_pruned(params[-1]):
-            return result(None)
-        if method == "eth_getTransactionCount" and self._is_pruned(params[1]):
-            return result("0x0")
-        if method in {"eth_call", "eth_getProof"} and self._is_pruned(params[-1]):
-            return error(-32000, "World state unavailable")
         if method == "eth_sendRawTransaction" and (refusal := self._check(bytes.fromhex(params[0][2:]))):
             return refusal
-        return 200, self.anvil.reply(method, params)
+        return super().__call__(method, params)
+
+    def without_state(self, method):
+        results = {"eth_getCode": None, "eth_getBalance": None, "eth_getTransactionCount": "0x0"}
+        return result(results[method]) if method in results else error(-32000, "World state unavailable")
 
     def _base_fee(self):
         return int(self.anvil("eth_feeHistory", "0x1", "latest", [])["baseFeePerGas"][-1], 16)
-
-    def _is_pruned(self, block):
-        is_number = str(block).startswith("0x") and len(block) < 66
-        return is_number and int(self.anvil("eth_blockNumber"), 16) - int(block, 16) >= KEPT_STATES
 
     def _check(self, raw):
         """TransactionPool, and the other validators' PriceTransactionSelector."""

@@ -1,5 +1,6 @@
 """A chain with two providers."""
 
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -9,7 +10,8 @@ import pytest
 
 from chain.provider import Reply, error, provider, result
 from edgora.adapters.chain.rpc_chain import RpcChain
-from edgora.wire.errors import Refused, Unavailable, Unknown
+from edgora.ports.chain import HistoryExpired
+from edgora.wire.errors import Refused, RuleRefused, Unavailable, Unknown
 
 SECRET = "Key0Of1The2Provider3"
 GONE = (502, "bad gateway")
@@ -23,16 +25,27 @@ class Host:
     failure: Reply | None = None
     fails_from: str = ""
     """The method from whose first call on it is gone."""
+    age_s: int = -3_600
+    """Of its newest block. The default stays fresh however slowly a test runs."""
+    oldest: int = 0
+    gap: Reply | None = None
+    """The answer for blocks and logs before `oldest`. Without one, it gives no block and an empty list."""
     calls: list[str] = field(default_factory=list)
 
-    def __call__(self, method: str, _params: list[Any]) -> Reply:
+    def __call__(self, method: str, params: list[Any]) -> Reply:
         self.calls.append(method)
         if method == self.fails_from:
             self.failure = GONE
-        block = {"number": hex(self.head), "hash": "0x01", "parentHash": "0x00", "timestamp": "0x1", "transactions": []}
+        first = params[0]["fromBlock"] if method == "eth_getLogs" else params[0] if "Block" in method else ""
+        if first.startswith("0x") and int(first, 16) < self.oldest:
+            return self.gap or result([] if method == "eth_getLogs" else None)
+        block = {"number": hex(self.head), "hash": "0x01", "parentHash": "0x00", "transactions": []}
+        block["timestamp"] = hex(int(time.time()) - self.age_s)
         answers = {
             "eth_chainId": result(hex(self.chain_id)),
             "eth_getBlockByNumber": result(block | {"gasLimit": hex(30_000_000)}),
+            "eth_getLogs": result([]),
+            "eth_call": error(3, "execution reverted", "0x"),
             "eth_getProof": error(-32601, "the method eth_getProof does not exist"),
         }
         return self.failure or answers.get(method, result("0x7"))
@@ -54,13 +67,60 @@ async def test_the_next_provider_answers_when_one_fails(failure: Reply, caplog: 
     first, second = Host(), Host(head=11)
     async with chain_of(first, second) as chain:
         assert await chain.storage_root(await chain.latest()) is None
-        assert not second.calls, "a method that a provider lacks is no failure"
+        assert (await chain.latest()).number == 10, "a provider stays if the next lacks the method too"
         first.failure = failure
         assert (await chain.latest()).number == 11
         first.failure, first.head, second.failure = None, 12, failure
         assert (await chain.latest()).number == 12
     assert "another provider is in use" in caplog.text
     assert SECRET not in str([vars(record) for record in caplog.records if record.name.startswith("edgora")])
+
+
+async def test_a_revert_is_an_answer() -> None:
+    second = Host()
+    async with chain_of(Host(), second) as chain:
+        with pytest.raises(RuleRefused):
+            await chain.rpc("eth_call", {}, "latest")
+    assert not second.calls
+
+
+async def test_a_stalled_provider_is_left_only_for_one_that_is_ahead() -> None:
+    first, second = Host(age_s=3_600), Host(age_s=3_600)
+    async with chain_of(first, second) as chain:
+        assert (await chain.latest()).number == 10
+        assert chain.provider.changes == 0, "the chain may make no empty blocks"
+        second.head = 11
+        assert (await chain.latest()).number == 11
+        assert chain.provider.changes == 1
+
+
+PRUNED = error(4444, "pruned history unavailable")
+
+
+@pytest.mark.parametrize("gap", [PRUNED, None, error(-32603, "Internal error"), error(-32602, "not in your plan")])
+async def test_history_that_one_provider_lacks_comes_from_the_next(gap: Reply | None) -> None:
+    async with chain_of(Host(oldest=5, gap=gap), Host()) as chain:
+        assert await chain.block(4) is not None
+
+
+async def test_logs_that_one_provider_has_dropped_come_only_from_one_that_has_their_blocks() -> None:
+    second = Host(oldest=5)
+    async with chain_of(Host(oldest=5, gap=PRUNED), second) as chain:
+        with pytest.raises(HistoryExpired):
+            await chain.events(4, 9)
+        second.oldest = 4
+        assert await chain.events(4, 9) == []
+
+
+async def test_a_provider_that_has_asked_for_a_wait_is_left_alone() -> None:
+    first, second = Host(), Host(age_s=3_600)
+    async with chain_of(first, second) as chain:
+        await chain.latest()
+        first.failure = 429, "", "Retry-After: 60"
+        await chain.balance(bytes(20))
+        first.calls.clear()
+        await chain.latest()
+    assert not first.calls
 
 
 async def test_a_provider_that_lags_is_used_once_it_has_caught_up() -> None:

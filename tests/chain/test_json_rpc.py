@@ -132,6 +132,66 @@ async def test_waits_grow_while_a_provider_is_busy_and_end_with_its_answer() -> 
     assert pauses.all == [3.0, 1.0, 2.0, 4.0]
 
 
+def infura(data: object) -> Reply:
+    return error(-32005, "project ID request rate exceeded", data, status=429)
+
+
+@pytest.mark.parametrize(
+    ("request_to_wait", "wait_s"),
+    [
+        (infura({"backoff_seconds": 45}), 45),
+        (infura({"rate": {"allowed_rps": 1, "backoff_seconds": 60}}), 60),
+        ((429, "slow down", "Retry-After: 7"), 7),
+        ((503, "maintenance", "Retry-After: 7"), 7),
+        ((*infura({"backoff_seconds": 2}), "Retry-After: 9"), 9),
+        ((429, "", "Retry-After: Wed, 21 Oct 2015 07:28:00 GMT"), 0.5),
+        ((429, "", "Retry-After: soon"), 0.5),
+        (infura({"backoff_seconds": "nan", "rate": {"backoff_seconds": [1]}}), 0.5),
+        (infura({"rate": {"backoff_seconds": 61}}), None),
+        ((429, "", "Retry-After: Fri, 31 Dec 2100 23:59:59 GMT"), None),
+    ],
+)
+async def test_a_request_to_wait_is_honoured_for_up_to_a_minute(request_to_wait: Reply, wait_s: float | None) -> None:
+    replies, pauses = [request_to_wait, result("0x7")], Pauses()
+    async with provider(lambda *_: replies.pop(0)) as url:
+        chain = RpcChain(url, MARKET, sleep=pauses)
+        if wait_s is None:
+            with pytest.raises(RateLimited):
+                await chain.balance(MARKET)
+        assert await chain.balance(MARKET) == 7
+        await chain.close()
+    assert pauses.all == ([] if wait_s is None else [wait_s])
+
+
+async def test_the_next_call_waits_if_the_limited_one_gives_up() -> None:
+    replies, pauses = [infura({"backoff_seconds": 60}), result("0x7"), result("0x7")], Pauses()
+    async with provider(lambda *_: replies.pop(0)) as url:
+        chain = RpcChain(url, MARKET, sleep=pauses)
+        with pytest.raises(RateLimited):
+            await chain.rpc(READ, tries=1)
+        assert [await chain.balance(MARKET), await chain.balance(MARKET)] == [7, 7]
+        await chain.close()
+    assert pauses.all == [60]
+
+
+@pytest.mark.slow
+async def test_a_query_for_logs_that_hangs_is_asked_again_for_fewer_blocks() -> None:
+    read: set[int] = set()
+
+    def answer(_method: str, params: list[Any]) -> Reply | None:
+        first, last = (int(params[0][name], 16) for name in ("fromBlock", "toBlock"))
+        if last - first >= 999:
+            return None
+        read.update(range(first, last + 1))
+        return result([])
+
+    async with provider(answer) as url:
+        chain = RpcChain(url, MARKET, call_timeout_s=1)
+        assert await chain.events(1, 1_000) == []
+        await chain.close()
+    assert read == set(range(1, 1_001))
+
+
 async def test_a_transaction_that_arrived_before_is_no_error() -> None:
     for words in ("already known", "AlreadyKnown", "Known transaction", "existing txn with same hash"):
         async with provider(lambda *_, words=words: error(-32000, words)) as url:
@@ -151,6 +211,7 @@ LIMITS = {
     "besu": (5_000, error(-32005, "Requested range exceeds maximum RPC range limit")),
     "quicknode, a trial": (5, error(-32614, "eth_getLogs is limited to a 5 range")),
     "a proxy": (900, (413, "Request Entity Too Large")),
+    "a proxy that gives up": (900, (504, "Gateway Timeout")),
 }
 
 

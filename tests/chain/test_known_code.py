@@ -40,7 +40,7 @@ from edgora.deploy.scenario import load
 from edgora.deploy.setup.chain import deploy, fund
 from edgora.deploy.setup.run_folder import Endpoint, NodeKeys, Setup, generate_setup, write_genesis, write_home
 from edgora.node.chain.registration import Registration
-from edgora.ports.chain import HistoryExpired
+from edgora.ports.chain import Creation, HistoryExpired
 from edgora.wire.chain.development import marked_for_development, marked_for_sellers
 from edgora.wire.chain.region import region_code
 from edgora.wire.consortium.genesis import Genesis, RegionGenesis
@@ -113,11 +113,11 @@ async function pays(document, codes, creation, acceptCode) {
   const request = async ({ method, params }) => {
     isSent ||= method === "eth_sendTransaction";
     if (method === "eth_blockNumber") return "0x64";
-    if (method === "eth_getTransactionCount") return Number(params[1]) < 37 ? "0x0" : "0x1";
+    if (method === "eth_getCode" && Number(params[1]) < 37) return "0x";
     if (method === "eth_getBlockByNumber") return creation && { transactions: Number(params[0]) === 37 ? [creation] : [] };
     return { eth_requestAccounts: ["0x01"], eth_chainId: trust.genesis.chainId, eth_getCode: codes[params?.[0]] }[method];
   };
-  const session = { trust, wallet: { address: new Uint8Array(20) }, retryUnavailable: async () => {} };
+  const session = { trust, wallet: { address: new Uint8Array(20) }, retryUnavailable: async () => {}, get: async () => ({}) };
   await deposit(session, 1n, () => true, { request }, 0, () => {}, acceptCode).catch((error) => {
     if (error.field !== "acceptCode") throw error;
   });
@@ -269,7 +269,7 @@ def test_a_new_consortium_at_the_pinned_url_blocks_no_exit(edited: Edited, monke
 def test_a_deposit_moves_into_unknown_code_only_by_its_hash(edited: Edited, monkeypatch: pytest.MonkeyPatch) -> None:
     there = msgspec.structs.replace(edited.genesis, consortium_id=edited.genesis.consortium_id + 1)
     edited.run(lambda chain: chain.create_region(edited.setup.deployer, there.regions, there.contract_parameters))
-    monkeypatch.setattr("edgora.cli.use.wallet._fetch_genesis", lambda *_: there)
+    monkeypatch.setattr("edgora.cli.use.wallet._fetch_region", lambda *_: (there, 0))
     move = ("wallet", "exit", "--yes", "--contract", edited.address, "--into", NOWHERE.public_url)
     assert edited.code_hash(there) in edgora(*move, code=2)["error"]["detail"]
     assert edgora(*move, "--accept-code", edited.code_hash(there))["exit_at_s"]
@@ -386,7 +386,7 @@ async def test_an_honest_creation_is_found_without_old_states_and_refused_withou
         async with connected_to(anvil.url, genesis) as chain:
             post = chain.provider._post
 
-            async def pruned(method: str, request: bytes) -> tuple[int, bytes]:
+            async def pruned(method: str, request: bytes) -> tuple[int, bytes, str]:
                 if method in dropped and b"latest" not in request:
                     raise HistoryExpired("pruned history unavailable")
                 return await post(method, request)
@@ -415,10 +415,10 @@ async def test_a_creation_has_exactly_the_documents_arguments_and_only_play_mone
     chain = AsyncMock()
     chain.code_hash.return_value = keccak(expected_code(terms, genesis.chain_id, genesis.deployer))
     for data in (initcode(terms), None):
-        chain.creation_input.return_value = data
+        chain.creation.return_value = data and Creation(1, data)
         await check_contract(genesis, chain)
     for data in (initcode(terms) + b"\0", initcode(terms._replace(validators=terms.validators[::-1])), b""):
-        chain.creation_input.return_value = data  # the validators are in no immutable, so the code is the same
+        chain.creation.return_value = Creation(1, data)  # the validators are in no immutable, so the code is the same
         with pytest.raises(Refused, match="unknown constructor"):
             await check_contract(genesis, chain)
     assert len(known_bytecodes()) == 1 + len(released("Settlement"))

@@ -101,7 +101,10 @@ class Unreliable:
             self._mine()
         return reply
 
-    async def _post(self, method: str, request: bytes) -> tuple[int, bytes]:
+    async def _post(self, method: str, request: bytes) -> tuple[int, bytes, str]:
+        return *await self._reply(method, request), ""
+
+    async def _reply(self, method: str, request: bytes) -> tuple[int, bytes]:
         number = len(self.calls)
         self.calls.append(method)
         if self._delayed and self._delayed[0] == number:

@@ -106,10 +106,10 @@ def _released_rows(name: str) -> list[dict[str, Any]]:
     return [row for row in rows if row["name"] == name]
 
 
-def known_bytecodes() -> list[tuple[int, bytes]]:
-    """The length and hash of Settlement's `bytecode`, which holds its constructor, in this build and each release."""
-    own = settlement().bytecode
-    earlier = ((row["bytecodeLength"], bytes.fromhex(row["bytecodeHash"])) for row in _released_rows("Settlement"))
+def known_bytecodes(name: str = "Settlement") -> list[tuple[int, bytes]]:
+    """The length and hash of a contract's `bytecode`, which holds its constructor, in this build and each release."""
+    own = (regions() if name == "Regions" else settlement()).bytecode
+    earlier = ((row["bytecodeLength"], bytes.fromhex(row["bytecodeHash"])) for row in _released_rows(name))
     return [(len(own), keccak(own)), *earlier]
 
 

@@ -15,7 +15,7 @@ _HEAD = """\
 // `hash` is that of the code with zeros in place of its immutables, whose byte offsets follow.
 """
 _TYPE = "/** @type {{hash: string, immutables: Record<string, number[]>}[]} */"
-_BYTECODES = "/** What a transaction that creates a Settlement has before the constructor's arguments. */"
+_BYTECODES = "/** What a transaction that creates a {} has before the constructor's arguments. */"
 
 
 def table_text() -> str:
@@ -27,5 +27,11 @@ def table_text() -> str:
             for version in (own, *released(own.name))
         )
         text += f"\n{_TYPE}\nexport const {constant} = [\n" + "".join(f"  {row},\n" for row in rows) + "];\n"
-    bytecodes = (json.dumps({"hash": f"0x{digest.hex()}", "length": length}) for length, digest in known_bytecodes())
-    return text + f"\n{_BYTECODES}\nexport const BYTECODES = [\n" + "".join(f"  {row},\n" for row in bytecodes) + "];\n"
+    for constant, name in (("BYTECODES", "Settlement"), ("SHARED_BYTECODES", "Regions")):
+        rows = (json.dumps({"hash": f"0x{digest.hex()}", "length": length}) for length, digest in known_bytecodes(name))
+        text += (
+            f"\n{_BYTECODES.format(name)}\nexport const {constant} = [\n"
+            + "".join(f"  {row},\n" for row in rows)
+            + "];\n"
+        )
+    return text

@@ -35,6 +35,7 @@ __all__ = [
     "AccountView",
     "Chain",
     "ChainBlock",
+    "Creation",
     "EarnedView",
     "EndView",
     "FeeAboveCap",
@@ -53,6 +54,13 @@ __all__ = [
 
 class OtherDeployment(Broken):
     """The chain, the contract or our id in it is not the one that the node was given. Restarting does not help."""
+
+
+class Creation(NamedTuple):
+    """The transaction that created a contract."""
+
+    block: int
+    input: bytes
 
 
 class HistoryExpired(Unavailable):
@@ -246,14 +254,18 @@ class Chain(Protocol):
         """
         ...
 
-    async def creation_block(self, address: bytes) -> int:
-        """The block that created the contract at `address`, or another that none of its events is older than."""
+    async def creation_block(self, address: bytes, block_hint: int = 0) -> int:
+        """The block that created the contract at `address`, or another that none of its events is older than.
+
+        `block_hint` is as for `creation`; for a region it is that of the shared contract.
+        """
         ...
 
-    async def creation_input(self, deployer: bytes, block_hint: int = 0) -> bytes | None:
-        """The input of the deployer's mined transaction with nonce 0 and no recipient; None if none can be found.
+    async def creation(self, address: bytes, block_hint: int = 0, *, is_patient: bool = False) -> Creation | None:
+        """The transaction that created the contract at `address`; None if none is found, as when a contract did it.
 
-        The search begins at `block_hint`, if that is given. A wrong hint only costs time.
+        The search begins at `block_hint`, if that is given. A wrong hint only costs time. Where old states are gone, a
+        patient search may read thousands of blocks.
         """
         ...
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from edgora.cli.operate.operations import retry_until_available
+from edgora.cli.operate.server import ask_creation_block
 from edgora.cli.options import LOCAL_RPC_URL, GenesisId, Json, RpcUrl
 from edgora.cli.output import announce_server, cli_command, print_wrapped, progress
 from edgora.cli.use.payments import AcceptCode, YesFlag
@@ -84,6 +85,7 @@ def node_join(
     _check_free(listen)
     save_answer(answer, genesis, home)
     _prepare_home(home, endpoint)
+    has_run = (home / "consensus.toml").exists()  # then it has its stake, and must not wait for a node that is away
     index = ensure_registered(
         home,
         genesis,
@@ -93,6 +95,7 @@ def node_join(
         yes=yes,
         approved_wallets=answer.approved_wallets,
         accept_code=accept_code,
+        block_hint=(0 if has_run else ask_creation_block(node)) or answer.chain_block,
     )
     told = {
         "EDGORA_CONTRACT_BLOCK": answer.chain_block,

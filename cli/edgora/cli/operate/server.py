@@ -5,7 +5,7 @@ with. A server has two keys: the signer is its node's key, and the owner's key c
 """
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, NamedTuple, NoReturn
 
@@ -15,7 +15,7 @@ from edgora.cli.options import LOCAL_RPC_URL, RpcUrl
 from edgora.cli.output import CommandResult, build_table, cli_command, print_wrapped, progress
 from edgora.cli.use.payments import AcceptCode, ContractSession, YesFlag, format_time, open_contract, read_key
 from edgora.wire.chain.coins import format_ether, parse_address
-from edgora.wire.errors import Conflict, NotFound, Refused, RuleRefused
+from edgora.wire.errors import Conflict, EdgoraError, NotFound, Refused, RuleRefused
 
 if TYPE_CHECKING:
     from edgora.ports.chain import ServerView
@@ -27,6 +27,7 @@ __all__ = [
     "OwnerKeyOption",
     "RegisteredServer",
     "app_commands",
+    "ask_creation_block",
     "load_genesis",
     "open_server",
 ]
@@ -67,6 +68,29 @@ def load_genesis(home: Path, folder: Path | None) -> "Genesis":
     with http_client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{read_endpoint(home).network_url}/v1/info", rest.Info)
     return Genesis.from_bytes(bytes.fromhex(info.genesis[2:]))  # without "0x"
+
+
+def ask_creation_block(url: str) -> int:
+    """Return the block that the node at `url` says has created the contract, or 0."""
+    from edgora.deploy.operate.approvals import TIMEOUT_S, request_json
+    from edgora.outbound.clients import http_client
+    from edgora.wire import rest
+
+    with suppress(EdgoraError), http_client(timeout=TIMEOUT_S) as http:
+        return request_json(http, f"{url}/v1/contract", rest.Contract).creation_block or 0
+    return 0
+
+
+def _block_hint(home: Path, folder: Path | None) -> int:
+    """Return the block that the deployment file in `folder` names, or else the node of `home`."""
+    from edgora.adapters.chain.chain_deploy import read_deployment
+    from edgora.deploy.setup.run_folder import read_endpoint
+
+    if folder is None:
+        return ask_creation_block(read_endpoint(home).network_url)
+    with suppress(EdgoraError):
+        return read_deployment(folder / "deployment.json").block
+    return 0
 
 
 @contextmanager
@@ -131,7 +155,7 @@ def server_register(
     meta_hash = _key_document_hash(home)
     owner_address = signer.address if owner is None else parse_address(owner, "owner")
     stake_wei = genesis.min_stake_gwei * 10**9
-    with open_contract(rpc, genesis, signer, accept_code) as contract:
+    with open_contract(rpc, genesis, signer, accept_code, _block_hint(home, folder)) as contract:
         warn_if_endless(contract)
         try:
             payment = contract.transact(

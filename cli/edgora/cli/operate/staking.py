@@ -44,6 +44,7 @@ def ensure_registered(
     yes: bool,
     approved_wallets: Sequence[str] | None = None,
     accept_code: str | None = None,
+    block_hint: int = 0,
 ) -> int:
     """Return the number of the server in `home`. Register it first if the contract does not know it, and `check_entry` passes.
 
@@ -52,7 +53,7 @@ def ensure_registered(
     keys = read_node_keys(home)
     signer, meta_hash = keys.signing, bytes(keys.metadata(read_endpoint(home)).hash)
     try:
-        with open_contract(rpc, genesis, signer, accept_code) as contract:
+        with open_contract(rpc, genesis, signer, accept_code, block_hint) as contract:
             chain = contract.chain
             contract.run(chain.wait_for_pending(signer.address))
             if contract.run(chain.server_of(signer.address)) is None:

@@ -73,6 +73,10 @@ def _print_progress(sentence: str) -> None:
     print_wrapped(progress, sentence)
 
 
+def _print_warning(sentence: str) -> None:
+    print_wrapped(progress, f"warning: {sentence}")
+
+
 class ContractSession:
     """A blocking, interactive interface to the contract for one key."""
 
@@ -83,13 +87,17 @@ class ContractSession:
         key: SigningKey,
         genesis: "Genesis | None" = None,
         accept_code: str | None = None,
+        block_hint: int = 0,
     ) -> None:
-        """With `genesis`, money goes only into known code, or into code whose hash is `accept_code`."""
+        """With `genesis`, money goes only into known code, or into code whose hash is `accept_code`.
+
+        `block_hint` is the block that is said to have created the contract, or 0. It needs no trust.
+        """
         from edgora.adapters.chain.payments import Payer
 
         self._runner = runner
         self.chain, self.genesis, self._accept_code = chain, genesis, accept_code
-        self.address = key.address
+        self.address, self.block_hint = key.address, block_hint
         # The folder keeps a signed transaction until it is mined, so that an interrupted run can resume it.
         self._payer = Payer(chain, key, edgora_home() / "sending", _print_progress)
 
@@ -97,11 +105,11 @@ class ContractSession:
         """Block until a coroutine, such as a query of `chain`, has finished, and return its result."""
         return self._runner.run(coroutine)
 
-    def check_code(self, genesis: "Genesis") -> None:
+    def check_code(self, genesis: "Genesis", block_hint: int = 0) -> None:
         """Raise Refused unless the contract of this consortium has known code and a known creation, or is accepted."""
         from edgora.contracts.known import check_contract
 
-        self.run(check_contract(genesis, self.chain, self._accept_code))
+        self.run(check_contract(genesis, self.chain, self._accept_code, block_hint or self.block_hint, _print_warning))
 
     def transact(
         self, what: str, function: str, *arguments: object, wei: int = 0, yes: bool, remember: bool = False
@@ -196,11 +204,11 @@ class ContractSession:
 
 @contextmanager
 def open_contract(
-    rpc: str, genesis: "Genesis", key: SigningKey, accept_code: str | None = None
+    rpc: str, genesis: "Genesis", key: SigningKey, accept_code: str | None = None, block_hint: int = 0
 ) -> Iterator[ContractSession]:
     """Yield a session with the consortium's contract. Raises Refused if `rpc` has another chain or no contract."""
     with _connect(rpc, genesis.market_address, genesis.chain_id) as (runner, chain):
-        yield ContractSession(runner, chain, key, genesis, accept_code)
+        yield ContractSession(runner, chain, key, genesis, accept_code, block_hint)
 
 
 @contextmanager

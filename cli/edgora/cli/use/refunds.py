@@ -54,7 +54,8 @@ def _offer_id(task: str) -> bytes:
 def _offers_in_logs(contract: ContractSession) -> list[bytes]:
     chain = contract.chain
     try:
-        first, last = contract.run(chain.creation_block(chain.market)), contract.run(chain.latest()).number
+        first = contract.run(chain.creation_block(chain.market, contract.block_hint))
+        last = contract.run(chain.latest()).number
         facts = [found.fact.fact for found in contract.run(chain.events(first, last))]
     except EdgoraError as error:
         error.fix = "give the task's id, which needs no logs, or use another provider"

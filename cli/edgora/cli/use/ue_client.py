@@ -13,14 +13,22 @@ from edgora.cli.use.timeline import Timeline, end_progress
 from edgora.client import Client, Journal, Untrusted, Wallet
 from edgora.client.tools import OpenLock, Pins, hex0x, journal_path, node_urls, open_key
 from edgora.telemetry.tracing import client_span, from_environment, open_tracing
-from edgora.wire.errors import NoAnswer
+from edgora.wire import rest
+from edgora.wire.errors import EdgoraError, NoAnswer
 
-__all__ = ["end_progress", "open_client", "open_wallet"]
+__all__ = ["end_progress", "open_client", "open_wallet", "published_block"]
 
 
 def open_wallet(key: Path | None) -> tuple[Wallet, Path]:
     """Open the user's key file, creating it if it is missing. Return the wallet and the file's path."""
     return open_key(key, partial(print_wrapped, progress), read_passphrase)
+
+
+def published_block(client: Client) -> int:
+    """Return the block that a node says has created the contract, or 0. Without it, the chain is searched."""
+    with contextlib.suppress(EdgoraError):
+        return client.get("/v1/contract", rest.Contract).creation_block or 0
+    return 0
 
 
 @contextlib.contextmanager
@@ -49,7 +57,7 @@ def open_client(
         trust = client.trust  # `client` is bound below, before it can call this
         genesis = trust.genesis
         end_progress()
-        with open_contract(lock_rpc, genesis, wallet.signing, accept_code) as contract:
+        with open_contract(lock_rpc, genesis, wallet.signing, accept_code, published_block(client)) as contract:
             contract.transact("lock for this task", "open", step.offer, step.deadline_s, wei=step.wei, yes=True)
 
     nodes = node_urls(nodes_or_local(node))

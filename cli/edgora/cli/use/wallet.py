@@ -26,7 +26,7 @@ from edgora.cli.use.payments import (
     read_passphrase,
 )
 from edgora.cli.use.refunds import refund_locks
-from edgora.cli.use.ue_client import open_client, open_wallet
+from edgora.cli.use.ue_client import open_client, open_wallet, published_block
 from edgora.client import Client
 from edgora.client.tools import Pins, edgora_home, export_wallet, import_wallet, other_region_address
 from edgora.wire import rest
@@ -71,15 +71,16 @@ def _open_contract_for_exit(
             yield session
         return
     genesis = None if genesis_id is None else Pins().saved_genesis(genesis_id)
+    block_hint = 0
     if genesis is not None:
         wallet = open_wallet(key)[0]
     else:
         try:
             with open_client(node, key, genesis_id) as client:
-                genesis, wallet = _genesis_of(client), client.wallet
+                genesis, wallet, block_hint = _genesis_of(client), client.wallet, published_block(client)
         except EdgoraError as error:  # also a refusal, since a node chooses its answer
             wallet, genesis = open_wallet(key)[0], _saved_instead(error, node, genesis_id)
-    with open_contract(rpc, genesis, wallet.signing, accept_code) as session:
+    with open_contract(rpc, genesis, wallet.signing, accept_code, block_hint) as session:
         yield session
 
 
@@ -115,10 +116,10 @@ def _warn_of_end(contract: ContractSession) -> None:
             print_wrapped(progress, f"warning: this consortium ends at {format_time(end.ends_at_s)}")
 
 
-def _fetch_genesis(url: str, key: Path | None) -> Genesis:
-    """Fetch the genesis document from the node at `url`."""
+def _fetch_region(url: str, key: Path | None) -> tuple[Genesis, int]:
+    """Fetch the genesis document from the node at `url`, and the block that is said to have created its contract."""
     with open_client([url], key, genesis_id=None) as client:
-        return _genesis_of(client)
+        return _genesis_of(client), published_block(client)
 
 
 def _genesis_of(client: Client) -> Genesis:
@@ -155,7 +156,9 @@ def wallet_deposit(
     wei = parse_wei(amount, "amount")
     with (
         open_client(node, key, genesis_id) as client,
-        open_contract(rpc, _genesis_of(client), client.wallet.signing, accept_code) as contract,
+        open_contract(
+            rpc, _genesis_of(client), client.wallet.signing, accept_code, published_block(client)
+        ) as contract,
     ):
         ue = client.wallet.address if to is None else parse_address(to, "for")
         _print_terms(_genesis_of(client))
@@ -254,7 +257,7 @@ def wallet_exit(
     finished tasks are paid. After the delay, run `edgora wallet withdraw`.
     """
     # A region is a consortium that shares its contract with others. Its genesis document identifies it.
-    region = None if into is None else _fetch_genesis(into, key)
+    region, block_hint = (None, 0) if into is None else _fetch_region(into, key)
     if by_node:
         _refuse_with_node(contract_address)
         with open_client(node, key, genesis_id) as client:
@@ -262,7 +265,9 @@ def wallet_exit(
             return CommandResult(reply, f"run `edgora wallet withdraw` from {format_time(reply.exit_at_s or 0)} on")
     with _open_contract_for_exit(node, key, genesis_id, announced(rpc), contract_address, accept_code) as contract:
         address = contract.address
-        call = ("requestExit",) if region is None else ("requestMove", _checked_destination(contract, region))
+        call = (
+            ("requestExit",) if region is None else ("requestMove", _checked_destination(contract, region, block_hint))
+        )
         account = contract.run(contract.chain.account(address))
         if not account.balance and not account.exit_at_s:
             detail = f"0x{address.hex()} has no deposit in the contract 0x{contract.chain.market.hex()}"
@@ -284,11 +289,11 @@ def wallet_exit(
         )
 
 
-def _checked_destination(contract: ContractSession, region: Genesis) -> bytes:
+def _checked_destination(contract: ContractSession, region: Genesis, block_hint: int) -> bytes:
     """Return the address of the region that a deposit moves to. For that region, the move is a deposit."""
     # Without our own document, it is left to the contract to refuse what is not one of its regions.
     address = region.market_address if contract.genesis is None else other_region_address(contract.genesis, region)
-    contract.check_code(region)
+    contract.check_code(region, block_hint)
     _print_terms(region)
     return address
 

@@ -4,7 +4,7 @@ import { contractTerms } from "../keys/region.js";
 import { bigEndian, bytesEqual, concat, hex0x, unhex } from "../wire/bytes.js";
 import { refused } from "../wire/errors.js";
 import { keccak } from "../wire/hashing.js";
-import { BYTECODES, SETTLEMENTS, SHARED_CONTRACTS } from "./contracts.js";
+import { BYTECODES, SETTLEMENTS, SHARED_BYTECODES, SHARED_CONTRACTS } from "./contracts.js";
 
 /** @import { Trust } from "../keys/trust.js" */
 /** @import { BrowserWallet } from "../types/index.d.ts" */
@@ -26,8 +26,10 @@ export const readCode = async (wallet, address) => unhex(await wallet.request({ 
  * @param {BrowserWallet} wallet
  * @param {Uint8Array} code at the contract's address
  * @param {string | undefined} acceptCode
+ * @param {() => Promise<unknown>} publishedBlock asks a node which block created the contract. The answer needs no trust.
+ * @param {(sentence: string) => void} warn
  */
-export async function checkContract(trust, wallet, code, acceptCode) {
+export async function checkContract(trust, wallet, code, acceptCode, publishedBlock, warn) {
   const sharedCode = trust.sharedContract ? await readCode(wallet, trust.sharedContract) : new Uint8Array();
   const hash = hex0x(keccak(code, sharedCode));
   if (acceptCode?.toLowerCase().replace(/^(0x)?/, "0x") === hash) return;
@@ -40,21 +42,25 @@ export async function checkContract(trust, wallet, code, acceptCode) {
       field: "acceptCode", fix: `upgrade this client; or if you trust that code, ${ACCEPT}`,
     });
   }
-  if (!trust.sharedContract) await checkCreation(trust, wallet, hash);
+  await checkCreation(trust, wallet, hash, await publishedBlock().catch(() => null), warn);
 }
 
 /**
- * A constructor can write any storage, such as earnings for the deployer, and still return known code.
+ * A constructor can write any storage, such as earnings for the deployer, and still return known code. For a region, that of the shared
+ * contract counts: earlier code at its address could have made the region.
  * @param {Trust} trust @param {BrowserWallet} wallet @param {string} hash of the contract's code
+ * @param {unknown} blockHint @param {(sentence: string) => void} warn
  */
-async function checkCreation({ genesis, digest, contract }, wallet, hash) {
-  const named = `the contract ${hex0x(contract)}, whose code has hash ${hash}`;
-  const input = await creationInput(wallet, hex0x(genesis.deployer)).catch(() => null); // each provider has its own error for dropped history
+async function checkCreation({ genesis, digest, contract, sharedContract }, wallet, hash, blockHint, warn) {
+  const named = `${sharedContract ? `the shared contract ${hex0x(sharedContract)} behind ` : ""}the contract ${hex0x(contract)}, whose code has hash ${hash}`;
+  const input = await creationInput(wallet, sharedContract ?? contract, blockHint);
   if (!input) {
     const { chainId, consortiumId } = genesis;
     // Such a chain's money has no value, and it forgets old blocks.
     if (DEV_CHAINS.includes(chainId) || (chainId === GANACHE_CHAIN_ID && GANACHE_MARKS.includes(BigInt(consortiumId) >> 32n))) return;
-    throw refused(`your wallet's provider does not show the transaction that created ${named}: a dishonest constructor lets the deployer take your money`, {
+    const detail = `your wallet's provider does not show the transaction that created ${named}: a dishonest constructor lets the deployer take your money`;
+    if (sharedContract) return warn(detail); // another contract may have made it honestly, which no transaction shows
+    throw refused(detail, {
       field: "acceptCode", fix: `use a provider that has that block and its state (an archive node); or if you trust the deployer, ${ACCEPT}`,
     });
   }
@@ -63,33 +69,51 @@ async function checkCreation({ genesis, digest, contract }, wallet, hash) {
     bigEndian(7 * 32, 32), bigEndian(genesis.consortiumId, 32), digest, ...contractTerms(genesis), // first, the offset of the validators
     bigEndian(validators.length, 32), validators, new Uint8Array(-validators.length & 31),
   );
-  if (BYTECODES.some((known) => bytesEqual(input.slice(known.length), expected) && hex0x(keccak(input.slice(0, known.length))) === known.hash)) return;
+  const known = (sharedContract ? SHARED_BYTECODES : BYTECODES).find((bytecode) => hex0x(keccak(input.slice(0, bytecode.length))) === bytecode.hash);
+  if (known && (sharedContract || bytesEqual(input.slice(known.length), expected))) return; // a shared contract's constructor reads no arguments
   throw refused(`an unknown constructor created ${named}, so the deployer may take your money`, {
     field: "acceptCode", fix: `upgrade this client; or if you trust the deployer, ${ACCEPT}`,
   });
 }
 
 /**
- * The input of the deployer's first transaction, if that is a creation. Many providers keep only recent states, so the
- * search for its block starts at the newest.
- * @param {BrowserWallet} wallet @param {string} deployer
+ * The input of the transaction that created the contract at `address`; null if none is found.
+ * @param {BrowserWallet} wallet @param {Uint8Array} address @param {unknown} blockHint
  */
-async function creationInput(wallet, deployer) {
-  let [before, at] = [-1, Number(await wallet.request({ method: "eth_blockNumber", params: [] }))]; // its nonce is used at `at`, and not at `before`
+async function creationInput(wallet, address, blockHint) {
+  /** @param {number} number */
+  async function inBlock(number) {
+    const { transactions } = await wallet.request({ method: "eth_getBlockByNumber", params: [`0x${number.toString(16)}`, true] });
+    const creation = transactions.find((/** @type {any} */ tx) => !tx.to && bytesEqual(createdAddress(unhex(tx.from.toLowerCase()), BigInt(tx.nonce)), address));
+    return creation ? unhex(creation.input) : null;
+  }
+  // Each provider has its own error for dropped history.
+  const hinted = Number.isSafeInteger(blockHint) ? await inBlock(Number(blockHint)).catch(() => null) : null;
+  return hinted ?? firstBlockWithCode(wallet, address).then(inBlock).catch(() => null);
+}
+
+/** Many providers keep only recent states, so the search starts at the newest. @param {BrowserWallet} wallet @param {Uint8Array} address */
+async function firstBlockWithCode(wallet, address) {
+  let [before, at] = [-1, Number(await wallet.request({ method: "eth_blockNumber", params: [] }))]; // it has code at `at`, and none at `before`
   for (let step = 1; at - before > 1; step *= 2) {
     const probe = before < 0 ? Math.max(0, at - step) : Math.floor((before + at) / 2);
-    if (Number(await wallet.request({ method: "eth_getTransactionCount", params: [deployer, `0x${probe.toString(16)}`] }))) at = probe;
+    if ((await wallet.request({ method: "eth_getCode", params: [hex0x(address), `0x${probe.toString(16)}`] })).length > 2) at = probe;
     else before = probe;
   }
-  const { transactions } = await wallet.request({ method: "eth_getBlockByNumber", params: [`0x${at.toString(16)}`, true] });
-  const creation = transactions.find((/** @type {any} */ tx) => tx.from.toLowerCase() === deployer && Number(tx.nonce) === 0 && !tx.to);
-  return creation ? unhex(creation.input) : null;
+  return at;
+}
+
+/** The address of the contract that `sender` creates with this nonce: the hash of their RLP. @param {Uint8Array} sender @param {bigint} nonce */
+function createdAddress(sender, nonce) {
+  const digits = nonce ? bigEndian(nonce, Math.ceil(nonce.toString(16).length / 2)) : new Uint8Array();
+  const items = concat(Uint8Array.of(0x94), sender, nonce && nonce < 0x80n ? digits : concat(Uint8Array.of(0x80 + digits.length), digits));
+  return keccak(Uint8Array.of(0xc0 + items.length), items).slice(12);
 }
 
 /** The words that the constructor writes into the code. @param {Trust} trust @returns {Record<string, Uint8Array>} */
 function immutablesOf({ genesis, digest, contract, domain, market }) {
   const [share, exitDelay, stake, unbondDelay] = contractTerms(genesis);
-  const foundersPage = keccak(Uint8Array.of(0xd6, 0x94), contract, Uint8Array.of(1)).slice(12); // the contract's first CREATE
+  const foundersPage = createdAddress(contract, 1n); // the contract's first CREATE
   return {
     CONSORTIUM_ID: bigEndian(genesis.consortiumId, 32), GENESIS: digest, LEDGER_DOMAIN: domain, MIN_STAKE: stake,
     UNBOND_DELAY: unbondDelay, LAMBDA_BPS: share, EXIT_DELAY: exitDelay, FOUNDERS: concat(new Uint8Array(12), foundersPage),

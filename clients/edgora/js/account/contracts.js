@@ -23,3 +23,10 @@ export const BYTECODES = [
   {"hash": "0x093b8dc535578e578513fc90a08362ac7f5269516a1f884dc0fd231359c2aaf1", "length": 12639},
   {"hash": "0x785cd8771beabf9196c406badbefc49b0488a276d0e29881e723ac67a981c361", "length": 12495},
 ];
+
+/** What a transaction that creates a Regions has before the constructor's arguments. */
+export const SHARED_BYTECODES = [
+  {"hash": "0x5c5cb11d016ccc160cab1df6e98ea4c68404434bd0d9d4ab1323947e34cc342d", "length": 15167},
+  {"hash": "0xd6c1cb1792beb259bc30fdc2226bcfb51ffc1941b7dec07c4ea8f54c0459bd5b", "length": 13423},
+  {"hash": "0x3bbd36a0408902b39a009e0bdbe8eca9f370059e535dd3fc0cae0fed40bcc848", "length": 13284},
+];

@@ -88,7 +88,11 @@ async function depositFromWallet(session, wei, wallet, report, acceptCode) {
     // Many development chains share one id, and ether that is sent to an address without code is lost.
     const code = await readCode(wallet, contract);
     if (!code.length) throw new Error(`its chain has no contract at ${hex0x(contract)}`);
-    await checkContract(session.trust, wallet, code, acceptCode);
+    const publishedBlock = async () => (await session.get("/v1/contract")).creation_block;
+    await checkContract(session.trust, wallet, code, acceptCode, publishedBlock, (sentence) => {
+      console.warn(`edgora: ${sentence}`);
+      report("deposit", `warning: ${sentence}`);
+    });
     // The ABI pads the address to 32 bytes.
     const data = hex0x(concat(DEPOSIT_FOR_SELECTOR, new Uint8Array(12), session.wallet.address));
     const value = `0x${wei.toString(16)}`;

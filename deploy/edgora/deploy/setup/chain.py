@@ -4,6 +4,7 @@ Ether for gas comes from setting balances on the development chain. Anvil's well
 """
 
 import asyncio
+import os
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -24,6 +25,7 @@ from edgora.adapters.chain.chain_deploy import (
 from edgora.adapters.chain.chain_region import ensure_region
 from edgora.adapters.chain.ganache_chain import start_ganache
 from edgora.adapters.chain.rpc_chain import RpcChain
+from edgora.contracts.known import check_contract
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.faucets import faucet_balances
@@ -234,7 +236,8 @@ async def deploy(chain: Chain, deployer: SigningKey, genesis: Genesis) -> Deploy
 async def deploy_once(chain: Chain, deployer: SigningKey, genesis: Genesis, folder: Path) -> Deployment:
     """Deploy the contract and write deployment.json. If both exist already, only check that they match.
 
-    A contract from an earlier release is kept: it is checked against the code hash in deployment.json.
+    A contract from an earlier release is kept: it is checked against the code hash in deployment.json. Raises
+    Refused if a region's shared contract, which a stranger may have deployed, has an unknown constructor.
     """
     path = folder / "deployment.json"
     if path.exists() and await chain.code_hash(genesis.market_address) is not None:
@@ -242,6 +245,8 @@ async def deploy_once(chain: Chain, deployer: SigningKey, genesis: Genesis, fold
         await check_deployment(chain, recorded)
         return recorded
     deployment = await deploy(chain, deployer, genesis)
+    if isinstance(genesis, RegionGenesis):
+        await check_contract(genesis, chain, os.environ.get("EDGORA_ACCEPT_CODE"))
     write_deployment(path, deployment)
     return deployment
 

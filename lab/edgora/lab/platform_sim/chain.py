@@ -135,6 +135,9 @@ class FakeChain:
         self._up()
         return self.code if address == self.market else None
 
+    async def creation(self, *_: object, **__: object) -> None:
+        """No transaction has created this contract."""
+
     async def events(self, from_block: int, to_block: int) -> Sequence[FoundFact]:
         self._up()
         return [item for item in self.found if from_block <= item.block_number <= to_block]

@@ -23,9 +23,9 @@ from edgora.adapters.chain.eth_keys_backend import use_libsecp256k1
 from edgora.adapters.chain.json_rpc import NonceTaken
 from edgora.adapters.chain.transactions import signed_transaction
 from edgora.crypto.sign import SigningKey
-from edgora.ports.chain import ChainBlock, Mined
+from edgora.ports.chain import ChainBlock, Creation, Mined
 from edgora.timeouts import shielded
-from edgora.wire.chain.settlement import market_address
+from edgora.wire.chain.settlement import created_address
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.rest.explorer import ContractCall
@@ -123,21 +123,25 @@ class EvmChain(ContractChain):
     async def _code(self, address: bytes) -> bytes:
         return bytes(await self._in_evm_thread(self._backend.get_code, address))
 
-    async def creation_block(self, address: bytes) -> int:
+    async def creation_block(self, address: bytes, block_hint: int = 0) -> int:
+        del block_hint  # every state is kept here
+
         def search() -> int:
             blocks = range(self._newest_block().number)
             return bisect_left(blocks, True, key=lambda number: bool(self._backend.get_code(address, number)))
 
         return await self._in_evm_thread(search)
 
-    async def creation_input(self, deployer: bytes, block_hint: int = 0) -> bytes | None:
-        del block_hint  # every state is kept here
+    async def creation(self, address: bytes, block_hint: int = 0, *, is_patient: bool = False) -> Creation | None:
+        del block_hint, is_patient
 
-        def read(number: int) -> bytes | None:
-            mined = self._backend.chain.get_canonical_block_by_number(number).transactions
-            return next((tx.data for tx in mined if tx.sender == deployer and tx.nonce == 0 and not tx.to), None)
+        def read(number: int) -> Creation | None:
+            for tx in self._backend.chain.get_canonical_block_by_number(number).transactions:
+                if not tx.to and created_address(tx.sender, tx.nonce) == address:
+                    return Creation(number, tx.data)
+            return None
 
-        return await self._in_evm_thread(read, await self.creation_block(market_address(deployer)))
+        return await self._in_evm_thread(read, await self.creation_block(address))
 
     async def wait_for_pending(self, sender: bytes) -> int:
         while self._miner is not None and any(tx.sender == sender for tx in self._pending):

@@ -9,18 +9,21 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from edgora.adapters.chain.json_rpc import NodeBehind, Unclassified
-from edgora.ports.chain import HistoryExpired
+from edgora.ports.chain import Creation, HistoryExpired
+from edgora.wire.chain.settlement import created_address
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
     from edgora.adapters.chain.provider import Provider
 
-__all__ = ["NOT_KEPT", "creation_block", "creation_input", "mined_with_nonce"]
+__all__ = ["NOT_KEPT", "creation", "creation_block", "mined_with_nonce", "oldest_block"]
 
 _MAX_SCANNED_BLOCKS = 64
 """How many whole blocks are read in search of a transaction, where past states cannot be."""
 _MAX_BLOCKS_BEFORE_EVENT = 256
 """How many whole blocks are read in search of a contract's creation, back from its first event."""
+_MAX_BLOCKS_IF_PATIENT = 16_384
+"""The same where nobody waits, or nothing else helps. That is over two days on Ethereum."""
 NOT_KEPT = (NodeBehind, HistoryExpired, Refused, Unclassified)
 """The errors for a state or block that is gone. Each client says it in its own words."""
 
@@ -48,25 +51,42 @@ async def creation_block(provider: "Provider", address: bytes, head: int) -> int
             raise HistoryExpired(f"the state of block {block} is pruned")
         return len(bytes.fromhex(code[2:])) > 0
 
-    return await _first_block(provider, head, exists)
+    return await provider.ask(lambda: _first_block(provider, head, exists))
 
 
-async def creation_input(provider: "Provider", deployer: bytes, newest: int) -> bytes | None:
-    """Return the input of the deployer's first transaction, if that is a creation in block `newest` or shortly before."""
+async def oldest_block(provider: "Provider", head: int) -> int:
+    """Return the block from which on the provider has all. Many have dropped those before the Merge."""
 
-    async def read(number: int) -> bytes | None:
+    async def is_kept(number: int) -> bool:
+        with suppress(*NOT_KEPT):
+            return await provider.call("eth_getBlockByNumber", hex(number), False, tries=1) is not None
+        return False
+
+    async def search() -> int:
+        if await is_kept(min(1, head)):  # block 0 outlives pruning, so it says nothing
+            return 0
+        return await _first_block(provider, head, is_kept) or 0
+
+    return await provider.ask(search)
+
+
+async def creation(provider: "Provider", address: bytes, newest: int, *, is_patient: bool = False) -> Creation | None:
+    """Return the transaction that created the contract at `address`, if it is in block `newest` or shortly before."""
+
+    async def read(number: int) -> Creation | None:
         block = await provider.call("eth_getBlockByNumber", hex(number), True, tries=1)
         if block is None:
             raise HistoryExpired(f"the chain's provider has no block {number}")
         for tx in block["transactions"]:
-            if int(tx["from"], 16) == int.from_bytes(deployer) and int(tx["nonce"], 16) == 0 and not tx.get("to"):
-                return bytes.fromhex(tx["input"][2:])
+            if not tx.get("to") and created_address(bytes.fromhex(tx["from"][2:]), int(tx["nonce"], 16)) == address:
+                return Creation(number, bytes.fromhex(tx["input"][2:]))
         return None
 
+    reach = _MAX_BLOCKS_IF_PATIENT if is_patient else _MAX_BLOCKS_BEFORE_EVENT
     with suppress(*NOT_KEPT):
-        for number in range(newest, max(-1, newest - _MAX_BLOCKS_BEFORE_EVENT), -1):
-            if (data := await provider.ask(partial(read, number))) is not None:
-                return data
+        for number in range(newest, max(-1, newest - reach), -1):
+            if (found := await provider.ask(partial(read, number))) is not None:
+                return found
     return None
 
 

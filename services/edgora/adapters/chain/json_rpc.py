@@ -7,7 +7,10 @@ tests/chain/test_json_rpc.py replays these responses.
 """
 
 import re
+import time
 from collections.abc import Mapping
+from contextlib import suppress
+from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from typing import Any
 
@@ -138,13 +141,35 @@ def is_already_known(method: str, error: Mapping[str, Any]) -> bool:
     return method == _SEND and bool(_ALREADY_KNOWN.search(str(error.get("message", ""))))
 
 
-def rpc_exception(method: str, error: Mapping[str, Any], status: int = 200) -> EdgoraError:
-    """Convert the `error` object of a JSON-RPC response to an exception. `status` is the HTTP status."""
+def _seconds(told: object) -> float:
+    """Read a wait, which is a number of seconds or an HTTP date. Anything else counts as 0."""
+    with suppress(ValueError, OverflowError):
+        return max(0.0, float(str(told)))
+    with suppress(ValueError, OverflowError):
+        return max(0.0, parsedate_to_datetime(str(told)).timestamp() - time.time())
+    return 0.0
+
+
+def _requested_wait_s(data: object, retry_after: str) -> float:
+    """Infura has `backoff_seconds` in an error's data, or in its member `rate`."""
+    places = (data, data.get("rate")) if isinstance(data, Mapping) else ()
+    waits = (place.get("backoff_seconds") for place in places if isinstance(place, Mapping))
+    return max(map(_seconds, (retry_after, *waits)))
+
+
+def rpc_exception(method: str, error: Mapping[str, Any], status: int = 200, retry_after: str = "") -> EdgoraError:
+    """Convert the `error` object of a JSON-RPC response to an exception.
+
+    `status` is the HTTP status, and `retry_after` the header of that name.
+    """
     code, message, data = error.get("code"), str(error.get("message", "")), error.get("data")
     code = code if isinstance(code, int) else None
-    if HTTPStatus.TOO_MANY_REQUESTS in {status, code} or (code in _LIMIT_CODES and _RATE_LIMITED.search(message)):
+    is_limit = HTTPStatus.TOO_MANY_REQUESTS in {status, code} or (
+        code in _LIMIT_CODES and _RATE_LIMITED.search(message)
+    )
+    if is_limit or retry_after:
         rate_limited = RateLimited(f"the chain's provider limits requests: {message}")
-        rate_limited.requested_wait_s = float(data.get("backoff_seconds", 0)) if isinstance(data, Mapping) else 0.0
+        rate_limited.requested_wait_s = _requested_wait_s(data, retry_after)
         return rate_limited
     if code == _HISTORY_EXPIRED_CODE or "pruned history" in message.lower():
         return HistoryExpired(f"the chain's provider no longer keeps what {method} asks for: {message}")

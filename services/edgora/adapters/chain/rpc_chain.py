@@ -18,13 +18,14 @@ from edgora.adapters.chain.block_logs import logs_in_block, matching_logs
 from edgora.adapters.chain.contract_abi import Log, describe_call, facts_from_logs, interface
 from edgora.adapters.chain.contract_chain import ContractChain
 from edgora.adapters.chain.gas_search import search_gas
-from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken, Unclassified
+from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NodeBehind, NonceLost, NonceTaken, RateLimited, Unclassified
 from edgora.adapters.chain.transactions import TxFields
 from edgora.adapters.chain.tx_sender import MINING_TIMEOUT_S, STUCK_AFTER_S, PaidReverts, TxSender, eth_call_params
 from edgora.crypto.sign import SigningKey
-from edgora.ports.chain import ChainBlock, FoundFact, HistoryExpired, Mined
+from edgora.ports.chain import ChainBlock, Creation, FoundFact, HistoryExpired, Mined
 from edgora.wire.chain.development import DEV_CHAINS, DEVELOPMENT_CHAIN_ID, GANACHE_CHAIN_ID
-from edgora.wire.chain.settlement import TX_GAS_CAP, market_address
+from edgora.wire.chain.region import shared_contract_of
+from edgora.wire.chain.settlement import TX_GAS_CAP
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, Unavailable, Unknown
 from edgora.wire.rest.explorer import ContractCall
@@ -276,26 +277,39 @@ class RpcChain(ContractChain):
         """Return the hash of the sender's mined transaction with this nonce. None if it cannot be found."""
         return await history.mined_with_nonce(self.provider, sender, nonce)
 
-    async def creation_block(self, address: bytes) -> int:
+    async def creation_block(self, address: bytes, block_hint: int = 0) -> int:
         head = (await self.latest()).number
         if (block := await history.creation_block(self.provider, address, head)) is not None:
             return block
-        try:  # the state of that time is gone. Reading all logs once here saves every node from doing so.
-            for first in range(0, head + 1, _MAX_LOG_WINDOW):
-                if logs := await self._logs_of(address, first, min(first + _MAX_LOG_WINDOW - 1, head)):
-                    return logs[0].block_number
-        except HistoryExpired:
-            return 0
-        return head
+        # The state of that time is gone. A region is never older than its shared contract.
+        origin = shared_contract_of(await self._code(address)) or address
+        if block_hint > 0 and (found := await history.creation(self.provider, origin, block_hint)):
+            return found.block
+        if await history.oldest_block(self.provider, head):  # only the creation shows that no event was dropped
+            found = await self.creation(origin, is_patient=True)
+            return found.block if found else 0
+        with suppress(HistoryExpired):  # reading all logs once here saves every node from doing so
+            return await self._first_event_block(address, 0, head)
+        return 0
 
-    async def creation_input(self, deployer: bytes, block_hint: int = 0) -> bytes | None:
-        if block_hint and (data := await history.creation_input(self.provider, deployer, block_hint)):
-            return data
+    async def creation(self, address: bytes, block_hint: int = 0, *, is_patient: bool = False) -> Creation | None:
+        if block_hint > 0 and (found := await history.creation(self.provider, address, block_hint)):
+            return found
+        head = (await self.latest()).number
         with suppress(*history.NOT_KEPT):
-            # Without old states, this is the block of the first event. The constructor emits none, so it ran earlier.
-            newest = await self.creation_block(market_address(deployer))
-            return await history.creation_input(self.provider, deployer, newest)
+            if (block := await history.creation_block(self.provider, address, head)) is not None:
+                return await history.creation(self.provider, address, block)
+            # The constructor emits no event, so it ran before the first one.
+            block = await self._first_event_block(address, await history.oldest_block(self.provider, head), head)
+            return await history.creation(self.provider, address, block, is_patient=is_patient)
         return None
+
+    async def _first_event_block(self, address: bytes, oldest: int, head: int) -> int:
+        """Return `head` if the contract has no event from block `oldest` on."""
+        for first in range(oldest, head + 1, _MAX_LOG_WINDOW):
+            if logs := await self._logs_of(address, first, min(first + _MAX_LOG_WINDOW - 1, head)):
+                return logs[0].block_number
+        return head
 
     # ---- primitives of ContractChain
 
@@ -312,22 +326,24 @@ class RpcChain(ContractChain):
     async def _logs_of(self, address: bytes, from_block: int, to_block: int) -> Sequence[Log]:
         """Fetch a contract's logs, one window of blocks at a time.
 
-        Providers differ in their limit on the window and in their error message for it. Any error of theirs therefore
-        halves the window, and each success widens it again.
+        Providers differ in their limit on the window, and in whether they refuse a wider one, fail or hang. So any
+        trouble halves the window unless it names another cause, and each success widens it again.
         """
         logs: list[Log] = []
+        usual_window = self._log_window
         while from_block <= to_block:
             window_end = min(from_block + self._log_window - 1, to_block)
             try:
                 window = {"fromBlock": hex(from_block), "toBlock": hex(window_end)}
                 logs += await matching_logs(self.provider, address, window)
-            except (Refused, Unclassified):
-                if window_end == from_block:
+            except EdgoraError as error:
+                if window_end == from_block or isinstance(error, RateLimited | NodeBehind | HistoryExpired):
+                    self._log_window = usual_window  # its size was not the cause
                     raise
                 self._log_window = (window_end - from_block + 1) // 2
                 continue
             from_block = window_end + 1
-            self._log_window = min(self._log_window + self._log_window // 8 + 1, _MAX_LOG_WINDOW)
+            usual_window = self._log_window = min(self._log_window + self._log_window // 8 + 1, _MAX_LOG_WINDOW)
         return logs
 
     # ---- transactions

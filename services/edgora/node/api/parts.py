@@ -84,7 +84,7 @@ def create_app(
             lies_on_request=false_outputs is not None,
             distant_servers=data.peers.distant_servers,
         ),
-        contract.router(member.genesis, services.proofs),
+        contract.router(member.genesis, services.proofs, chain.creation),
         explorer.router(member, services.queries, chain.receipts, chain.contract_use),
         work_routes.router(member),
         papers.router(services.decisions, development=chain.is_development),

@@ -1,6 +1,7 @@
 """Builds the parts of a server that read from the contract and write to it."""
 
 from edgora.node.chain.contract_use import ContractUse
+from edgora.node.chain.creation import CreationSearch
 from edgora.node.chain.ending import EndDuty
 from edgora.node.chain.epochs import EpochDuty
 from edgora.node.chain.evidence import EvidenceDuty
@@ -43,8 +44,15 @@ class ChainParts:
         self.is_development = development
         self.faucet_key = keys.faucet if development else None
         """The key that hands out test money and funds the reward pool, on a development chain."""
+        self.creation = CreationSearch(member.genesis, chain, journal, settings.contract_block)
         self.registration = Registration(
-            member, chain, document_hash, settings.code_hash, settings.accept_code, settings.contract_block
+            member,
+            chain,
+            document_hash,
+            settings.code_hash,
+            settings.accept_code,
+            settings.contract_block,
+            self.creation,
         )
         self.facts = ChainFacts(member, chain, journal, settings.confirmations, settings.contract_block)
         member.follower.listen(self.facts.observe_block)
@@ -67,6 +75,7 @@ class ChainParts:
             EpochDuty(member, chain),
             self.ending,
             GasMoney(member, chain),
+            self.creation,
         ]
         params = work_params(member.genesis)
         if params is None or params.fixed_gwei + params.line_gwei == 0:  # no reward, per batch or per task in it

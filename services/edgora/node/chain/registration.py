@@ -13,6 +13,7 @@ import asyncio
 import logging
 
 from edgora.contracts.known import check_contract
+from edgora.node.chain.creation import CreationSearch
 from edgora.node.view.member import Member
 from edgora.ports.chain import Chain, FeeAboveCap, OtherDeployment
 from edgora.wire.errors import Refused, Unavailable
@@ -47,11 +48,14 @@ class Registration:
         code_hash: bytes | None,
         accept_code: str = "",
         contract_block: int = 0,
+        creation: CreationSearch | None = None,
     ) -> None:
         """`meta_hash` is the hash of our key document. The contract's code must hash to `code_hash`, if given.
 
-        `accept_code` is the hash of unknown code that may have our stake. `contract_block` is said to have created it.
+        `accept_code` is the hash of unknown code that may have our stake. `contract_block` is said to have created it,
+        until `creation` knows better.
         """
+        self._creation = creation
         self._accept_code, self._contract_block = accept_code, contract_block
         self._member, self._chain, self._meta_hash, self._code_hash = member, chain, meta_hash, code_hash
         self.says = "not started"
@@ -124,7 +128,8 @@ class Registration:
             return False  # do not pay a second stake
         self._refusal_prefix = "our registration is refused"
         genesis = self._member.genesis
-        await check_contract(genesis, chain, self._accept_code, self._contract_block)
+        found_block = None if self._creation is None else self._creation.block
+        await check_contract(genesis, chain, self._accept_code, found_block or self._contract_block)
         stake = genesis.min_stake_gwei * WEI_PER_GWEI
         offered_id = await chain.offered_id(signer.address, stake)
         if offered_id > index:

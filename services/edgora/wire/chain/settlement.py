@@ -49,6 +49,7 @@ __all__ = [
     "TaskLeaf",
     "Voucher",
     "certificate_arguments",
+    "created_address",
     "decode_payload",
     "encode_payload",
     "epoch_arguments",
@@ -131,9 +132,16 @@ def lock_key(ue: bytes, offer: bytes) -> Digest:
     return keccak(bytes(12) + ue + offer)
 
 
+def created_address(sender: bytes, nonce: int) -> Address:
+    """Return the address of the contract that the sender's transaction with this nonce creates."""
+    digits = nonce.to_bytes(8, "big").lstrip(b"\0")
+    items = b"\x94" + sender + (digits if 0 < nonce < 0x80 else bytes([0x80 + len(digits)]) + digits)
+    return Address(keccak(bytes([0xC0 + len(items)]) + items)[12:])  # the RLP encoding of [sender, nonce]
+
+
 def market_address(deployer: bytes) -> Address:
     """Return the address of the contract that the deployer's first transaction creates (CREATE with nonce 0)."""
-    return Address(keccak(b"\xd6\x94" + deployer + b"\x80")[12:])  # the RLP encoding of [deployer, 0]
+    return created_address(deployer, 0)
 
 
 class TaskLeaf(NamedTuple):

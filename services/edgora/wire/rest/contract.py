@@ -19,6 +19,8 @@ class Contract:
     """In decimal."""
     address: Hex20
     abi: list[dict[str, Any]]
+    creation_block: int | None = None
+    """The chain's block that created the contract, or for a region its shared contract. Null if the node has not found it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

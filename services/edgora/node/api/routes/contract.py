@@ -6,6 +6,7 @@ from edgora import contracts
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.parameters import Hash
+from edgora.node.chain.creation import CreationSearch
 from edgora.node.view import resources
 from edgora.node.view.proofs import Proofs
 from edgora.node.view.task_evidence import payment_proof
@@ -15,7 +16,7 @@ from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 __all__ = ["router"]
 
 
-def router(genesis: Genesis, proofs: Proofs) -> APIRouter:
+def router(genesis: Genesis, proofs: Proofs, creation: CreationSearch | None = None) -> APIRouter:
     routes = lazy_router(prefix="/v1")
 
     @routes.get("/contract", tags=["market"])
@@ -23,7 +24,12 @@ def router(genesis: Genesis, proofs: Proofs) -> APIRouter:
         """The chain, address and ABI of the contract that pays this consortium's tasks."""
         artifact = contracts.regions() if isinstance(genesis, RegionGenesis) else contracts.settlement()
         address = resources.hex_of(genesis.market_address)
-        return rest.Contract(chain_id=str(genesis.chain_id), address=address, abi=[dict(one) for one in artifact.abi])
+        return rest.Contract(
+            chain_id=str(genesis.chain_id),
+            address=address,
+            abi=[dict(one) for one in artifact.abi],
+            creation_block=None if creation is None else creation.block,
+        )
 
     @routes.get("/tasks/{id}/evidence", tags=["tasks"], responses=errors(404, 503))
     async def get_task_evidence(id: Hash) -> rest.TaskEvidence:
