@@ -204,9 +204,6 @@ def test_a_source_harms_a_task_that_runs_elsewhere_only_if_holders_take_any_earl
 
 
 @pytest.mark.slow
-@pytest.mark.xfail(
-    reason="a holder lets an executor replace a copy that it has signed", raises=AssertionError, strict=True
-)
 def test_an_executor_cannot_take_back_the_copies_that_it_files() -> None:
     with trials_of(SCENES["validator-ahead"], 0, NEWEST_VERSION) as trials:
         assert broken_in(trials, "early-copy:another-once-assigned") == []

@@ -105,7 +105,7 @@ async def test_a_holder_takes_few_early_results_only_from_their_source_and_drops
             data = encode(envelope)
             fields = offer_id or id_of(offer), 0, bytes(32), envelope.cipher_digest, len(data), 0, data, b""
             answer = await platform.replicas[caller].consensus.call(
-                HOLDER, encode(peer.HoldAhead(*fields, offer)), 5_000
+                HOLDER, encode(peer.HoldAhead(*fields, encode(offer))), 5_000
             )
             return isinstance(decode_answer(answer), peer.Kept)
 

@@ -19,7 +19,7 @@ from edgora.node.data.bulk import Bulk
 from edgora.node.data.early_results import MAX_EARLY
 from edgora.node.data.peers import TIMEOUT_MS, decode_answer
 from edgora.ports.blobs import StorageArea
-from edgora.wire.encoding.codec import encode
+from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger.blocks import Kind, Receipt
 from edgora.wire.market.transactions import Held, HeldPart, LongOffer, ResultCode, ResultHash
@@ -114,7 +114,7 @@ ORDERING = Step[Timing, Timing](
 def _made_up_copy(offer_id: bytes, offer: LongOffer) -> peer.HoldAhead:
     data = encode(MADE_UP)
     return peer.HoldAhead(
-        offer_id, ResultCode.OK, _MADE_UP_DIGEST, MADE_UP.cipher_digest, len(data), 0, data, b"", offer
+        offer_id, ResultCode.OK, _MADE_UP_DIGEST, MADE_UP.cipher_digest, len(data), 0, data, b"", encode(offer)
     )
 
 
@@ -127,7 +127,7 @@ async def _send_copy(script: Script, sender: int, holder: int, copy: peer.HoldAh
 
 
 async def _sends_another_first(turn: Turn[peer.HoldAhead, peer.Answer]) -> peer.Answer:
-    await turn.send(_made_up_copy(turn.message.offer_id, turn.message.offer))
+    await turn.send(_made_up_copy(turn.message.offer_id, decode(turn.message.offer, LongOffer)))
     return await turn.send(turn.message)
 
 
@@ -136,7 +136,7 @@ def _sends_another_next(*, waits: bool) -> Way[peer.HoldAhead, peer.Answer]:
 
     async def way(turn: Turn[peer.HoldAhead, peer.Answer]) -> peer.Answer:
         copy, answer = turn.message, await turn.send(turn.message)
-        other = turn.send(_made_up_copy(copy.offer_id, copy.offer))
+        other = turn.send(_made_up_copy(copy.offer_id, decode(copy.offer, LongOffer)))
         if waits:
             await other
         else:
@@ -251,7 +251,7 @@ def _dates(time_ms: Callable[[LongOffer], int]) -> Way[peer.HoldAhead, peer.Answ
     async def way(turn: Turn[peer.HoldAhead, peer.Answer]) -> peer.Answer:
         copy, platform = turn.message, turn.script.platform
         await turn.send(copy)
-        held = Held(copy.offer_id, copy.result_digest, copy.cipher_digest, time_ms(copy.offer))
+        held = Held(copy.offer_id, copy.result_digest, copy.cipher_digest, time_ms(decode(copy.offer, LongOffer)))
         signature = platform.signing[turn.server].sign(held.digest(platform.ledger.domain))
         return peer.Kept(turn.server, held.seen_ms, signature)
 

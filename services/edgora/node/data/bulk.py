@@ -168,6 +168,10 @@ class Bulk:
         self._storage.touch(area, key)
         return self._storage.has(area, key)
 
+    def is_taken(self, area: StorageArea, key: bytes) -> bool:
+        """See `Storage.is_taken`."""
+        return self._storage.is_taken(area, key)
+
     def size_of(self, area: StorageArea, key: bytes) -> int | None:
         """Return the size of a blob in bytes, or None if it is not stored here."""
         return self._storage.blobs.size_of(area, key) if self.has(area, key) else None
@@ -236,6 +240,14 @@ class Bulk:
                 return "content key"
         return part
 
+    async def local_result(self, offer_id: bytes, cipher_digest: bytes) -> ResultRecord | None:
+        """Return the copy with this ciphertext, which may be the task's first or a further one."""
+        for key in (offer_id, offer_id + cipher_digest):
+            local = await self.read_record(StorageArea.RESULTS, key, ResultRecord)
+            if local is not None and local.envelope.cipher_digest == cipher_digest:
+                return local
+        return None
+
     async def sealed_result(
         self, offer_id: bytes, code: int, cipher_digest: bytes, servers: Sequence[int]
     ) -> tuple[Envelope, int]:
@@ -243,8 +255,7 @@ class Bulk:
 
         `code`, the run's ResultCode, is only stored with a fetched copy. `cipher_digest` identifies the ciphertext.
         """
-        local = await self.read_record(StorageArea.RESULTS, offer_id, ResultRecord)
-        if local is not None and local.envelope.cipher_digest == cipher_digest:
+        if (local := await self.local_result(offer_id, cipher_digest)) is not None:
             return local.envelope, self._member.index
         key = (offer_id, cipher_digest)
         if key not in self._fetching:
@@ -307,7 +318,8 @@ class Bulk:
         if file is not None:
             await self.files.store_result(result.offer_id, file)
             patience_s += file.manifest.size / HOLD_BYTES_PER_S
-        await self.put(StorageArea.RESULTS, result.offer_id, encode(result), durable=False)
+        owner = None if ahead is None else ahead.ue
+        await self.put(StorageArea.RESULTS, result.offer_id, encode(result), durable=False, owner=owner)
         needed = self._member.market.execution.f + 1
         confirmations: dict[int, HeldPart] = {}
         while True:
@@ -383,14 +395,15 @@ class Bulk:
     def _candidate_holders(self, offer_id: bytes) -> list[int]:
         member = self._member
         execution, now_ms = member.market.execution, member.clock.now_ms()
-        holders = holders_in_order(execution, offer_id, member.index)
+        holders, live = holders_in_order(execution, offer_id, member.index), {each.id for each in execution.live()}
         offer = None if (task := member.market.task(offer_id)) is None else task.offer
         # The ledger spares the first holders of a native result from verifying it, since they could copy it.
         keeps_order = offer is not None and offer.flags & OfferFlag.VERIFY and not offer.runtime_kind.is_repeatable
 
         def rank(server: int) -> tuple[bool, bool, int]:
             is_due = keeps_order or (offer is not None and server == offer.source)
+            is_slow = self._slow_until_ms.get(server, 0) > now_ms or not (is_due or server in live)
             distance = 0 if is_due else int(self._peers.round_trip_s.get(server, 0) / _EQUALLY_NEAR_S)
-            return not execution.is_trusted(server), self._slow_until_ms.get(server, 0) > now_ms, distance
+            return not execution.is_trusted(server), is_slow, distance
 
         return sorted(holders, key=rank)

@@ -11,8 +11,10 @@ from edgora.node.data.storage import EARLY_BYTES, EARLY_MS, Storage
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
+from edgora.wire.encoding.codec import decode
 from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.short_calls import is_short_call
+from edgora.wire.market.transactions import LongOffer
 from edgora.wire.tasks import peer
 
 __all__ = ["MAX_EARLY", "EarlyResults"]
@@ -42,7 +44,7 @@ class EarlyResults:
 
     def admit(self, caller: int, request: peer.HoldAhead) -> bytes | None:
         """Return the account whose quota takes the copy, or None if it is not taken early. Store it without a pause."""
-        member, offer, offer_id = self._member, request.offer, request.offer_id
+        member, offer, offer_id = self._member, decode(request.offer, LongOffer), request.offer_id
         source, now_ms = member.market.server(caller), member.ledger_ms()
         if source is None or source.advert is None or not member.market.execution.is_trusted(caller):
             return None

@@ -43,6 +43,9 @@ CACHED_KEYS = 256
 """The number of cached keys that are shared with other servers."""
 MAX_INCOMING = 64
 """The maximum number of partly received results."""
+MAX_COPIES = 8
+"""The different results of one task that are held for an executor. An honest one has a new one only after a restart."""
+_COUNTED_TASKS = 16_384
 MAX_OUTGOING = 4
 """The number of large inputs, and also of large results, that stay in memory while they are sent in chunks."""
 
@@ -93,6 +96,8 @@ class PeerAnswers:
         """Partly received results, by (offer id, executor)."""
         self._announced_ms = BoundedMap[tuple[bytes, bytes], int](MAX_INCOMING)
         """When each of the latest results was first named to us, by (offer id, cipher digest)."""
+        self._held_digests = BoundedMap[tuple[bytes, int], set[bytes]](_COUNTED_TASKS)
+        """The cipher digests of the copies that are held, by (offer id, executor)."""
         self._outgoing_inputs = BoundedMap[tuple[bytes, int], InputRecord](MAX_OUTGOING)
         """Inputs that are being sent, by (offer id, caller)."""
         self._outgoing_results = BoundedMap[tuple[bytes, int], tuple[bytes, int, bytes]](MAX_OUTGOING)
@@ -250,12 +255,22 @@ class PeerAnswers:
         if is_reference(envelope) and not await self._bulk.files.hold_result(offer_id, envelope, caller):
             return peer.Kept(member.index, seen_ms=0, signature=None)
         record = encode(ResultRecord(offer_id, request.code, request.result_digest, envelope))
-        await self._bulk.put(StorageArea.RESULTS, offer_id, record)
+        await self._bulk.put(StorageArea.RESULTS, self._key_for_copy(caller, request), record)
         # A cancelled task is paid by when it was done. The run had ended when its digest was known, before the copying.
         task = member.market.task(offer_id)
         return self._confirm(
             request, announced_ms if task is not None and task.run.cancel_ms else member.clock.now_ms()
         )
+
+    def _key_for_copy(self, caller: int, request: peer.HoldResult) -> bytes:
+        """A copy replaces no other, since the executor can still file any result for which it has signatures."""
+        offer_id = request.offer_id
+        digests = self._held_digests.setdefault((offer_id, caller), set())
+        if request.cipher_digest not in digests and len(digests) >= MAX_COPIES:
+            raise Refused(f"server {caller} has sent {MAX_COPIES} results of this task")
+        is_first = not self._bulk.is_taken(StorageArea.RESULTS, offer_id)
+        digests.add(request.cipher_digest)
+        return offer_id if is_first else offer_id + request.cipher_digest
 
     def _confirm(self, request: peer.HoldResult, seen_ms: int) -> peer.Kept:
         member, held = self._member, Held(request.offer_id, request.result_digest, request.cipher_digest, seen_ms)
@@ -289,12 +304,19 @@ class PeerAnswers:
         # `cause` is None for a paid task. Of the unpaid ones only UNPAYABLE is served: there just the payment failed.
         return record.result is not None and record.cause in {None, TaskState.UNPAYABLE}
 
+    async def _filed_result(self, offer_id: bytes) -> ResultRecord:
+        task = self._member.follower.archive.tasks.get(offer_id)
+        digest = None if task is None or task.result is None else task.result.cipher_digest
+        if digest is not None and (filed := await self._bulk.local_result(offer_id, digest)) is not None:
+            return filed
+        return await self._load_record(StorageArea.RESULTS, offer_id, ResultRecord, "result")
+
     async def _serve_result(self, caller: int, request: peer.GetResult) -> peer.ResultAnswer:
         offer_id = request.offer_id
         await self._wait_until(lambda: self._may_serve(offer_id), "this task's result is not served")
         transfer = self._outgoing_results.pop((offer_id, caller), None)
         if transfer is None or request.offset == 0:
-            record = await self._load_record(StorageArea.RESULTS, offer_id, ResultRecord, "result")
+            record = await self._filed_result(offer_id)
             transfer = encode(record.envelope), record.code, record.result_digest
         sealed, code, digest = transfer
         if request.offset + peer.CHUNK < len(sealed):  # more chunks follow

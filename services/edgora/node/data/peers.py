@@ -212,7 +212,8 @@ class Peers:
         data = encode(envelope)
         log = log if len(log) <= peer.MAX_LOG else b""
         if ahead is not None and len(data) + len(log) <= peer.CHUNK // 2:
-            early = peer.HoldAhead(offer_id, code, digest, envelope.cipher_digest, len(data), 0, data, log, ahead)
+            offer = encode(ahead)
+            early = peer.HoldAhead(offer_id, code, digest, envelope.cipher_digest, len(data), 0, data, log, offer)
             with suppress(_UnknownRequest):  # an older release holds it once the task is assigned
                 if (reply := await self._call(server, early, peer.Kept)).signature is not None:
                     return reply

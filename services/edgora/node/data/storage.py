@@ -5,8 +5,8 @@ stranger. Each storage area (modules, inputs, results, logs) has a quota, and al
 When a quota is full, the least recently used blobs are evicted, except those that an unfinished task needs. An evicted
 module is fetched again from a server that has it.
 
-A module's key is its digest; any other blob's key is its task's offer id. An owner is an account's address (bytes) or a
-stranger's network address (str).
+A module's key is its digest; any other blob's key is its task's offer id, to which a further copy of a result adds its
+cipher digest. An owner is an account's address (bytes) or a stranger's network address (str).
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from edgora.wire.errors import TooMany
 from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.transactions import TaskState
 
-__all__ = ["EARLY_BYTES", "EARLY_MS", "Storage"]
+__all__ = ["EARLY_BYTES", "EARLY_MS", "Storage", "task_of"]
 
 STRANGER_DIVISOR = 16
 """All strangers together get 1/STRANGER_DIVISOR of each quota."""
@@ -36,6 +36,11 @@ EARLY_BYTES, EARLY_MS = 2**17, 300_000
 _TEST_KEY, _TEST_BLOB = bytes(32), bytes(4096)
 _WRITE_MS, _BYTES_PER_MS = 50, 5_000
 """What a modest disk needs for a write."""
+
+
+def task_of(key: bytes) -> bytes:
+    """Return the offer id in a blob's key."""
+    return key[:32]
 
 
 class Storage:
@@ -153,6 +158,10 @@ class Storage:
     def has(self, area: StorageArea, key: bytes) -> bool:
         return (area, key) not in self._evicted and self.blobs.has(area, key)
 
+    def is_taken(self, area: StorageArea, key: bytes) -> bool:
+        """Whether an account's blob has this key, even if it still waits to be written."""
+        return key in self._account_quotas[area] or key in self._expected_ms
+
     def touch(self, area: StorageArea, key: bytes) -> None:
         """Mark a blob as recently used, so that it is evicted later than others."""
         self._account_quotas[area].touch(key)
@@ -182,11 +191,11 @@ class Storage:
 
     def _payer(self, key: bytes) -> bytes:
         """Return the UE of the task whose offer id is `key`, or NOBODY if there is no such task."""
-        record = self._member.follower.archive.tasks.peek(key)
+        record = self._member.follower.archive.tasks.peek(task_of(key))
         return NOBODY if record is None else record.offer.ue
 
     def _is_task_unfinished(self, key: bytes) -> bool:
-        task = self._member.market.task(key)
+        task = self._member.market.task(task_of(key))
         return key in self._expected_ms if task is None else task.state not in FINISHED
 
     def _may_be_audited(self, key: bytes) -> bool:

@@ -9,7 +9,7 @@ import logging
 
 from edgora.market.model.records import FINISHED
 from edgora.node.data.files import Files
-from edgora.node.data.storage import Storage
+from edgora.node.data.storage import Storage, task_of
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea, Stored
 from edgora.wire.market.transactions import MAX_DEADLINE_MS
@@ -55,8 +55,8 @@ class Cleanup:
     def _is_expired(self, stored: Stored) -> bool:
         member = self._member
         now = member.ledger_ms()
-        task = member.market.task(stored.key)  # a blob's key is its task's offer id
-        archived = member.follower.archive.tasks.peek(stored.key)
+        task = member.market.task(task_of(stored.key))
+        archived = member.follower.archive.tasks.peek(task_of(stored.key))
         keep_ms = member.genesis.market.keep_ms
         if task is not None and task.state not in FINISHED:
             return False

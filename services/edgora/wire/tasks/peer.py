@@ -11,7 +11,6 @@ from typing import Literal
 import msgspec
 
 from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U48
-from edgora.wire.market.transactions import LongOffer
 
 __all__ = [
     "CHUNK",
@@ -102,7 +101,8 @@ class HoldWithLog(HoldResult, frozen=True, tag=20):
 class HoldAhead(HoldWithLog, frozen=True, tag=23):
     """A whole small result from its source, whose task may not be on the ledger yet. Servers up to 0.8 cannot decode it."""
 
-    offer: LongOffer
+    offer: bytes
+    """The encoded `LongOffer`."""
 
 
 class GetResult(msgspec.Struct, frozen=True, array_like=True, tag=4, forbid_unknown_fields=True):

@@ -17,10 +17,10 @@ from statistics import median
 from typing import NamedTuple
 
 import msgspec
-import wasmtime
 from rich.console import Console
 
 import edgora
+from edgora.compute.runtimes.classic.engine import assemble
 from edgora.decoding import prepared
 from edgora.lab.benchmarks.work.distant_platform import UserLinks, distant_platform
 from edgora.wire.errors import Broken
@@ -133,7 +133,7 @@ class _User:
         self._environment = {**os.environ, **environment, "EDGORA_HOME": str(folder / "home")}
         self._has_command, self._log = has_command, folder / "client.log"
         (folder / "data").write_bytes(os.urandom(sizes.file_bytes))
-        (folder / "idle.wasm").write_bytes(wasmtime.wat2wasm(_IDLE_PROGRAM))
+        (folder / "idle.wasm").write_bytes(assemble(_IDLE_PROGRAM))
         (folder / "matrices.json").write_text('{"a": [[2]], "b": [[3]]}')
 
     async def measure(self) -> dict[str, Figure]:
