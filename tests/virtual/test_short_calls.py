@@ -3,6 +3,7 @@
 import asyncio
 import statistics
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import pytest
 from msgspec import structs
@@ -10,6 +11,7 @@ from msgspec import structs
 from edgora import Budget, Program, order_for_kernel
 from edgora.deploy.scenario import Scenario
 from edgora.wire.errors import Unavailable
+from edgora.wire.market.short_calls import NEAR_DESIRED_MS
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.units import FINE_PER_WHOLE
 from support.runtimes.python_runtime import python_offered
@@ -113,14 +115,14 @@ async def test_only_a_short_call_among_distant_servers_offers_more_and_only_with
         near = await multiply(edge)
         assert (price_of(near), executor_of(near)) == (USUAL_ASKS[DEAREST], DEAREST)
         most_wei = part(near).ticket.offer.max_cost
-        poor = platform.user(DEAREST, wallet=edge.wallet, budget=Budget(most_wei - 1))
+        thrifty = platform.user(DEAREST, wallet=edge.wallet, budget=Budget(1_000 * most_wei))
         usual = [
             await multiply(edge, max_price=USUAL_PRICE),
             await multiply(edge, max_cost=most_wei - 1),
             await multiply(edge, verify=True),
             await multiply(edge, fuel_limit=2 * (await edge.servers())[DEAREST].advert.speed),
             await edge.run(Program(DOES_NOTHING, stdin=bytes(2**16))),
-            await multiply(poor),
+            await multiply(thrifty),
         ]
         assert max(map(price_of, usual)) == pytest.approx(USUAL_PRICE, abs=0.0015)
         assert price_of(await multiply(edge, max_price="lowest")) < USUAL_PRICE
@@ -157,6 +159,27 @@ async def test_a_call_whose_source_stops_running_goes_elsewhere_and_is_paid_once
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("between_ms", "call"),
+    [
+        (50, lambda edge: edge.compute(order_for_kernel("spin", b"", {"rounds": 1000}))),
+        (50, lambda edge: multiply(edge, deadline=30)),
+        (50, lambda edge: multiply(edge, source=2)),
+        (1, multiply),
+    ],
+)
+@in_virtual_time
+async def test_a_call_that_is_not_sent_again_or_has_no_far_server_outlives_its_source(between_ms, call):
+    async with warm_users(between_ms, [2]) as (platform, [edge]):
+        platform.run_s = 1
+        calling = asyncio.ensure_future(call(edge))
+        await asyncio.sleep(0.6)
+        await platform.kill(2)
+        async with asyncio.timeout(3):
+            await calling
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["hangs", "is closed"])
 @in_virtual_time
 async def test_the_ledger_moves_the_very_task_whose_source_cannot_run_it(fault):
@@ -168,7 +191,8 @@ async def test_the_ledger_moves_the_very_task_whose_source_cannot_run_it(fault):
     async with warm_users(50, [2]) as (platform, [edge]):
         platform.runners[2].run = run
         for _ in range(2):
-            delivery = await edge.compute(order_for_kernel("spin", b"", {"rounds": 1000}))
+            order = order_for_kernel("spin", b"", {"rounds": 1000})
+            delivery = await edge.compute(replace(order, price=USUAL_ASKS[2], desired_ms=NEAR_DESIRED_MS))
             assert (delivery.code, delivery.executor != 2) == (ResultCode.OK, True)
 
 

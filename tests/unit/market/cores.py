@@ -9,13 +9,10 @@ from msgspec.structs import replace
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import TaskEnded, TaskSettled
-from edgora.wire.market.short_calls import MAX_SHORT_BYTES
 from edgora.wire.market.transactions import Cancel, Dispute, MarketParams, TaskState, code_name
 from unit.market.world import TEST_PARAMS, World
 
 M = 10**6
-NOT_SHORT = {"input_octets": MAX_SHORT_BYTES + 1}
-"""With this, a task does not stay at its source as a short call would."""
 CORES_PARAMS = replace(TEST_PARAMS, credit0=10**12, audit_bps=0, file_ms=30_000)
 
 

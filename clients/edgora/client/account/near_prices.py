@@ -1,8 +1,11 @@
-"""Decides whether a short call offers its source's ask, where the usual price could send it to a distant server.
+"""Decides whether a short call asks to stay at its source, and offers its ask, where it could go to a distant server.
 
 Which servers are distant is the source's own word. A false one earns it no more than its ask, within the user's ceiling,
 and only from its own users.
 """
+
+from collections.abc import Sequence
+from statistics import median_low
 
 from edgora.client.account.orders import Order
 from edgora.client.account.sellers import Seller
@@ -12,24 +15,35 @@ from edgora.wire.errors import EdgoraError
 from edgora.wire.market.short_calls import is_short_call
 from edgora.wire.market.transactions import Offer
 
-__all__ = ["can_afford", "is_notable", "may_stay_near"]
+__all__ = ["can_afford", "is_notable", "may_stay_near", "short_fuel"]
 
 _NOTABLE_SHARE = 100
 
 
-def may_stay_near(session: Session, platform: Listing, order: Order, offer: Offer, source: Seller) -> bool:
-    """Whether the ledger would keep this task at its source if the price allowed it. Plans and policies come first."""
-    is_open = session.follows_nearest and not (order.at_source or order.spread or platform.info.params.prefer)
+def short_fuel(source: Seller, live: Sequence[Seller]) -> int:
+    """The most fuel of a short call. A source cannot raise it by boasting."""
+    return min(source.advert.speed, median_low(seller.advert.speed for seller in live))
+
+
+def may_stay_near(
+    session: Session, platform: Listing, order: Order, offer: Offer, source: Seller, live: Sequence[Seller]
+) -> bool:
+    """Whether the task may ask for its source, and would then stay if its price allowed. Plans and policies come first."""
+    is_decided = order.at_source or order.spread or order.desired_ms or platform.info.params.prefer
+    is_open = order.is_resent and session.follows_nearest and platform.rules.prefers_source and not is_decided
     is_ready = source.terms.cores > 0 and not source.server.last and source.objection(offer) is None
-    return is_open and is_ready and platform.rules.prefers_source and is_short_call(offer, source.advert.speed)
+    return is_open and is_ready and is_short_call(offer, short_fuel(source, live))
 
 
 def can_afford(session: Session, platform: Listing, order: Order, wei: int) -> Flow[bool]:
-    """Whether budget and deposit have room for a task of `wei`, and for one that they may not show yet."""
-    if (budget := session.budget) is not None and budget.limit - budget.spent - budget.held < 2 * wei:
+    """Whether the deposit has room for a task of `wei`, and for one that it may not show yet.
+
+    A budget never has, because it must buy as many calls among distant servers as among near ones.
+    """
+    if session.budget is not None or order.lock:  # nobody knows how much the account on the chain can lock
         return False
-    if order.lock or platform.info.development:
-        return not order.lock  # nobody knows how much the account on the chain can lock
+    if platform.info.development:
+        return True
     if session.free_wei is None:
         try:
             session.free_wei = int((yield from account(session)).free)

@@ -93,6 +93,8 @@ class Order:
     """With "members", only validators and admitted servers can read the input and the result. `verify` implies it."""
     usual_price: Price | None = None
     """The price to offer in place of `price` unless the task is a short call. A plan sets it."""
+    is_resent: bool = False
+    """Whether the client sends the work again, through any source, if the task is lost. `run`, `call` and `map` set it."""
 
     @property
     def is_for_members(self) -> bool:

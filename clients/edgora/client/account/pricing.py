@@ -6,6 +6,7 @@ Prices are fine prices (`orders`). Up to f servers may lie.
 from collections.abc import Sequence
 from statistics import median_low
 
+from edgora.client.account.near_prices import short_fuel
 from edgora.client.account.orders import LOWEST, Order, draft_offer, exact_price
 from edgora.client.account.readers import members_or_all
 from edgora.client.account.sellers import Seller, members_among
@@ -36,7 +37,7 @@ def choose_price(
     Anybody can register servers, so strangers have a say only in an order that no other server can take.
     """
     if order.price is not None:
-        is_usual = order.usual_price is not None and not is_short_call(offer, source.advert.speed)
+        is_usual = order.usual_price is not None and not is_short_call(offer, short_fuel(source, live))
         return (exact_price((is_usual and order.usual_price) or order.price, "price"),) * 2
     step = 1 if isinstance(offer, LongOffer) else FINE_PER_WHOLE
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 from statistics import median_low
 
 from edgora.client.account.members_only import live_members, within_readers
-from edgora.client.account.near_prices import can_afford, may_stay_near
+from edgora.client.account.near_prices import can_afford, may_stay_near, short_fuel
 from edgora.client.account.order_rules import (
     auditors_needed,
     check_auditable,
@@ -26,6 +26,7 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, re
 from edgora.client.account.source_choice import choose_source
 from edgora.client.network.steps import Flow, UnixTime
 from edgora.wire.market import times
+from edgora.wire.market.short_calls import NEAR_DESIRED_MS
 from edgora.wire.market.transactions import MAX_RUN_MS, Offer
 from edgora.wire.tasks.runtimes import CLASSIC, kind_of
 from edgora.wire.units import Wei
@@ -110,13 +111,17 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
         runs=offer.runs,
     )
     ask, distant = source.terms.fine_ask, session.distant_servers.get(source.id, ())
-    may_go_far = price < ask <= max_price and any(taker.id in distant for taker in takers)
-    if not (may_go_far and is_long and may_stay_near(session, platform, order, offer, source)):
+    may_go_far = any(taker.id in distant for taker in takers)
+    if not (may_go_far and is_long and may_stay_near(session, platform, order, offer, source, live)):
+        return usual
+    if ask <= price:
+        return replace(usual, desired_ms=NEAR_DESIRED_MS)
+    if ask > max_price:
         return usual
     near = yield from compute_quote(session, replace(order, price=quoted_price(ask), source=source.id), CACHE_TTL_MS)
     if not (yield from can_afford(session, platform, order, near.maximum)):
         return usual
-    return replace(near, max_price=usual.max_price, usual=usual, short_fuel=source.advert.speed)
+    return replace(near, max_price=usual.max_price, usual=usual, short_fuel=short_fuel(source, live))
 
 
 def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:

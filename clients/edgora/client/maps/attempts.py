@@ -309,7 +309,9 @@ class Attempts:
 
         def drafted() -> tuple[Draft, Order]:
             draft = self.work.draft(attempt.units, rung, self.map_id)
-            return draft, replace(draft.order(None), **changes)
+            order = draft.order(None)
+            changes["is_resent"] = self.work.may_repeat and order.source is None
+            return draft, replace(order, **changes)
 
         # A thread costs more than a lone program's order, which its plan has built without one already.
         is_quick = self.is_single and isinstance(lone := attempt.units[0].payload, Program) and not lone.files

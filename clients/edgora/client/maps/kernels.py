@@ -301,7 +301,7 @@ def quote_kernel(session: Session, work: KernelWork, given: KernelInput) -> Flow
     yield from work.open(session, given)
     orders, quotes = work.orders(given), list[Quote]()
     while (order := (yield from in_thread(lambda: next(orders, None)))) is not None:
-        tile = replace(order, spread=len(given) > 2)
+        tile = replace(order, spread=len(given) > 2, is_resent=work.may_repeat and order.source is None)
         # The first quote has fetched the servers for all.
         quotes.append((yield from compute_quote(session, tile, CACHE_TTL_MS) if quotes else quote(session, tile)))
     usual = _sum_of([one.usual or one for one in quotes]) if any(one.usual for one in quotes) else None

@@ -23,6 +23,7 @@ from edgora.client.programs.ladder import NATIVE_MS, AttemptLimits, Ladder, Need
 from edgora.client.programs.program import Program
 from edgora.client.programs.tops import Bounds
 from edgora.client.tasks.holders import choose_holder
+from edgora.client.tasks.losses import may_repeat
 from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused
 from edgora.wire.market import times
 from edgora.wire.market.transactions import FileRef
@@ -170,6 +171,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     ladder, run_ms = bounds.ladder(sellers)
     order = _order(program, ladder, _first_rung(ladder, known), run_ms)
     source = program.source
+    order = replace(order, is_resent=may_repeat(program.patience_ms) and source is None)
     sources = [seller for seller in sources_among(session, sellers, for_members=for_members) if not seller.server.last]
     # A source that must run the task is chosen by its price, and not by its files.
     if source is None and program.files and not within_readers(session, order, platform).at_source:

@@ -147,6 +147,7 @@ class Sharer:
         session, attempt = self.attempts.session, self.attempt
         draft = self.attempts.work.draft(attempt.units, attempt.rung, self.attempts.map_id)
         order = draft.order(None)
+        order = replace(order, is_resent=self.attempts.work.may_repeat and order.source is None)
         try:
             platform = yield from get_listing(session, CACHE_TTL_MS)
             speed = median_low([server.advert.speed for server in platform.servers if server.advert] or [0])

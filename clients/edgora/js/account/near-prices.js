@@ -1,9 +1,9 @@
-// Decides whether a short call offers its source's ask, where the usual price could send it to a distant server.
+// Decides whether a short call asks to stay at its source, and offers its ask, where it could go to a distant server.
 //
 // Which servers are distant is the source's own word. A false one earns it no more than its ask, within the user's
 // ceiling, and only from its own users. Mirrors edgora.client.account.near_prices.
 
-import { rulesOf } from "./sellers.js";
+import { median, rulesOf } from "./sellers.js";
 
 /** @import { Order, Preferences } from "./orders.js" */
 /** @import { Seller } from "./sellers.js" */
@@ -11,13 +11,18 @@ import { rulesOf } from "./sellers.js";
 
 const MAX_SHORT_BYTES = 2 ** 16;
 const NOTABLE_SHARE = 100n;
+export const NEAR_DESIRED_MS = 999; // the desired time with which an offer asks for its source
 
-/** Whether a task is unverified, has no files, a small input and at most a second of fuel. @param {Order} order @param {Preferences} preferences @param {Seller} source */
-export const isShortCall = ({ isChannel, files = [], plaintext, fuelLimit }, { verify }, source) =>
-  !(verify || isChannel || files.length) && plaintext.length <= MAX_SHORT_BYTES && fuelLimit <= source.advert.speed;
+/** The most fuel of a short call. A source cannot raise it by boasting. @param {Seller} source @param {Seller[]} live */
+export const shortFuelOf = (source, live) => Math.min(source.advert.speed, median(live.map(({ advert }) => advert.speed)));
+
+/** Whether a task is unverified, has no files, a small input and at most a second of fuel. @param {Order} order @param {Preferences} preferences @param {number} shortFuel */
+export const isShortCall = ({ isChannel, files = [], plaintext, fuelLimit }, { verify }, shortFuel) =>
+  !(verify || isChannel || files.length) && plaintext.length <= MAX_SHORT_BYTES && fuelLimit <= shortFuel;
 
 /**
- * Whether the ledger would keep this task at its source if the price allowed it, and might send it far away otherwise.
+ * Whether the ledger would keep a short call at its source if the price allowed it, and might send it far away otherwise.
+ * It is then lost if that source dies, so it must be one that is sent again.
  * @param {Session} session @param {any} info @param {Order} order @param {Preferences} preferences @param {Seller} source
  * @param {Seller[]} takers those that accept the usual price
  */
@@ -25,7 +30,7 @@ export function isWorthStaying(session, info, order, preferences, source, takers
   const distant = session.distantServers.get(source.id);
   const isReady = source.terms.cores > 0 && !source.server.last && !source.objection(order);
   const mayGoFar = Array.isArray(distant) && takers.some(({ id }) => distant.includes(id));
-  return mayGoFar && isReady && rulesOf(info).prefersSource && !info.params.prefer && isShortCall(order, preferences, source);
+  return mayGoFar && isReady && rulesOf(info).prefersSource && !info.params.prefer && !preferences.deadlineMs;
 }
 
 /**

@@ -11,7 +11,7 @@ import { costWei, FINE_PER_WHOLE, gasFlags, maxCost, minTaskPay, maxSettlementFe
 import { allowedMs, auditMaxMs, budgetMs, ceilDiv, MAX_RUN_MS, payableAfterMs, transferMs } from "../wire/times.js";
 import { isForMembers, isMember, isUnnamedStranger, mayRead, membersOrAll, mustRunAtSource, preferably } from "./readers.js";
 import { advertisers, fileBytes, haveTerms, liveSellers, median, rulesOf, upgradeNeeded } from "./sellers.js";
-import { canAfford, isShortCall, isWorthStaying } from "./near-prices.js";
+import { canAfford, isShortCall, isWorthStaying, NEAR_DESIRED_MS, shortFuelOf } from "./near-prices.js";
 import { CACHE_TTL_MS } from "./session.js";
 
 /** @import { LongFields } from "../wire/structures.js" */
@@ -50,6 +50,7 @@ import { CACHE_TTL_MS } from "./session.js";
  * @property {string} sourceUrl
  * @property {number} price gwei per Mfuel, derived from certified asks
  * @property {number} [usualPrice] set if a short call offers more to stay near its user: what it would offer otherwise
+ * @property {number} [shortFuel] the most fuel of a short call
  * @property {number} maxPrice no higher price is offered, whatever the servers ask
  * @property {bigint} maximum the highest possible cost in wei: fuel limit x price for each run that may be paid, + `settling`
  * @property {bigint} settling the settlement cost in wei if the task is alone in its batch; 0 where gas is free
@@ -98,16 +99,19 @@ export async function quoteOrders(session, orders, preferences, maxAgeMs, limitW
   // A pack that its source does not take may go to a stranger, whom the user would have to reach.
   const shouldRun = atSource || (orders[0].isChannel && membersOrAll(session, live).length < live.length);
   const source = await chooseSource(session, live, orders[0].source, shouldRun ? ableToRun(session, live, orders[0], preferences) : undefined);
+  const shortFuel = shortFuelOf(source, live);
   return Promise.all(orders.map(async (order) => {
     const quoteAt = (/** @type {number | undefined} */ price) => computeQuote(session, order, { ...preferences, price }, info, servers, source);
     const { price, usualPrice } = preferences;
-    const usual = quoteAt(usualPrice === undefined || isShortCall(order, preferences, source) ? price : usualPrice);
+    const isShort = isShortCall(order, preferences, shortFuel);
+    const usual = { ...quoteAt(usualPrice === undefined || isShort ? price : usualPrice), shortFuel };
     const [ask, fine] = [source.terms.fineAsk, finePrice(usual.price)];
     const takers = live.filter(({ terms }) => terms.fineAsk <= fine);
-    if (!(fine < ask && ask <= finePrice(usual.maxPrice) && usual.terms.long && isWorthStaying(session, info, order, preferences, source, takers))) return usual;
+    if (!(isShort && ask <= finePrice(usual.maxPrice) && usual.terms.long && isWorthStaying(session, info, order, preferences, source, takers))) return usual;
+    if (ask <= fine) return { ...usual, desiredMs: NEAR_DESIRED_MS };
     const near = computeQuote(session, order, { ...preferences, price: ask / FINE_PER_WHOLE, maxCost: undefined }, info, servers, source);
     const isAffordable = await canAfford(session, BigInt(orders.length) * near.maximum, limitWei);
-    return isAffordable ? { ...near, maxPrice: usual.maxPrice, usualPrice: usual.price } : usual;
+    return isAffordable ? { ...near, desiredMs: NEAR_DESIRED_MS, maxPrice: usual.maxPrice, usualPrice: usual.price, shortFuel } : usual;
   }));
 }
 

@@ -138,7 +138,7 @@ export async function makePlan(session, storage, program, options, preferences, 
   const { price, maxPrice, settling, source, sourceUrl, refusals } = quote;
   const usualPrice = quote.usualPrice ?? preferences.usualPrice;
   const usual = usualPrice === undefined ? {} : { usualPrice };
-  const pricing = { price, runs, settling, ...usual, ...(usualPrice !== undefined && { shortFuel: servers.find(({ id }) => id === source).advert.speed }) };
+  const pricing = { price, runs, settling, ...usual, ...(usualPrice !== undefined && { shortFuel: quote.shortFuel }) };
   // The price follows from the first attempt. Later ones must fit a server that accepts it.
   const takers = membersOrAll(session, sellers.filter(({ terms }) => terms.fineAsk <= finePrice(usualPrice ?? price)));
   ({ ladder, runMs } = ladderFor(takers, exact, source));

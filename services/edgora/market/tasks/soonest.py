@@ -5,7 +5,8 @@ their value as before. Paced servers and preferred policies belong to studies, a
 In every case, a server that is last (`standing`) stays open only to tasks for which the others have no room.
 So does a stranger whose advert would excuse a far longer silence than any member's.
 
-The ledger knows no distances, but a task's source is near its user. So a short call stays there if that is among the soonest.
+The ledger knows no distances, but a task's source is near its user. So a short call that asks for it stays there
+if that is among the soonest. It must ask, because it is lost if its source dies: no other server has its input.
 """
 
 from collections import Counter
@@ -18,7 +19,7 @@ from edgora.market.model.execution import Execution
 from edgora.market.tasks.absence import is_unreached
 from edgora.market.tasks.standing import excused_ms, is_last, most_excused_ms
 from edgora.wire.market import times
-from edgora.wire.market.short_calls import is_short_call
+from edgora.wire.market.short_calls import NEAR_DESIRED_MS, is_short_call
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.market.transactions import LiveServer, Offer, OpenTask
 
@@ -111,7 +112,7 @@ class Loads:
     def is_preferred(self, offer: Offer, seller: LiveServer) -> bool:
         """Whether the seller gets the task if it is among the soonest."""
         is_source = self._prefers_source and seller.id == offer.source and seller.cores > 0
-        return is_source and is_short_call(offer, seller.speed)
+        return is_source and offer.desired_ms == NEAR_DESIRED_MS and is_short_call(offer, seller.speed)
 
     def _without_slow_strangers(self, task: OpenTask, takers: Sequence[LiveServer]) -> Sequence[LiveServer]:
         if not self._strangers:

@@ -2,9 +2,14 @@
 
 from edgora.wire.market.transactions import Offer, OfferFlag
 
-__all__ = ["MAX_SHORT_BYTES", "is_short_call"]
+__all__ = ["MAX_SHORT_BYTES", "NEAR_DESIRED_MS", "is_short_call"]
 
 MAX_SHORT_BYTES = 2**16
+NEAR_DESIRED_MS = 999
+"""The desired time with which a short call asks to stay at its source, since an offer has no free flag.
+
+No client has ever chosen less than a second by itself.
+"""
 
 
 def is_short_call(offer: Offer, speed: int) -> bool:

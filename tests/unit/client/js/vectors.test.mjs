@@ -245,12 +245,13 @@ test("only a short call among distant servers offers its source's ask, and only 
     const session = { ...sessionWithStranger(version), nodes: ["node0"], distantServers: new Map([[0, distant]]), account: async () => ({ free }) };
     const { getListing } = session;
     session.getListing = async () => getListing().then(({ info, servers }) => ({ info: { ...info, params: { ...info.params, prefer: "" } }, servers }));
-    const [{ price, usualPrice }] = await quoteOrders(session, [order], wishes);
+    const [{ price, usualPrice, desiredMs }] = await quoteOrders(session, [order], wishes);
+    assert.equal(desiredMs === 999, price === 0.02, "it asks for its source only at that one's price");
     return [price, usualPrice];
   };
   assert.deepEqual(await priceOf({}), [0.02, 0.018]);
   const usual = [
-    priceOf({ maxPrice: 0.019 }), priceOf({ verify: true }), priceOf({ maxCost: 10n ** 8n }), priceOf({}, { ...short, fuelLimit: 1e9 + 1 }),
+    priceOf({ maxPrice: 0.019 }), priceOf({ verify: true }), priceOf({ deadlineMs: 30_000 }), priceOf({ maxCost: 10n ** 8n }), priceOf({}, { ...short, fuelLimit: 1e9 + 1 }),
     priceOf({}, { ...short, plaintext: new Uint8Array(2 ** 16 + 1) }), priceOf({}, short, { version: 9 }), priceOf({}, short, { distant: [1] }),
     priceOf({}, short, { distant: "all" }), priceOf({}, short, { free: 79_999_999n }), priceOf({ price: 0.02, usualPrice: 0.018 }, { ...short, fuelLimit: 2e9 }),
   ];

@@ -16,7 +16,7 @@ from edgora.wire.market.transactions import (
     TaskState,
 )
 from unit.market.audited import code
-from unit.market.cores import CORES_PARAMS, NOT_SHORT, Cores, M
+from unit.market.cores import CORES_PARAMS, Cores, M
 
 RUN = {"fuel_used": 100 * M}
 VERIFY = OfferFlag.AUDITABLE | OfferFlag.VERIFY
@@ -34,7 +34,7 @@ def vote(w, server, admitted, by=(0, 1, 2)):
 
 
 def run(w, **fields):
-    w.id = w.assigned(w.ue, **NOT_SHORT | fields)
+    w.id = w.assigned(w.ue, **fields)
     return w.task(w.id).executor
 
 

@@ -11,7 +11,7 @@ from edgora.wire.market.instances import LongLiveServer, LongOpenTask
 from edgora.wire.market.terms import RaiseCredit, TaskLimits
 from edgora.wire.market.transactions import FileRef, OfferFlag, TaskState
 from unit.market.audited import ALWAYS, code, last
-from unit.market.cores import CORES_PARAMS, NOT_SHORT, Cores, M
+from unit.market.cores import CORES_PARAMS, Cores, M
 from unit.market.world import WAITING, World
 
 MIB = 2**20
@@ -53,8 +53,8 @@ def test_a_task_for_its_source_is_run_there_though_another_asks_less():
     w = Cores()
     w.sell(0, fine_ask=10)
     flags = OfferFlag.AUDITABLE | OfferFlag.AT_SOURCE
-    assert w.task(w.assigned(w.ue, source=3, **NOT_SHORT)).executor != 3
-    assert w.task(w.assigned(w.ue, source=3, flags=flags, **NOT_SHORT)).executor == 3
+    assert w.task(w.assigned(w.ue, source=3)).executor != 3
+    assert w.task(w.assigned(w.ue, source=3, flags=flags)).executor == 3
 
 
 def test_fetching_a_model_counts_in_a_tasks_time_only_where_it_is_missing():
@@ -141,10 +141,10 @@ def test_fuel_is_paid_in_thousands_at_the_fine_price():
 
 def test_reasons_show_values_of_less_than_a_gwei():
     w = Cores()
-    w.start(fuel_limit=M, **NOT_SHORT)  # 50 wei a fuel above the ask; forwarding its 65 KiB costs 65 wei
+    w.start(fuel_limit=M)  # 50 wei a fuel above the ask; forwarding its 10 KiB costs 10 wei
     closed = last(w, RoundClosed)
     elsewhere = closed.choices[0].alternatives[0].reason
-    assert reason_sentence(elsewhere) == "worth 0.049999935 gwei there, 0.05 gwei where it went"
+    assert reason_sentence(elsewhere) == "worth 0.04999999 gwei there, 0.05 gwei where it went"
     assert reason_sentence(explain_winner(closed, 0, "")).endswith("greedy's 0.05 gwei")
 
 

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.market.duties import likely_run, runs_owed
-from edgora.wire.market.short_calls import MAX_SHORT_BYTES
+from edgora.wire.market.short_calls import MAX_SHORT_BYTES, NEAR_DESIRED_MS
 from edgora.wire.market.transactions import FileRef, OfferFlag
 from unit.market.cores import CORES_PARAMS, Cores
 
@@ -18,7 +18,7 @@ def world(params=CORES_PARAMS, **source):
 
 
 def executor(w, **fields):
-    w.id = w.assigned(w.ue, source=3, **fields)
+    w.id = w.assigned(w.ue, source=3, **{"desired_ms": NEAR_DESIRED_MS, **fields})
     return w.task(w.id).executor
 
 
@@ -31,9 +31,11 @@ def executor(w, **fields):
         ({"files": (FileRef(bytes(32), 1),)}, 0),
         ({"flags": OfferFlag.AUDITABLE | OfferFlag.VERIFY}, 0),
         ({"fine_price": 49}, 0),
+        ({"desired_ms": 1_000}, 0),
+        ({"desired_ms": 500}, 0),
     ],
 )
-def test_only_a_short_call_at_its_sources_price_stays(fields, server):
+def test_only_a_short_call_that_asks_for_it_and_pays_the_price_stays(fields, server):
     assert executor(world(), **fields) == server
 
 
@@ -66,7 +68,7 @@ def test_a_preferred_policy_paced_servers_and_earlier_rules_keep_their_choice():
 
 def test_a_source_can_tell_beforehand_what_it_will_owe():
     w = world()
-    offer = w.offer(w.ue, source=3)
+    offer = w.offer(w.ue, source=3, desired_ms=NEAR_DESIRED_MS)
     offer_id = offer.digest(w.market.execution.genesis.market_domain())
     assert likely_run(w.market, offer_id, offer, 0, w.now_ms) is None
     before = dict(w.market.snapshot())

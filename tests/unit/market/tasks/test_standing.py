@@ -9,7 +9,7 @@ from edgora.deploy.scenario import load
 from edgora.market.tasks.standing import why_last
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Absent, Code, OfferFlag, ResultCode, ResultHash, TaskState
-from unit.market.cores import CORES_PARAMS, NOT_SHORT, Cores
+from unit.market.cores import CORES_PARAMS, Cores
 from unit.market.tasks.test_market_rounds import propose
 from unit.market.tasks.test_packs_in_turns import beside_a_restarted_replica
 
@@ -31,7 +31,7 @@ class Undercut(Cores):
         self.sell(5, fine_ask=20)
 
     def place(self, ue=None, **fields):
-        self.id = self.assigned(ue or self.funded_ue(), **{"fuel_limit": 10**7} | NOT_SHORT | fields)
+        self.id = self.assigned(ue or self.funded_ue(), **{"fuel_limit": 10**7} | fields)
         return self.task(self.id).executor
 
     def hang(self):

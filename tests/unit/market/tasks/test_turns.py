@@ -8,7 +8,7 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import RoundClosed
 from edgora.wire.market.transactions import OfferFlag, TaskState
 from edgora.wire.tasks.runtimes import PAGE
-from unit.market.cores import CORES_PARAMS, NOT_SHORT, Cores, M
+from unit.market.cores import CORES_PARAMS, Cores, M
 from unit.market.tasks.test_market_rounds import closed, propose
 from unit.market.tasks.test_packs_in_turns import QUARTER, Crowded, beside_a_restarted_replica
 
@@ -118,7 +118,7 @@ def test_a_plan_of_more_value_loses_if_it_leaves_out_a_task_whose_turn_it_is():
     w.sell(2, 3, fine_ask=10**6)
     # Greedy gives the cheap server the largest task. The next two would fill it better.
     offers = [(w.funded_ue(), fuel) for fuel in (600 * M, 500 * M, 500 * M, 1)]
-    offers = [(ue, w.offer(ue, fuel_limit=fuel, **NOT_SHORT)) for ue, fuel in offers]
+    offers = [(ue, w.offer(ue, fuel_limit=fuel)) for ue, fuel in offers]
     w.block(*(w.tx(ue.key, Kind.TASK, ue.task(offer, ue.voucher_for(w.market, offer))) for ue, offer in offers))
     assert propose(w, 1, ((0, 1), (1, 0), (2, 0))).code == 0
     w.run(1_000)
