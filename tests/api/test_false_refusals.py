@@ -17,13 +17,15 @@ class FalseRefusals(httpx2.AsyncBaseTransport):
     """The node at `url` asks for a new offer, and then says twice that its sequence number is used."""
 
     def __init__(self, url: str) -> None:
-        self.url, self.rules = url, iter(())
+        self.url, self.rules, self.is_alone = url, iter(()), False
 
     def __call__(self, link: httpx2.AsyncBaseTransport) -> "FalseRefusals":
         self.link = link
         return self
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        if self.is_alone and not str(request.url).startswith(self.url):
+            raise httpx2.ConnectError("only one port is forwarded")
         response = await self.link.handle_async_request(request)
         is_task = request.method == "POST" and str(request.url).startswith(f"{self.url}/v1/tasks?")
         if not is_task or (rule := next(self.rules, None)) is None:
@@ -33,12 +35,30 @@ class FalseRefusals(httpx2.AsyncBaseTransport):
         return httpx2.Response(problem.status, content=msgspec.json.encode(problem))
 
 
-async def test_a_false_refusal_buys_no_second_task_if_an_honest_node_is_named_too(platform: Platform) -> None:
+@pytest.mark.parametrize("named", [1, 2])
+async def test_a_false_refusal_buys_no_second_task(platform: Platform, named: int) -> None:
     user = platform.user(wrap=(liar := FalseRefusals(platform.urls[0])))
-    del user.session.nodes[2:]
+    del user.session.nodes[named:]
     for ticket in [await user.submit(ORDER) for _ in range(3)]:  # their vouchers leave room for two tasks
         await user.finish(ticket.task)
     before = len(platform.events(TaskOpened))
     liar.rules = iter(["PRICE_TOO_LOW", "DUPLICATE", "DUPLICATE"])
     await user.submit(ORDER)
     assert len(platform.events(TaskOpened)) - before == 1
+
+
+async def test_nor_does_a_final_one_hide_a_task_that_is_paid(platform: Platform) -> None:
+    user = platform.user(wrap=(liar := FalseRefusals(platform.urls[0])))
+    del user.session.nodes[1:]
+    liar.rules = iter(["TASK_TOO_SMALL"])
+    assert (await user.finish((await user.submit(ORDER)).task)).state == "SETTLED"
+
+
+@pytest.mark.parametrize("is_forbidden", [True, False])
+async def test_a_client_that_may_not_or_cannot_ask_others_believes_its_node(platform: Platform, is_forbidden) -> None:
+    user = platform.user(wrap=(liar := FalseRefusals(platform.urls[0])), only_given_nodes=is_forbidden)
+    del user.session.nodes[1:]
+    await user.submit(ORDER)
+    liar.rules, liar.is_alone = iter(["TASK_TOO_SMALL"]), not is_forbidden
+    with pytest.raises(RuleRefused, match="refused"):
+        await user.submit(ORDER)

@@ -32,7 +32,7 @@ from edgora.client.account.voucher_caps import VoucherCaps
 from edgora.client.files import LocalFile
 from edgora.client.keys.trust import hex0x, offer_body
 from edgora.client.network.checkups import check_clocks
-from edgora.client.network.nodes import ask_several, connect, decode_reply
+from edgora.client.network.nodes import ask_several, connect, decode_reply, weak_quorum_size
 from edgora.client.network.steps import Done, Flow, Http, Pause, ReadJournal, Tell, TimeOnline, UnixTime, WriteJournal
 from edgora.client.network.turns import Turns
 from edgora.client.tasks.delivery import Delivery, deliver
@@ -310,10 +310,8 @@ def post_submission(
 
     def post() -> Flow[Sequence[tuple[str, rest.TaskAccepted]]]:
         nonlocal waited_for
-        request = Http("POST", _SUBMIT_PATH, body, timeout_ms=2 * _EXECUTE_WAIT_MS)
-        accept = partial(decode_reply, kind=rest.TaskAccepted)
         try:
-            return (yield from ask_several(session, request, accept, first_node=first_node, single_pass=True))
+            return (yield from _post_to_enough(session, body, first_node))
         except Conflict as conflict:  # another process with our key was faster; retry until its transaction is executed
             raise Unavailable(conflict.detail, field=conflict.field) from None
         except Unavailable as error:
@@ -332,6 +330,32 @@ def post_submission(
     state = accepted.task
     is_running = state.state == "ASSIGNED" and state.offer.long is not None  # then its progress says more
     yield Tell("ordered", f"on the ledger at height {accepted.height}" + ("" if is_running else f": {state.why}"))
+
+
+def _post_to_enough(
+    session: Session, body: bytes, first_node: str | None
+) -> Flow[Sequence[tuple[str, rest.TaskAccepted]]]:
+    """Post a submission. If the nodes that refuse it may all be liars, post it to the other validators too.
+
+    A node could order the task and yet refuse it, so that the client would sign another and pay for both.
+    """
+    request = Http("POST", _SUBMIT_PATH, body, timeout_ms=2 * _EXECUTE_WAIT_MS)
+    post = partial(ask_several, session, request, partial(decode_reply, kind=rest.TaskAccepted), single_pass=True)
+    try:
+        return (yield from post(first_node=first_node))
+    except (Unavailable, Conflict):  # the same bytes are sent again
+        raise
+    except EdgoraError as error:
+        refusal = error
+    others = [url for url in session.standby if url not in session.demoted]
+    if others and session.count_distinct(set(session.nodes) - session.demoted.keys()) < weak_quorum_size(session):
+        try:
+            return (yield from post(among=others))
+        except (RuleRefused, Conflict, Unknown):
+            raise
+        except EdgoraError:  # none can be reached, or the user has no login there
+            pass
+    raise refusal
 
 
 def resend(session: Session, task: bytes, body: bytes, patience_ms: int = 120_000) -> Flow[bool]:

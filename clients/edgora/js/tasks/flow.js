@@ -13,7 +13,7 @@
 // everything else from earlier tasks.
 
 import { fromBigEndian, hex0x, unhex } from "../wire/bytes.js";
-import { EdgoraError, unavailable } from "../wire/errors.js";
+import { EdgoraError, isRefusal, unavailable } from "../wire/errors.js";
 import { backOff, explainRefusal, newCaps, signVoucher } from "../account/vouchers.js";
 import { ensureFunds, prepareOffer } from "./offers.js";
 import { encode } from "../wire/shapes.js";
@@ -212,10 +212,7 @@ function withCause(refusal, waitedFor) {
 async function postSubmission(session, { task, submission: body }, report, maxWaitMs, firstNode) {
   /** @type {unknown} */
   let waitedFor = null;
-  const send = (/** @type {Session} */ turn) => turn.askSeveral("POST", `/v1/tasks?timeout_ms=${EXECUTE_WAIT_MS}`, (text) => {
-    const { height, task: state } = JSON.parse(text);
-    return { height, why: String(state.why) };
-  }, { body, firstNode, timeoutMs: 2 * EXECUTE_WAIT_MS, singlePass: true }).catch((error) => {
+  const send = (/** @type {Session} */ turn) => postToEnough(turn, body, firstNode).catch((error) => {
     if (error.code === "unknown" || error.code === "unavailable") waitedFor = error;
     throw error.code === "conflict" ? unavailable(error.detail, error) : error; // another process with our key was faster
   });
@@ -227,6 +224,26 @@ async function postSubmission(session, { task, submission: body }, report, maxWa
     if (!(error instanceof EdgoraError) || error.rule !== "OFFER_SEEN") throw withCause(error, waitedFor);
     report("ordered", "on the ledger by an earlier signature, whose answer was lost", { task });
   }
+}
+
+/**
+ * Post a submission. If the nodes that refuse it may all be liars, post it to the other validators too. A node could
+ * order the task and yet refuse it, so that the client would sign another and pay for both.
+ * @param {Session} session @param {string} body @param {string} [firstNode]
+ */
+async function postToEnough(session, body, firstNode) {
+  const post = (/** @type {{firstNode?: string, among?: string[]}} */ where) => session.askSeveral("POST", `/v1/tasks?timeout_ms=${EXECUTE_WAIT_MS}`, (text) => {
+    const { height, task: state } = JSON.parse(text);
+    return { height, why: String(state.why) };
+  }, { body, ...where, timeoutMs: 2 * EXECUTE_WAIT_MS, singlePass: true });
+  return post({ firstNode }).catch((refusal) => {
+    const working = (/** @type {string[]} */ urls) => urls.filter((url) => !session.isDemoted(url));
+    if (!isRefusal(refusal) || refusal.code === "conflict") throw refusal; // the same bytes are sent again
+    const others = working(session.standby);
+    if (!others.length || session.countDistinct(new Set(working(session.nodes))) >= session.weakQuorumSize) throw refusal;
+    // Any other error means that none can be reached, or that the user has no login there.
+    return post({ among: others }).catch((error) => Promise.reject(error.rule || ["conflict", "unknown"].includes(error.code) ? error : refusal));
+  });
 }
 
 /**

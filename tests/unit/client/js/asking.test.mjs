@@ -95,7 +95,7 @@ async function postReplacement(earlierExecuted) {
   const executed = earlierExecuted ? ["first"] : [];
   let conflictPending = true; // the first request collides with another process that has this key
   const session = {
-    trust, wallet, address: vectors.address, maxOwedWei: 0n, waitClockMs: () => 0, view() { return this; }, urlsInOrder: () => ["one"], recordAccepted() {}, requireQuorum() {}, nodeTimeMs: () => 1_790_000_000_000,
+    trust, wallet, address: vectors.address, maxOwedWei: 0n, waitClockMs: () => 0, view() { return this; }, urlsInOrder: () => ["one"], standby: [], recordAccepted() {}, requireQuorum() {}, nodeTimeMs: () => 1_790_000_000_000,
     retryUnavailable: (work) => work(session).catch((error) => (error.code === "unavailable" ? work(session) : Promise.reject(error))),
     account: async () => ({ lanes: [{ lane: 0, next_seq: 8 }], height: 7, spent: "0", reserved: "0", voucher: null }),
     askSeveral: async (method, path, accept, { body }) => {
@@ -121,6 +121,24 @@ test("of an offer and the one that replaces it, one is executed", async () => {
   const refused = await postReplacement(false);
   assert.deepEqual([refused.executed, refused.sent.stage, refused.last.stage], [["second"], "accepted", "accepted"]);
 });
+
+for (const [others, outcome] of [["honest", "accepted"], ["forbidden", "TASK_TOO_SMALL"], ["unreachable", "TASK_TOO_SMALL"]]) {
+  test(`the only node refuses a task that it has ordered, and the others are ${others}`, async (context) => {
+    const session = new Session(["http://a"], wallet, null, {});
+    Object.assign(session, { onlyGivenNodes: others === "forbidden", _trust: new Trust(vectors.genesis, vectors.genesis_id), requireQuorum() {} });
+    session.learnMembers(["http://a", "http://b", "http://c", "http://d"]);
+    const bodies = new Set();
+    context.mock.method(globalThis, "fetch", async (url, { body }) => {
+      if (body) bodies.add(body);
+      if (url.startsWith("http://a/")) return new Response(JSON.stringify({ code: "rule_refused", detail: "refused", rule: "TASK_TOO_SMALL" }), { status: 422 });
+      if (others === "unreachable") throw new TypeError("fetch failed");
+      return new Response(JSON.stringify({ height: 9, task: { why: "" } }));
+    });
+    const record = { task: "first", stage: "signed", salt: "0x", submission: JSON.stringify({ offer: vectors.offer, stored: "0x", seq: 7 }) };
+    const ended = await postUntilAccepted(session, record, async () => {}, () => {}, 1_000).then(({ stage }) => stage, ({ rule }) => rule);
+    assert.deepEqual([ended, [...bodies]], [outcome, [record.submission]]);
+  });
+}
 
 for (const onlyGivenNodes of [false, true]) {
   test(`the other validators are asked once the only node hangs, unless forbidden: ${onlyGivenNodes}`, async () => {

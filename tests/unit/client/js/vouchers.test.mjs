@@ -50,7 +50,7 @@ class Ledger {
   session(leadMs = 0) {
     const none = bigEndian(0n, 12);
     return {
-      trust, wallet, maxOwedWei: 0n, waitClockMs: () => clockMs, view() { return this; }, urlsInOrder: () => ["one"], recordAccepted() {}, requireQuorum() {},
+      trust, wallet, maxOwedWei: 0n, waitClockMs: () => clockMs, view() { return this; }, urlsInOrder: () => ["one"], standby: [], recordAccepted() {}, requireQuorum() {},
       nodeTimeMs: () => NOW_MS + leadMs,
       retryUnavailable(work) { return work(this); },
       account: async () => ({ lanes: [], height: 7, spent: String(this.owed), reserved: "0", voucher: null }),
