@@ -159,7 +159,9 @@ class RuleSet:
     # ---- version 10
 
     prefers_source: bool = False
-    """A short call goes to its source if that is among the servers on which it would end about soonest."""
+    """A short call that asks for it goes to its source if that is among the servers on which it would end about soonest."""
+    large_batches: bool = False
+    """Where gas has a price, a batch waits for thousands of tasks, or until no more fit."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -305,8 +307,10 @@ _NINTH = replace(
 )
 _TENTH = replace(
     _NINTH,
-    changes="A short call runs on the server that its user sent it to, if that takes its price and is not busy or slow.",
+    changes="A short call can ask to run on the server that its user sent it to, if that takes its price and is not busy or slow. "
+    "Where gas has a price, a batch shares it among up to 2,000 tasks instead of 100.",
     prefers_source=True,
+    large_batches=True,
 )
 _RULES = dict(enumerate((_FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH, _SIXTH, _SEVENTH, _EIGHTH, _NINTH, _TENTH), start=1))
 

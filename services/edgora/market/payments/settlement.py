@@ -8,8 +8,8 @@ a lock, money set aside for one task. A line names servers by their row in the t
 
 A batch is frozen when 100 entries wait (FULL), when the oldest has waited for `batch_ms` (AGE), when a task's voucher
 or lock is about to expire (EXPIRY), or when no task is OPEN, ASSIGNED or DONE (IDLE). Where users pay for gas
-(`market.model.gas`), WORTH replaces IDLE: a batch is frozen once its gas costs little compared with what its tasks pay.
-In that case every batch needs at least one paying task.
+(`market.model.gas`), WORTH replaces IDLE: under 100 entries are frozen if their gas is little beside what they pay.
+In that case every batch needs at least one paying task, and it is FULL only with 2,000 entries, or if no more fit.
 
 A task that the chain skipped is queued again, as long as its UE's money can still pay it. For a batch that has
 become too large for the chain, see `withdrawal`.
@@ -59,6 +59,8 @@ _LATENCY_LIMIT = 2**31
 """In one payload, a server's sums of desired and of actual latency in ms, for its reputation, must stay below this."""
 _MAX_COUNT = 0xFFFF
 """The most UEs, and the most locks, in one payload."""
+_FULL_PRICED_BATCH = 2_000
+"""Where users pay for gas, a batch waits for so many entries. With more, a task's share would hardly fall."""
 _MAX_ENTRIES = 10_240
 """The most queue entries in one batch: a payload of 120 KiB holds this many lines of 12 bytes."""
 
@@ -223,13 +225,18 @@ def _expiry_ms(execution: Execution, task: Task) -> int:
     return min(expiry_ms, ending.ends_ms(execution) or expiry_ms)
 
 
+def _full_size(execution: Execution) -> int:
+    return _FULL_PRICED_BATCH if execution.rules.large_batches and gas.is_priced(execution) else FULL_BATCH_TASKS
+
+
 def _first_expiry_ms(execution: Execution) -> int | None:
     """The earliest expiry of what pays the tasks of a full batch. Every block asks, and few change the answer."""
-    state = execution.state
-    revisions = (state.entries.revision, state.accounts.revision, state.locks.revision, ending.ends_ms(execution))
+    state, size = execution.state, _full_size(execution)
+    revisions = (state.entries.revision, state.accounts.revision, state.locks.revision, ending.ends_ms(execution), size)
     if state.first_expiry[0] != revisions:
-        paying = (entry for entry in _first_entries(execution, FULL_BATCH_TASKS) if entry.line)
-        expiries = (_expiry_ms(execution, state.tasks[entry.offer_id]) for entry in paying)
+        paying = (state.tasks[entry.offer_id] for entry in _first_entries(execution, size) if entry.line)
+        by_payer = {task.offer_id if is_paid_by_lock(task.offer) else task.offer.ue: task for task in paying}
+        expiries = (_expiry_ms(execution, task) for task in by_payer.values())
         state.first_expiry = (revisions, min(expiries, default=None))
     return state.first_expiry[1]
 
@@ -260,19 +267,36 @@ def _freeze_reason(execution: Execution, timeouts: Sequence[tuple[int, str]]) ->
     if not timeouts:
         return None
     waiting = len(state.queue)
-    if waiting >= FULL_BATCH_TASKS:
+    if waiting >= _full_size(execution):
         return Reason("FULL", "", (waiting,))
     for instant, reason in timeouts:
         if instant <= execution.now_ms:
             return Reason(reason, "", (waiting,))
     if gas.is_priced(execution):
-        _, draft = _longest_draft(execution)
+        if not _is_draft_due(execution):
+            return None
+        count, draft = _longest_draft(execution)
+        if count < waiting and execution.rules.large_batches:
+            return Reason("FULL", "", (waiting,))
         pay = [lifecycle.task_cost(execution, task) for task in draft.tasks]
-        if draft.settler and gas.is_worth_settling(execution, draft.settler, pay):
+        if waiting < FULL_BATCH_TASKS and draft.settler and gas.is_worth_settling(execution, draft.settler, pay):
             return Reason("WORTH", "", (waiting,))
         return None
     is_busy = state.open or state.assigned or state.done
     return None if is_busy else Reason("IDLE", "", (waiting,))
+
+
+def _is_draft_due(execution: Execution) -> bool:
+    """Whether this block looks at the batch that it could freeze.
+
+    A draft takes as long as the queue is. So a long queue gets one for each hundred new entries, and after each batch.
+    """
+    state = execution.state
+    if (waiting := len(state.queue)) < FULL_BATCH_TASKS:
+        return True
+    last_full_hundred = state.entries[state.queue[waiting - waiting % FULL_BATCH_TASKS - 1]]
+    is_after_batch = any(isinstance(event, events.BatchClosed) for event in execution.events)
+    return is_after_batch or last_full_hundred.queued_ms == execution.now_ms
 
 
 def freeze(execution: Execution) -> int | None:

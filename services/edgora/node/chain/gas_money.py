@@ -5,13 +5,12 @@ import asyncio
 from edgora.node.view.member import Member
 from edgora.ports.chain import Chain
 from edgora.wire.chain.coins import format_money
+from edgora.wire.chain.settlement import MAX_GAS
 from edgora.wire.errors import EdgoraError
 
 __all__ = ["AMPLE_GAS", "GasMoney"]
 
-_MIN_GAS = 10_000_000
-"""An account that pays for less is short. The dearest batch of 100 tasks takes about 8 million."""
-AMPLE_GAS = 3 * _MIN_GAS
+AMPLE_GAS = 30_000_000
 """The gas that an operator is asked to provide for."""
 _POLL_S = 60.0
 _CALM_POLL_S = 300.0
@@ -45,6 +44,6 @@ class GasMoney:
             return
         price, balance = await self._chain.gas_price(), await self._chain.balance(address)
         self.says, self.trouble = f"0x{address.hex()} has {format_money(balance)}", ""
-        if balance < _MIN_GAS * price:
+        if balance < MAX_GAS * price:  # the largest batch
             cure = f"send it {format_money(AMPLE_GAS * price - balance)}"
             self.trouble = f"{self.says}, which pays for only {balance // price:,} gas; {cure}"

@@ -221,7 +221,7 @@ def _check_queue(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
     users_pay_gas = market.params.gas_price > 0
     entries = [entry for entry in market.queue() if entry.line or not users_pay_gas]
     if batch is None and entries:
-        if len(entries) >= 100:  # a full batch
+        if len(entries) >= (2_000 if users_pay_gas and market.execution.rules.large_batches else 100):  # a full batch
             yield f"J6: {len(entries)} ended tasks wait and no batch is frozen"
         if market.now_ms - entries[0].queued_ms >= market.params.batch_ms:
             yield f"J6: an ended task has waited {market.now_ms - entries[0].queued_ms} ms and no batch is frozen"
