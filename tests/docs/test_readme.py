@@ -8,6 +8,7 @@ import pytest
 
 from edgora import __version__
 from edgora.allocator.allocd.jobs.short_work import solve
+from edgora.contracts import gas_table
 
 ROOT = Path(__file__).parents[2]
 README, BENCHMARKS = ((ROOT / page).read_text() for page in ("README.md", "docs/benchmarks.md"))
@@ -61,10 +62,9 @@ def test_its_speeds_and_costs_stand_in_the_manual():
     rest = {row[0]: row for row in table(BENCHMARKS, "| a request | median ms | 99th percentile | a second")}
     assert f"median of {rest['tasks, 1 caller'][1]} ms for one caller" in README
     assert f"32 callers together get {rest['tasks, 32 callers'][3]} a second" in README
-    full, alone = re.search(
-        r"charged (\S+) gas in a full batch, and (\S+) gas", (ROOT / "docs/gas.md").read_text()
-    ).groups()
-    assert f"{full} gas in a full batch of 100, and {alone} alone" in README
+    full, alone = f"{round(gas_table()['settle_2000x100'] / 2_000):,}", f"{gas_table()['settle_1']:,}"
+    assert f"a measured {full} gas a task. A lone task takes {alone}," in (ROOT / "docs/gas.md").read_text()
+    assert f"a measured {full} gas a task for 2,000 tasks of 100 users, and {alone} for a task alone" in README
 
 
 def test_the_benchmarks_are_of_this_release():

@@ -19,11 +19,11 @@ class BreakEven(NamedTuple):
     gas_gwei: float
     """The gas price."""
     pays_gwei: int
-    """The minimum that a task must offer for computing. It equals the task's settlement cost in a full batch."""
+    """The minimum that a task must offer for computing. It is an upper estimate of its gas in a batch of 100."""
     dollars: tuple[float, ...]
     """`pays_gwei` in dollars, for each of `COIN_PRICES_USD`."""
     alone_gwei: int
-    """What the task pays for gas, on top of `pays_gwei`, if it is alone in its batch."""
+    """The most that the task pays for gas, on top of its computing. That covers a batch which holds it alone."""
 
 
 def break_even_rows() -> Iterator[BreakEven]:

@@ -24,6 +24,7 @@ BUDGETS: Mapping[str, int] = {
     "settle_100x100": 1_220_000,
     "settle_100x10": 245_000,
     "settle_1000x10": 665_000,
+    "settle_2000x100": 2_400_000,
     "settle_1_lock": 74_000,
     "settle_5_locks": 98_000,
     "settle_10_locks": 126_000,

@@ -101,6 +101,7 @@ _CASES = (
     _Case("settle_100x100", tasks=100, ues=100),
     _Case("settle_100x10", tasks=100, ues=10),
     _Case("settle_1000x10", tasks=1_000, ues=10),
+    _Case("settle_2000x100", tasks=2_000, ues=100),
     _Case("settle_1_lock", locks=1),
     _Case("settle_5_locks", locks=5),
     _Case("settle_10_locks", locks=10),

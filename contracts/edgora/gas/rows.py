@@ -24,6 +24,7 @@ MEANINGS: Mapping[str, str] = {
     "settle_100x100": "pay 100 tasks of 100 users",
     "settle_100x10": "pay 100 tasks of 10 users",
     "settle_1000x10": "pay 1,000 tasks of 10 users",
+    "settle_2000x100": "pay 2,000 tasks of 100 users",
     "settle_1_lock": "pay one task from its lock",
     "settle_5_locks": "pay 5 tasks from locks",
     "settle_10_locks": "pay 10 tasks from locks",

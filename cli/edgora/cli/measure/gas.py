@@ -25,7 +25,7 @@ def gas(
     least_task: Annotated[
         bool,
         typer.Option(
-            "--least-task", help="Show the minimum payment for a task at various gas prices. Measures nothing."
+            "--least-task", help="Show the least that a task must offer at various gas prices. Measures nothing."
         ),
     ] = False,
     rpc: Annotated[
@@ -158,9 +158,9 @@ def _break_even_result() -> CommandResult:
     minimums = list(break_even_rows())
     columns = (
         "gas costs",
-        "a task pays at least",
+        "a task offers at least",
         *(f"coin at ${coin:,}" for coin in COIN_PRICES_USD),
-        "and for gas, alone",
+        "gas alone, at most",
     )
     rows = [
         (

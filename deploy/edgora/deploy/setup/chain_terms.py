@@ -182,7 +182,7 @@ def describe_terms(terms: Terms) -> list[str]:
         ]
     if terms.gas_price:
         alone, shared = (format_money(int(wei)) for wei in (terms.task_alone_wei, terms.task_in_full_batch_wei))
-        lines.append(f"a task costs its computing, and for gas up to {alone} alone or {shared} in a full batch")
+        lines.append(f"a task costs its computing, and for gas up to {alone} alone, or about {shared} among 100 users")
     elif lines:
         lines.append("a task costs its computing, and nothing for gas")
     return [*lines, *(f"warning: {warning}" for warning in terms.warnings)]
