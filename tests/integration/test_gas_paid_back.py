@@ -111,12 +111,15 @@ def test_the_page_pays_for_gas_too(platform: Embedded) -> None:
         const options = {{ args: {{ rounds: {ROUNDS} }} }};
         const {{ settling }} = await ue.quote("spin", undefined, options);
         const task = ue.submit("spin", undefined, options);
-        await task.settled();
-        console.log(settling);
+        const [{{ maxSettling }}, paid] = [await task.result(), await task.settled()];
+        const {{ offer }} = await (await fetch(`{platform.urls[0]}/v1/tasks/${{task.tasks[0]}}`)).json();
+        console.log(offer.ue, `${{settling}} ${{maxSettling}} ${{paid.amount + paid.settling}}`);
         process.exit();
     """
     ran = subprocess.run(
         [client_node(), "--input-type=module", "--eval", program], capture_output=True, text=True, check=False
     )
     assert ran.returncode == 0, ran.stderr
-    assert int(ran.stdout.strip("n\n")) == 103_924 * PAID * 1000
+    user, quoted, most, paid = ran.stdout.split()
+    assert int(quoted) == int(most) == 103_924 * PAID * 1000
+    assert int(paid) == platform.run(platform.chain.account(bytes.fromhex(user[2:]))).spent

@@ -12,7 +12,7 @@ from edgora.deploy.setup.run_folder import NodeKeys, write_home
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import RuleRefused
 from integration.test_money import pass_time
-from support.platforms.embedded import Embedded, spin
+from support.platforms.embedded import Embedded
 
 ETHER = 10**18
 
@@ -61,8 +61,11 @@ def test_a_consortium_ends_with_every_wei_back_at_its_owner(tmp_path: Path, monk
         platform.until(lambda: end_on_ledger().ends_at_s == votes[-1]["ends_at_s"])
         declined = CliRunner().invoke(app, ["wallet", "deposit", "1gwei", "--node", platform.urls[0]], input="n\n")
         assert "this consortium ends at" in " ".join(declined.output.split())
-        with platform.client(user) as edge:
-            cost = int(edge.finish(edge.compute(spin()).task).amount)
+        (tmp_path / "input").write_text('{"a": [[2]], "b": [[3]]}')
+        work = ["submit", str(tmp_path / "input"), "--kernel", "matmul", "--settled", "--json"]
+        submitted = CliRunner().invoke(app, [*work, "--node", platform.urls[0]])
+        assert "this consortium ends at" in " ".join(submitted.stderr.split()), submitted.output
+        cost = int(msgspec.json.decode(submitted.stdout)["amount_wei"])
         assert "is locked for another" in as_operator(0, "server", "stake", code=2)["error"]["detail"]
         assert "decided already" in as_operator(2, "consortium", "end", code=2)["error"]["detail"]
 
@@ -76,6 +79,8 @@ def test_a_consortium_ends_with_every_wei_back_at_its_owner(tmp_path: Path, monk
         earners = [number for number in range(4) if platform.run(chain.earned(number)).balance]
         earned = sum(int(as_operator(number, "server", "withdraw")["gained_wei"]) for number in earners)
         contract = ("--contract", f"0x{genesis.market_address.hex()}", "--yes")
+        balance = CliRunner().invoke(app, ["wallet", "balance", *contract[:2]])
+        assert "this consortium ended at" in " ".join(balance.stderr.split())
         edgora("wallet", "exit", *contract)
         pass_time(platform, genesis.market.exit_delay_s)
         assert (earned, int(edgora("wallet", "withdraw", *contract)["gained_wei"])) == (cost, ETHER - cost)

@@ -59,3 +59,16 @@ def test_a_key_goes_on_with_a_paid_task_that_the_nodes_did_not_know_for_a_while(
         assert (first.status_code, "new Idempotency-Key" in first.text) == (503, False)
         assert http.post(MATMUL, content=product(3), headers={"Idempotency-Key": "kept"}).json()["c"] == [[9.0]]
         assert len(tasks(platform, http)) == 1
+
+
+def test_a_key_whose_paid_task_is_lost_gets_a_status_that_no_client_retries(platform, monkeypatch):
+    def lose(session, ticket, *arguments, **options):
+        yield from deliver_patiently(session, ticket, *arguments, **options)
+        cause = SimpleNamespace(code="NOTHING_FILED")
+        raise NoResult(SimpleNamespace(why="lost", reason=cause, executor=0, offer=ticket.offer, reopened=0))
+
+    monkeypatch.setattr("edgora.client.maps.attempts.deliver_patiently", lose)
+    with platform.gateway() as http:
+        for _ in range(2):
+            answer = http.post(MATMUL, content=product(3), headers={"Idempotency-Key": "lost"})
+            assert (answer.status_code, "new Idempotency-Key" in answer.json()["fix"]) == (410, True)

@@ -55,7 +55,7 @@ from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result, fetch_result
 from edgora.client.sharing.calls import SharedCalls
 from edgora.client.shell import Shell, copy_signature, loop_ms, node_urls, request_arguments
-from edgora.client.tasks import flow
+from edgora.client.tasks import fee_bounds, flow
 from edgora.client.tasks.evidence import evidence
 from edgora.client.tasks.locks import unless_open
 from edgora.decoding import prepared
@@ -161,6 +161,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
     resume = _client_method(flow.resume)
     account = _client_method(session.account)
     update_budget = _client_method(holds.update_budget)
+    max_settling = _client_method(fee_bounds.max_settling)
     servers = _client_method(session.servers)
     most_fuel = _client_method(quoting.most_fuel)
     task = _client_method(session.task)

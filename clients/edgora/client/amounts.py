@@ -8,7 +8,7 @@ from edgora.wire.chain.coins import format_money
 from edgora.wire.errors import Refused
 from edgora.wire.text import format_bytes, parse_decimal, plain, three_digits
 
-__all__ = ["format_bytes", "format_money", "format_ms", "parse_bytes", "parse_seconds"]
+__all__ = ["format_bytes", "format_cost", "format_money", "format_ms", "parse_bytes", "parse_seconds"]
 
 _PREFIXES = "kmgt"
 
@@ -29,6 +29,13 @@ def parse_seconds(seconds: float, field: str) -> int:
     if not (math.isfinite(seconds) and seconds >= 0.001):
         raise Refused(f"{seconds} seconds are no time to run in", field=field, fix="give a number above 0")
     return round(1000 * Decimal(str(seconds)))
+
+
+def format_cost(cost: int, gas: int, most_gas: int) -> str:
+    """Word a cost with the `gas` that is paid on top of it, which can still grow to `most_gas`. All are in wei."""
+    if most_gas > gas:
+        return f"{format_money(cost)}, plus up to {format_money(most_gas)} for gas"
+    return format_money(cost + gas) + (f", of which {format_money(gas)} for gas" if gas else "")
 
 
 def format_ms(ms: int) -> str:

@@ -75,7 +75,7 @@ from edgora.client.programs.results import Result, fetch_result
 from edgora.client.raising import asynccontextmanager
 from edgora.client.sharing.calls import SharedCalls
 from edgora.client.shell import KEEPALIVE_S, MAX_IDLE, Shell, copy_signature, now_ms, request_arguments
-from edgora.client.tasks import flow
+from edgora.client.tasks import fee_bounds, flow
 from edgora.client.tasks.evidence import evidence
 from edgora.client.tasks.locks import unless_open
 from edgora.decoding import prepared
@@ -181,6 +181,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
     resume = _client_method(flow.resume)
     account = _client_method(session.account)
     update_budget = _client_method(holds.update_budget)
+    max_settling = _client_method(fee_bounds.max_settling)
     servers = _client_method(session.servers)
     most_fuel = _client_method(quoting.most_fuel)
     task = _client_method(session.task)

@@ -2,10 +2,11 @@
 
 from edgora.client.account.budget import NamedBill
 from edgora.client.account.exits import other_region_address
+from edgora.client.account.fees import Payment, look_up_payments
 from edgora.client.account.orders import Price, exact_limit, exact_price
 from edgora.client.account.sellers import advertisers, live_sellers
 from edgora.client.account.session import require_quorum
-from edgora.client.amounts import format_bytes, format_money, format_ms, parse_bytes
+from edgora.client.amounts import format_bytes, format_cost, format_money, format_ms, parse_bytes
 from edgora.client.files import LocalFile, save_files
 from edgora.client.functions.scripts import script_program
 from edgora.client.kernels import from_kernel_output, to_kernel_output
@@ -50,6 +51,7 @@ __all__ = [
     "NamedProof",
     "OpenLock",
     "Part",
+    "Payment",
     "Photo",
     "Pins",
     "Price",
@@ -69,6 +71,7 @@ __all__ = [
     "export_wallet",
     "forget_results",
     "format_bytes",
+    "format_cost",
     "format_money",
     "format_ms",
     "from_kernel_output",
@@ -83,6 +86,7 @@ __all__ = [
     "live_sellers",
     "load_signing_key",
     "locate",
+    "look_up_payments",
     "node_urls",
     "open_key",
     "other_region_address",

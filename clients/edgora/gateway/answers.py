@@ -1,7 +1,7 @@
 """How a job reaches its caller: as its result, as its description, or as events."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from typing import Any
 from urllib.parse import quote
 
@@ -11,7 +11,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from edgora.adapters.net.idempotency_key import REPLAYED_HEADER
-from edgora.client.tools import format_money
+from edgora.client.tools import format_cost, format_money
 from edgora.gateway.downloads import Download, result_response, stream_response
 from edgora.gateway.jobs import GatewayJob, JobRequest, Jobs, JobState
 from edgora.gateway.jobs.job import unix_ms
@@ -20,10 +20,17 @@ from edgora.gateway.problems import cancelled, ending, problem_of, problem_respo
 from edgora.wire.errors import NoQuorum
 from edgora.wire.rest import Problem
 
-__all__ = ["ACCEPTED", "JOB_HEADERS", "JobBody", "answer", "describe", "event_stream", "goes_on"]
+__all__ = ["ACCEPTED", "JOB_HEADERS", "JobBody", "answer", "describe", "describe_anew", "event_stream", "goes_on"]
 
-JOB_HEADERS = ("Edgora-Job", "Edgora-Cost-Wei", REPLAYED_HEADER, "Preference-Applied", "Edgora-Task")
-_JOB, _COST, _REPLAYED, _APPLIED, _TASK = JOB_HEADERS
+JOB_HEADERS = (
+    "Edgora-Job",
+    "Edgora-Cost-Wei",
+    REPLAYED_HEADER,
+    "Preference-Applied",
+    "Edgora-Task",
+    "Edgora-Max-Settling-Wei",
+)
+_JOB, _COST, _REPLAYED, _APPLIED, _TASK, _GAS = JOB_HEADERS
 _KEEP_ALIVE_S = 15
 
 
@@ -39,6 +46,12 @@ class JobBody(BaseModel):
     idempotency_key: str | None
     cost: str
     cost_wei: str = Field(description="Of all its tasks so far, without settlement fees.")
+    settling_wei: str = Field("0", description="What its settled tasks have paid for gas, on top of `cost_wei`.")
+    max_settling_wei: str | None = Field(
+        None,
+        description="The most that `settling_wei` can become with the tasks so far. Null until a node has answered.",
+    )
+    cost_with_gas: str = Field("", description="These three amounts in words.")
     tasks: list[str] = Field(description="Their ids on the ledger.")
     exit_status: int | None
     stderr: str
@@ -54,8 +67,14 @@ ACCEPTED: dict[int | str, dict[str, Any]] = {
 }
 
 
-def describe(job: GatewayJob) -> JobBody:
-    record = job.record
+async def describe_anew(jobs: Jobs, shown: Sequence[GatewayJob]) -> list[JobBody]:
+    """Like `describe`, after asking the ledger what the jobs have paid for gas."""
+    await jobs.fees.look_up(shown)
+    return [await describe(jobs, job) for job in shown]
+
+
+async def describe(jobs: Jobs, job: GatewayJob) -> JobBody:
+    record, gas = job.record, await jobs.fees.gas_of(job)
     path, output, cost = f"/v1/jobs/{job.id}", job.output, sum(job.costs.values())
     return JobBody(
         id=job.id,
@@ -68,7 +87,10 @@ def describe(job: GatewayJob) -> JobBody:
         ended_ms=record.ended_ms,
         idempotency_key=record.key,
         cost=format_money(cost),
+        cost_with_gas=format_cost(cost, gas.paid, gas.most or 0),
         cost_wei=str(cost),
+        settling_wei=str(gas.paid),
+        max_settling_wei=None if gas.most is None else str(gas.most),
         tasks=[f"0x{task.hex()}" for task in job.costs],
         exit_status=output.exit_status,
         stderr=output.stderr,
@@ -99,10 +121,12 @@ async def answer(request: Request, jobs: Jobs, asked: JobRequest, preferred: Pre
         response = problem_response(problem_of(goes_on(job, no_quorum)), request.scope["path"])
         headers["Location"] = f"/v1/jobs/{job.id}"
     else:
-        response = JSONResponse(describe(job).model_dump(), 202, {"Location": f"/v1/jobs/{job.id}"})
+        response = JSONResponse((await describe(jobs, job)).model_dump(), 202, {"Location": f"/v1/jobs/{job.id}"})
         headers |= {_APPLIED: preferred.applied} if preferred.applied else {}
     if job.costs:
         headers[_TASK] = f"0x{next(reversed(job.costs)).hex()}"
+    if job.has_ended and (most_gas := (await jobs.fees.gas_of(job)).most):
+        headers[_GAS] = str(most_gas)
     response.headers.update(headers | ({_COST: str(sum(job.costs.values()))} if job.has_ended else {}))
     return response
 

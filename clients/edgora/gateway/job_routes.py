@@ -10,7 +10,7 @@ from fastapi.responses import StreamingResponse
 from pydantic import AfterValidator, BaseModel, Field
 
 from edgora.adapters.net.idempotency_key import unquoted
-from edgora.gateway.answers import JobBody, describe, event_stream, goes_on
+from edgora.gateway.answers import JobBody, describe, describe_anew, event_stream, goes_on
 from edgora.gateway.document import DOWNLOAD, EVENTS
 from edgora.gateway.downloads import file_response, result_response
 from edgora.gateway.jobs import GatewayJob, Jobs, JobState
@@ -53,17 +53,17 @@ def router(jobs: Jobs) -> APIRouter:
         if not query.is_paged:
             return StreamingResponse(_json_list(jobs, [job.id for job in found]), media_type="application/json")
         items, cursor = query.page(found, lambda job: str(job.number))
-        return JobPage(items=[describe(table.peek(job.id)) for job in items], cursor=cursor)
+        return JobPage(items=await describe_anew(jobs, [table.peek(job.id) for job in items]), cursor=cursor)
 
     @routes.get("/jobs/{id}")
     async def get_job(id: str) -> JobBody:
         jobs.table.mark_error_seen(job := jobs.table.get(id))
-        return describe(job)
+        return (await describe_anew(jobs, [job]))[0]
 
     @routes.head("/jobs/{id}", include_in_schema=False)
     async def head_of_job(id: str) -> JobBody:
         """Unlike GET, this shows no error to the caller, so the job stays unfetched."""
-        return describe(jobs.table.get(id))
+        return await describe(jobs, jobs.table.get(id))
 
     @routes.post("/jobs/{id}/cancel")
     async def cancel_job(id: str) -> JobBody:
@@ -73,7 +73,7 @@ def router(jobs: Jobs) -> APIRouter:
         """
         jobs.cancel(job := jobs.table.get(id))
         await job.wait(_CANCEL_WAIT_S)
-        return describe(job)
+        return await describe(jobs, job)
 
     @routes.delete("/jobs/{id}")
     async def delete_job(id: str) -> JobBody:
@@ -86,7 +86,7 @@ def router(jobs: Jobs) -> APIRouter:
             await job.wait(_CANCEL_WAIT_S if job.is_resumed else None)
         elif not job.callers:
             jobs.table.forget(job.id)
-        return describe(job)
+        return await describe(jobs, job)
 
     @routes.get("/jobs/{id}/events", response_class=Response, responses={200: {"content": EVENTS}})
     async def get_events(id: str, last_event_id: Annotated[int, Header(ge=0)] = 0) -> Response:
@@ -130,7 +130,8 @@ async def _json_list(jobs: Jobs, ids: Sequence[str]) -> AsyncIterator[str]:
     for start in range(0, len(ids), _JOBS_PER_PIECE):
         existing = [one for one in ids[start : start + _JOBS_PER_PIECE] if one in jobs.table]
         if existing:
-            yield comma + ",".join(describe(jobs.table.peek(one)).model_dump_json() for one in existing)
+            bodies = await describe_anew(jobs, [jobs.table.peek(one) for one in existing])
+            yield comma + ",".join(body.model_dump_json() for body in bodies)
             comma = ","
         await asyncio.sleep(0)
     yield "]"

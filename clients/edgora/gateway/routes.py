@@ -54,9 +54,10 @@ class BudgetBody(BaseModel):
     address: str
     summary: str
     limit_wei: str
-    spent_wei: str
+    spent_wei: str = Field(description="With gas. A task counts with its highest fee until it is settled.")
     held_wei: str = Field(description="The most that unfinished tasks can cost.")
     left_wei: str
+    unsettled_wei: str = Field("0", description="The part of `spent_wei` that is such highest fees.")
 
 
 def router(jobs: Jobs, catalogue: Catalogue, models: "Models") -> APIRouter:
@@ -157,6 +158,7 @@ def router(jobs: Jobs, catalogue: Catalogue, models: "Models") -> APIRouter:
             summary=f"{format_money(budget.spent)} of {format_money(budget.limit)} spent",
             limit_wei=str(budget.limit),
             spent_wei=str(budget.spent),
+            unsettled_wei=str(budget.unsettled),
             held_wei=str(budget.held),
             left_wei=str(budget.limit - budget.spent - budget.held),
         )

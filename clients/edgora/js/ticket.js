@@ -14,6 +14,7 @@ import { proofDocument } from "./tasks/proofs.js";
 import { fileBytes } from "./account/sellers.js";
 import { waitMessage } from "./account/session.js";
 import { bounded, pause } from "./network/waits.js";
+import { maxSettlementFee } from "./wire/prices.js";
 import { payableAfterMs } from "./wire/times.js";
 import { finish } from "./tasks/watch.js";
 import { isImageRequest, decodeOutput, prepareOrders } from "./kernels/request.js";
@@ -59,7 +60,7 @@ export class Ticket {
   #hasListener = false;
   /** @type {unknown} the refusal after which no further task of this ticket is signed */
   #refusal = null;
-  /** @type {Promise<{state: string, amount: bigint}> | null} */
+  /** @type {Promise<{state: string, amount: bigint, settling: bigint}> | null} */
   #settled = null;
   #cancelled = new AbortController();
   /** @type {Plan | null} */
@@ -373,6 +374,7 @@ export class Ticket {
       uploaded: this.#uploads.reduce((sum, { sent }) => sum + sent, 0),
       confirmedBy: [...new Set(parts.flatMap(({ confirmedBy }) => confirmedBy))],
       cost: paid.reduce((sum, { cost }) => sum + cost, 0n),
+      maxSettling: paid.reduce((sum, { offer }) => sum + maxSettlementFee(this.session.trust, offer.flags), 0n),
       fuelUsed: parts.reduce((sum, part) => sum + part.certified.fuelUsed, 0),
       executors: parts.map((part) => part.certified.executor),
       tasks: paid.map(({ task }) => task),
@@ -385,7 +387,8 @@ export class Ticket {
     const { tasks } = await this.outcome;
     const finalStates = await Promise.all(tasks.map((task) => this.#retry(() => finish(this.session, task, this.#report, this.#waitMs))));
     await this.#end(finalStates.some(({ state }) => state === "REFUNDED") ? "refunded" : "settled", "");
-    return { state: this.entry.stage.toUpperCase(), amount: finalStates.reduce((sum, task) => sum + BigInt(task.amount), 0n) };
+    const total = (/** @type {"amount" | "settling"} */ field) => finalStates.reduce((sum, task) => sum + BigInt(task[field] ?? 0), 0n);
+    return { state: this.entry.stage.toUpperCase(), amount: total("amount"), settling: total("settling") };
   }
 
   /** End the ticket after a refusal. After any other error it stays open for `resume`. @param {unknown} error */

@@ -47,7 +47,9 @@ async def _lines(client: AsyncClient, record: TaskRecord) -> list[str]:
         "Run": f"server {task.executor} ran {record.kernel} in its sandbox, for {task.result.fuel_used:,} fuel",
         "Certified": f"{quorum} signed block {heights['RESULT_HASH']}, which has the result's hash",
         "Audited": audit,
-        "Paid": f"the contract paid {format_money(int(task.amount))} in batch {batch.id}"
+        "Paid": f"the contract paid {format_money(int(task.amount))}"
+        + (f", and {format_money(int(task.settling))} for gas," if int(task.settling) else "")
+        + f" in batch {batch.id}"
         + ("" if batch.chain_block is None else f", Ethereum block {batch.chain_block}"),
     }
     return [f"Task {task.id}", *(f"{number}. {step:<10}{text}" for number, (step, text) in enumerate(steps.items(), 1))]

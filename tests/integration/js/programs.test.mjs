@@ -21,7 +21,7 @@ test("a kernel pays fine prices, and the ledger charges what the result says", a
   const ticket = ue.submit("spin", "", { args: { rounds: 1234 }, agreed });
   const { cost, value } = await ticket.result();
   assert.deepEqual(value, (await ue.computeHere("spin", "", { args: { rounds: 1234 } })).value);
-  assert.deepEqual(await ticket.settled(), { state: "SETTLED", amount: cost });
+  assert.deepEqual(await ticket.settled(), { state: "SETTLED", amount: cost, settling: 0n });
   await assert.rejects(ue.compute("spin", "", { maxCost: 1n }), { field: "maxCost" });
 });
 

@@ -174,6 +174,8 @@ class TaskRow(msgspec.Struct, frozen=True, kw_only=True):
     amount_wei: str
     why: str
     """What the task is waiting for, or how it ended."""
+    settling_wei: str = "0"
+    """What it has paid for gas, on top of the amount."""
 
 
 def task_rows(tasks: Iterable[rest.Task], now_ms: int) -> list[TaskRow]:
@@ -192,6 +194,7 @@ def task_rows(tasks: Iterable[rest.Task], now_ms: int) -> list[TaskRow]:
             runtime=sanitise(task.offer.long.runtime) if task.offer.long else "",
             maximum_wei=task.maximum,
             amount_wei=task.amount,
+            settling_wei=task.settling,
             why=sanitise(task.why),
         )
         for task in tasks

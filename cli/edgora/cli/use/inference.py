@@ -12,6 +12,7 @@ import typer
 
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
 from edgora.cli.output import CommandResult, cli_command, progress, sanitise
+from edgora.cli.use.costs import telling_gas
 from edgora.cli.use.limits import LimitOptions, takes_limits
 from edgora.cli.use.submit import ProofFile, check_writable
 from edgora.cli.use.ue_client import end_progress, open_client
@@ -217,7 +218,8 @@ def agreed_client(
             terms = f"servers ask {shown_price(prices[0])} to {shown_price(prices[-1])} gwei/Mfuel"
             if not typer.confirm(f"{terms}; only your deposit limits the cost. Sign and submit?", err=True):
                 raise typer.Exit(1)
-        yield edge
+        with telling_gas(edge):
+            yield edge
 
 
 class _Failure(NamedTuple):

@@ -12,6 +12,7 @@ import typer
 
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
 from edgora.cli.output import CommandResult, cli_command, console, print_wrapped, progress
+from edgora.cli.use.costs import telling_gas
 from edgora.cli.use.jobs import ProgramCommand, SubmitOptions, takes_job
 from edgora.cli.use.programs import build_program, check_out_dir
 from edgora.cli.use.submit import ProofFile, check_writable, kernel_work
@@ -80,7 +81,7 @@ def map_folder(
     suffix = _STDOUT_SUFFIX if job.kernel is None else result_suffix(job.kernel)
     names = _result_names([file.relative_to(job.file) for file in files], suffix)
     failed: dict[int, dict[str, str]] = {}
-    with open_client(node, key, genesis_id) as client:
+    with open_client(node, key, genesis_id) as client, telling_gas(client):
         if not as_json:
             print_wrapped(progress, _terms(client, files, budget))
             if not yes and not typer.confirm("sign and submit?", err=True):

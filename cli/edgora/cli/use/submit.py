@@ -27,6 +27,8 @@ from edgora.cli.output import (
     progress,
     refuse_dash,
 )
+from edgora.cli.use.costs import cost_of, money_of
+from edgora.cli.use.end_notice import warn_if_ledger_ends
 from edgora.cli.use.jobs import OutDir, ProgramCommand, SubmitOptions, takes_job
 from edgora.cli.use.orders import read_input
 from edgora.cli.use.payments import AcceptCode
@@ -345,17 +347,16 @@ def submit(
 
     lock_rpc = announced(rpc) if lock else rpc
     with open_client(node, key, genesis_id, lock_rpc=lock_rpc, verbose=verbose, accept_code=accept_code) as client:
+        warn_if_ledger_ends(client)
         if isinstance(work, Program):
             document, tasks = _run_program(client, work, outputs, confirm, waits)
         else:
             document, tasks = _run_kernel(client, job, *work, outputs, confirm, waits)
         if wait_settled:
             final_tasks = [client.finish(task, **waits) for task in tasks]
-            document |= {
-                "state": final_tasks[-1].state,
-                "amount_wei": str(sum(int(task.amount) for task in final_tasks)),
-                "settling_wei": str(sum(int(task.settling) for task in final_tasks)),
-            }
+            document |= {"state": final_tasks[-1].state, **money_of(client, final_tasks)}
+        else:
+            document["max_settling_wei"] = str(client.max_settling(tasks))
     outputs.finish(document)
 
 
@@ -539,9 +540,9 @@ def print_result(document: Mapping[str, Any], *, as_json: bool, to: Console = co
     if as_json:
         print_json(document)
         return
-    cost = ("at most " if document.get("slow") else "") + format_money(int(document["cost_wei"]))
+    cost = ("at most " if document.get("slow") and "amount_wei" not in document else "") + cost_of(document)
     if document.get("attempts", 1) > 1:
-        cost += f" for {document['attempts']} attempts"
+        cost += f"{',' * cost.endswith('gas')} for {document['attempts']} attempts"
     took = f" after {format_ms(round(1000 * document['seconds']))}" if document.get("seconds") else ""
     confirmed = "".join(f"confirmed by server {server}, " for server in document.get("confirmed_by", ()))
     # The ledger's code for an exit status is TRAP too, but to many programs a status is an answer.

@@ -15,6 +15,7 @@ import typer
 
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
 from edgora.cli.output import CommandResult, build_table, cli_command
+from edgora.cli.use.costs import cost_of, money_of
 from edgora.cli.use.evidence import add_to_proof, describe
 from edgora.cli.use.jobs import OutDir
 from edgora.cli.use.maps import differing_files
@@ -94,14 +95,11 @@ def tasks_list(node: NodeUrls = None, key: KeyFile = None, genesis_id: GenesisId
                 if task_genesis != hex0x(trust.id):  # shown below, like a task that the nodes do not know
                     raise Refused(f"sent to another consortium, {task_genesis}")
                 record = client.task(task)
-                status = {"state": record.state, "amount_wei": record.amount, "why": record.why}
+                status = {"state": record.state, **money_of(client, [record]), "why": record.why}
             except EdgoraError as error:
-                status = {"state": fields["stage"].upper(), "amount_wei": "0", "why": error.detail}
+                status = {"state": fields["stage"].upper(), **money_of(client, []), "why": error.detail}
             entries.append({"task": hex0x(task), "label": fields.get("label") or fields.get("name", ""), **status})
-    rows = [
-        (e["task"][:_SHOWN_ID_LENGTH], e["label"], e["state"], format_money(int(e["amount_wei"])), e["why"])
-        for e in entries
-    ]
+    rows = [(e["task"][:_SHOWN_ID_LENGTH], e["label"], e["state"], cost_of(e), e["why"]) for e in entries]
     return CommandResult({"tasks": entries}, build_table("tasks", "task | what | state | cost | why", rows))
 
 
@@ -115,7 +113,7 @@ def tasks_show(task: TaskId, node: NodeUrls = None, key: KeyFile = None, genesis
         why = client.why(task_id)
         is_running = record.state == "ASSIGNED" and record.offer.long is not None
         running = client.get(f"/v1/tasks/{record.id}/progress", rest.TaskProgress) if is_running else None
-        batch = None
+        batch, money = None, money_of(client, [record])
         with suppress(NotFound):  # these nodes were away when it was paid
             batch = client.get(f"/v1/batches/{record.batch}", rest.Batch) if record.batch else None
     rows: list[tuple[str, object]] = [
@@ -126,8 +124,10 @@ def tasks_show(task: TaskId, node: NodeUrls = None, key: KeyFile = None, genesis
         ("maximum", format_money(int(record.maximum))),
         ("amount", format_money(int(record.amount))),
     ]
-    if int(record.settling):  # the task's share of the settlement's gas
-        rows.append(("for gas", format_money(int(record.settling))))
+    if gas := int(record.settling):
+        rows += [("for gas", format_money(gas)), ("paid in all", format_money(int(record.amount) + gas))]
+    elif most_gas := int(money["max_settling_wei"]):
+        rows.append(("for gas", f"up to {format_money(most_gas)} on top"))
     if record.batch:
         rows.append(("batch", record.batch))
     payment = []  # outside the table, which would break the hash
@@ -180,7 +180,8 @@ def tasks_cancel(
     """Cancel a task. One that waits costs nothing, and one that runs costs what it has used."""
     with open_client(node, key, genesis_id) as client:
         record = client.cancel(_resolve_task_id(client, task))
-    cost = f"; it costs {format_money(int(record.cost))}" if record.cost and int(record.cost) else ""
+        money = money_of(client, [record]) | {"amount_wei": record.cost}
+    cost = f"; it costs {cost_of(money)}" if record.cost and int(record.cost) else ""
     return CommandResult(record, f"{record.state}: {record.why}{cost}")
 
 
@@ -227,10 +228,16 @@ def tasks_fetch(
         outputs.check()
         waits = timeout_options(timeout)
         if "run" in fields:  # an attempt of a program
-            document = outputs.write_program(client, client.fetch_result(task_id, **waits))
+            result = client.fetch_result(task_id, **waits)
+            document, tasks = outputs.write_program(client, result), list(result.tasks)
         else:
             deliveries = [client.deliver(ticket, **waits) for ticket in tickets]
-            document = outputs.write_kernel(client, tickets, deliveries, tiles)
+            document, tasks = outputs.write_kernel(client, tickets, deliveries, tiles), [one.task for one in tickets]
+        document["max_settling_wei"] = str(client.max_settling(tasks))
+        with suppress(EdgoraError):  # the result is here, also if the nodes have forgotten its task
+            if int(document["max_settling_wei"]):
+                records = [client.task(one) for one in tasks]
+                document |= money_of(client, records) if all(one.state == "SETTLED" for one in records) else {}
     outputs.finish(document)
 
 

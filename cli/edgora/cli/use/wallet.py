@@ -5,7 +5,7 @@ with. Taking a deposit back has two steps: `exit` requests it, and `withdraw` pa
 """
 
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from datetime import timedelta
 from pathlib import Path
 from typing import Annotated
@@ -16,6 +16,7 @@ from edgora.cli.local_defaults import IfNeeded, announced
 from edgora.cli.observe.top_model import format_duration
 from edgora.cli.options import LOCAL_RPC_URL, GenesisId, KeyFile, NodeUrls, RpcUrl, nodes_or_local
 from edgora.cli.output import CommandResult, build_table, cli_command, print_wrapped, progress
+from edgora.cli.use.end_notice import warn_if_contract_ends
 from edgora.cli.use.payments import (
     AcceptCode,
     ContractSession,
@@ -109,13 +110,6 @@ def _print_terms(genesis: Genesis) -> None:
     )
 
 
-def _warn_of_end(contract: ContractSession) -> None:
-    with suppress(EdgoraError):  # accepted code may answer anything
-        end = contract.run(contract.chain.ending())
-        if end is not None and 0 < end.notice_at_s <= contract.run(contract.chain.time_s()):
-            print_wrapped(progress, f"warning: this consortium ends at {format_time(end.ends_at_s)}")
-
-
 def _fetch_region(url: str, key: Path | None) -> tuple[Genesis, int]:
     """Fetch the genesis document from the node at `url`, and the block that is said to have created its contract."""
     with open_client([url], key, genesis_id=None) as client:
@@ -162,7 +156,7 @@ def wallet_deposit(
     ):
         ue = client.wallet.address if to is None else parse_address(to, "for")
         _print_terms(_genesis_of(client))
-        _warn_of_end(contract)
+        warn_if_contract_ends(contract)
         # `remember`: if this command is interrupted, its next run finds this payment and does not pay again.
         payment = contract.transact(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, remember=True)
         account = contract.run(contract.chain.account(ue))
@@ -209,6 +203,7 @@ def wallet_balance(
                 wallet, genesis = open_wallet(key)[0], _saved_instead(error, node, genesis_id)
             contract = stack.enter_context(open_contract(rpc, genesis, wallet.signing))
         address = contract.address
+        warn_if_contract_ends(contract)
         coins = contract.run(contract.chain.balance(address))
         account = contract.run(contract.chain.account(address))
     amounts = {"coins": coins, "deposit": account.balance}

@@ -19,9 +19,10 @@ _RETRY_S = 2
 class BudgetSpent(OverBudget):
     """What is left of the client's `Budget` does not cover the next task, which can cost `needed` wei."""
 
-    def __init__(self, left: int, needed: int) -> None:
+    def __init__(self, left: int, needed: int, unsettled: int = 0) -> None:
         detail = f"{format_money(left)} are left of the client's budget, and it can cost {format_money(needed)}"
-        super().__init__(detail, field="budget", fix="give the client a larger one")
+        wait = f", or wait: part of {format_money(unsettled)} for gas comes back" if left + unsettled >= needed else ""
+        super().__init__(detail, field="budget", fix=f"give the client a larger one{wait}")
         self.needed = needed
 
 
@@ -112,7 +113,7 @@ class Budget:
     limit: int
     """In wei."""
     spent: int
-    """What ended tasks have cost, each with its highest settlement fee."""
+    """What ended tasks have cost, with gas. Each counts with its highest fee until `update_budget` finds it settled."""
 
     def __init__(self, limit: int | str) -> None:
         """limit: In wei, or as "0.001 ether"."""
@@ -120,6 +121,7 @@ class Budget:
             raise Refused(f"budget cannot be {limit!r:.60}", field="budget", fix='give whole wei, or "0.001 ether"')
         self.limit, self.spent = parse_wei(limit, "budget") if isinstance(limit, str) else limit, 0
         self._holds: dict[bytes, Hold] = {}
+        self._booked_fees: dict[bytes, int] = {}
         self._open_bills: set[Bill] = set()
         self._bill = ContextVar[Bill | None]("bill", default=None)
         self._lock = threading.RLock()
@@ -129,6 +131,12 @@ class Budget:
         """The most that unfinished work can cost."""
         with self._lock:
             return sum(hold.most for hold in self._holds.values()) + sum(bill.promised for bill in self._open_bills)
+
+    @property
+    def unsettled(self) -> int:
+        """The part of `spent` that is the highest fees of unsettled tasks. What their batches do not use comes back."""
+        with self._lock:
+            return sum(self._booked_fees.values())
 
     @contextmanager
     def charged_to(self, bill: Bill) -> Iterator[None]:
@@ -156,7 +164,7 @@ class Budget:
 
     def _require(self, wei: int) -> None:
         if self.spent + wei > self.limit:
-            raise BudgetSpent(self.limit - self.spent, wei)
+            raise BudgetSpent(self.limit - self.spent, wei, self.unsettled)
         if self.spent + self.held + wei > self.limit:
             detail = f"other requests hold {format_money(self.held)}, and too little of the limit is left beside them"
             raise BudgetHeld(detail, retry_after_s=_RETRY_S, field="budget", fix="send it again when they have ended")
@@ -215,5 +223,19 @@ class Budget:
             if (hold := self._holds.pop(task, None)) is not None:
                 cost = min(max(amount, hold.least), hold.most - hold.fee)
                 self.spent += cost + hold.fee if cost else 0
+                if cost and hold.fee:
+                    self._booked_fees[task] = hold.fee
                 if hold.bill is not None:
                     hold.bill.costs[task] = cost
+
+    def awaiting_fees(self) -> list[bytes]:
+        """Return the tasks that count with their highest fee, the oldest first."""
+        with self._lock:
+            return list(self._booked_fees)
+
+    def settle_fee(self, task: bytes, fee: int | None) -> None:
+        """Replace a task's highest fee by the one that it has paid. With None, the highest stays for good."""
+        with self._lock:
+            booked = self._booked_fees.pop(task, 0)
+            if fee is not None and 0 <= fee < booked:
+                self.spent -= booked - fee

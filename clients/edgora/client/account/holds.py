@@ -2,12 +2,12 @@
 
 from contextlib import suppress
 
-from edgora.client.account.budget import Budget, BudgetHeld, Hold
+from edgora.client.account.budget import Budget, BudgetHeld, BudgetSpent, Hold
+from edgora.client.account.fees import highest_fee, look_up_payments
 from edgora.client.account.session import Session
 from edgora.client.account.session import task as task_state
 from edgora.client.network.steps import Flow, UnixTime
 from edgora.wire.errors import EdgoraError, NotFound
-from edgora.wire.market.gas import max_settlement_fee
 from edgora.wire.market.transactions import Offer
 
 __all__ = ["hold_money", "update_budget"]
@@ -22,10 +22,10 @@ def hold_money(session: Session, offer: Offer) -> Flow[None]:
         return
     trust, _ = session.known()
     task = offer.digest(trust.market)
-    fee = max_settlement_fee(trust.genesis.market, len(trust.genesis.validators), offer.flags)
+    fee = highest_fee(session, offer.flags)
     try:
         session.budget.hold(task, offer, fee)
-    except BudgetHeld:
+    except (BudgetHeld, BudgetSpent):
         yield from update_budget(session)
         session.budget.hold(task, offer, fee)
 
@@ -33,12 +33,16 @@ def hold_money(session: Session, offer: Offer) -> Flow[None]:
 def update_budget(session: Session) -> Flow[None]:
     """Ask the ledger what cancelled, lost, slow or verified tasks have cost, and free the rest of the client's `Budget`.
 
-    The client does this itself before it refuses a task for money that is held.
+    A settled task gives back the fee that it has not used, once f + 1 validators report the same fee. The client does
+    all this itself before it refuses a task for its budget.
     """
     if (budget := session.budget) is not None:
         for task, hold in budget.undecided((yield UnixTime())).items():
             with suppress(EdgoraError):  # the money stays held until a node answers
                 yield from _look_up(session, budget, task, hold)
+        yield from look_up_payments(
+            session, budget.awaiting_fees(), lambda task, paid: budget.settle_fee(task, paid.settling if paid else None)
+        )
 
 
 def _look_up(session: Session, budget: Budget, task: bytes, hold: Hold) -> Flow[None]:

@@ -104,7 +104,7 @@ class Delivery:
     output: bytes
     fuel_used: int
     cost: Wei
-    """The price of the fuel used, in wei, for each server that verified it too. It excludes any settlement fee."""
+    """The price of the fuel used, in wei, for each server that verified it too. Gas comes on top: see `max_settling`."""
     executor: int
     """The number of the server that computed the result."""
     certified: CertifiedResult

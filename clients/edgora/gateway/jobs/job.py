@@ -14,7 +14,7 @@ from edgora.client import BudgetSpent, Untrusted
 from edgora.client.tools import NamedBill
 from edgora.gateway.jobs.channel_use import ChannelUse
 from edgora.gateway.jobs.request import JobRequest
-from edgora.gateway.problems import KEY_HEADER, Gone, OverLimit, RequestLost
+from edgora.gateway.problems import KEY_HEADER, Gone, OverLimit, RequestLost, problem_of
 from edgora.gateway.spool import Folder
 from edgora.timeouts import within
 from edgora.wire.errors import DepositShort, NoSpace, TooMany, Unavailable
@@ -165,7 +165,10 @@ class GatewayJob:
             self.readers -= 1
 
     def fail(self, error: Exception, problem: Problem) -> Problem:
-        """Decide whether its key may try again, and return the problem with that advice."""
+        """Decide whether its key may try again, and return the problem with that advice.
+
+        If it may not, a status that clients retry becomes 410, since every repeat would get the same answer.
+        """
         if self.record.key is None or isinstance(error, Gone):
             return problem
         is_interrupted = isinstance(error, _INTERRUPTIONS) and not isinstance(error, NoSpace)
@@ -173,6 +176,8 @@ class GatewayJob:
         self.record.may_run_again = not is_over and (is_interrupted or not any(self.costs.values()))
         if self.record.may_run_again:
             return problem
+        if problem.status >= 500 or problem.status == TooMany.status:
+            return problem_of(Gone(problem.detail, field=problem.field))
         return replace(problem, fix="; ".join(filter(None, (problem.fix, f"another try needs a new {KEY_HEADER}"))))
 
     def tell(self, stage: str, sentence: str) -> None:

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from edgora.client import AsyncClient, Budget, BudgetSpent, Tell
 from edgora.client.tools import SILENCE_MESSAGE, format_money
 from edgora.gateway.jobs.channel_use import JobChannels
+from edgora.gateway.jobs.fees import JobFees
 from edgora.gateway.jobs.folder import GatewayFolder
 from edgora.gateway.jobs.job import GatewayJob, Output, unix_ms
 from edgora.gateway.jobs.memory import Memory
@@ -92,6 +93,7 @@ class Jobs:
         self.client.session.follows_quick_tasks = False
         self.channels = channels_of(self.client)
         self.quorum = QuorumWatch(self.client)
+        self.fees = JobFees(self.client)
         self.planners: dict[str, Callable[[JobRequest], Awaitable[JobPlan]]] = {}
         """By `JobRequest.route`. They raise Refused for bad input."""
         self._memory = Memory()
@@ -166,7 +168,10 @@ class Jobs:
         left, limit = format_money(self.max_cost(None)), format_money(self.budget.limit)
         need = "needs more" if needed is None else f"can cost {format_money(needed)}"
         detail = f"{left} are left of the gateway's limit of {limit}, and this request {need}"
-        return OverLimit(detail, field="limit", fix="start the gateway again, with a higher --limit")
+        fix, unsettled = "start the gateway again, with a higher --limit", self.budget.unsettled
+        if unsettled and self.max_cost(None) + unsettled >= (needed or 0):
+            fix += f", or wait: part of {format_money(unsettled)} for gas comes back"
+        return OverLimit(detail, field="limit", fix=fix)
 
     async def keep_settling(self) -> None:
         spent = 0

@@ -228,6 +228,8 @@ export interface Result {
   log: { reason: string; exitStatus: number | null; stderr: string } | null;
   /** The cost of all tasks in wei, without gas. If a run was slow for its fuel, the most that it can be. */
   cost: bigint;
+  /** The most that gas can add to `cost`. `Ticket.settled` tells what it has added. */
+  maxSettling: bigint;
   fuelUsed: number;
   executors: number[];
   /** With `verify`, the other servers that computed the same. */
@@ -258,8 +260,8 @@ export interface Ticket {
    * CANCELLED. Before that, nothing is paid and `result` rejects. Rules older than version 3 refuse to stop a run.
    */
   cancel(): Promise<void>;
-  /** Wait until the servers are paid, or the money is refunded. */
-  settled(): Promise<{ state: string; amount: bigint }>;
+  /** Wait until the servers are paid, or the money is refunded. The deposit has lost `amount`, and `settling` for gas. */
+  settled(): Promise<{ state: string; amount: bigint; settling: bigint }>;
   /**
    * All progress from submission until the ticket is paid or has failed. Every reader gets the whole sequence. Ledger
    * events are included from the first access to `events`, or from the start if `onEvent` is set.

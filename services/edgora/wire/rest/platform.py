@@ -268,6 +268,8 @@ class Info:
     """Whether this node takes PUT /v1/dev/lie: its chain is for development, and its scenario allows faults."""
     distant_servers: list[int] = field(default_factory=list)
     """The servers whose round trip from this one exceeds 45 ms. A short call offers more to stay here instead."""
+    ends_at_s: int | None = None
+    """The chain time at which the consortium is set to end, as far as the ledger knows. Null if it goes on."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,6 +11,7 @@ from edgora.ledger.execution.upgrades import Upgrades
 from edgora.market.hindrances import hindrance, why_last_now
 from edgora.market.model.records import Server
 from edgora.market.reasons import explain_winner, reason_sentence, skipped_sentence
+from edgora.market.tasks.ending import ends_ms
 from edgora.market.tasks.permits import may_sell
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
@@ -122,6 +123,7 @@ def router(
             runtimes=_runtimes(member.market.engines()) if has_runtimes else [],
             max_credit=member.market.max_raise() if has_runtimes else None,
             gas_cost=member.market.agreed_gas().cost,
+            ends_at_s=ends_ms(member.market.execution) // 1000 or None,
             credit_votes={str(server): credit for server, credit in member.market.credit_votes().items()},
         )
 

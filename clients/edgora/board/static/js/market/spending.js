@@ -30,8 +30,8 @@ export class SpendingPlots {
     this.chargesPlot = lines({
       title: `Charged so far, the ${MAX_LINES} largest spenders`, xLabel: "time of the result",
       yLabel: "gwei", unit: "gwei", time: true, series: [], empty: "No task was charged yet. Send a task under Try it.",
-      csv: { name: "charges.csv", headings: ["done_ms", "ue", "task", "amount_wei"],
-        rows: () => this.#chargedTasks().map((task) => [task.done_ms, task.offer.ue, task.id, task.amount]) },
+      csv: { name: "charges.csv", headings: ["done_ms", "ue", "task", "amount_wei", "settling_wei"],
+        rows: () => this.#chargedTasks().map((task) => [task.done_ms, task.offer.ue, task.id, task.amount, task.settling ?? 0]) },
     });
     this.gasPlot = lines({
       title: "Gas of settling, for each task", xLabel: "time of the batch", yLabel: "gas for each task", unit: "gas", time: true, series: [], empty: "No batch was paid yet. Send a task under Try it.",
@@ -82,11 +82,11 @@ export class SpendingPlots {
   // Return each UE's totals in wei as BigInt, largest charge first.
   #ueTotals() {
     const totals = new Map();
-    for (const { offer, state, amount, maximum } of this.#tasks.values()) {
+    for (const { offer, state, amount, settling = 0, maximum } of this.#tasks.values()) {
       if (!totals.has(offer.ue)) totals.set(offer.ue, { ue: offer.ue, tasks: 0, charged: 0n, reserved: 0n });
       const sums = totals.get(offer.ue);
       sums.tasks += 1;
-      if (CHARGED_STATES.has(state)) sums.charged += BigInt(amount);
+      if (CHARGED_STATES.has(state)) sums.charged += BigInt(amount) + BigInt(settling);
       if (RESERVED_STATES.has(state)) sums.reserved += BigInt(maximum);
     }
     return [...totals.values()].sort((a, b) => {
@@ -106,8 +106,8 @@ export class SpendingPlots {
 
 function cumulativePoints(tasks) {
   let sum = 0n;
-  return tasks.map(({ done_ms, amount }) => {
-    sum += BigInt(amount);
+  return tasks.map(({ done_ms, amount, settling = 0 }) => {
+    sum += BigInt(amount) + BigInt(settling);
     return [done_ms, weiToGwei(sum)];
   });
 }

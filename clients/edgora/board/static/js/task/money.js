@@ -43,7 +43,7 @@ export function drawMoney({ task, events, round, info }) {
       // The source's share of each auditor's line is rounded by itself, so the formula can be a few wei off then.
       info && !repaid.length ? formulaLine(`floor(cost x ${info.params.lambda_bps} / 10,000)`, (BigInt(final.amount) * BigInt(info.params.lambda_bps)) / 10_000n, final.source_share) : null] : null],
     ["For auditors", auditors.length ? amount(sumOf(auditors)) : null],
-    ["For settling", BigInt(task.settling ?? 0) ? amount(task.settling) : null],
+    ["For settling", BigInt(task.settling ?? 0) ? amount(task.settling) : gas && !settled && !refunded ? ["up to ", amount(gas), " for gas, on top of the cost"] : null],
     ["Paid on the chain", settled ? amount(settled.paid) : null],
     ["Free again", settled ? amount(settled.free) : refunded ? amount(refunded.wei) : null],
   ], { id: "money" });

@@ -7,6 +7,7 @@
 //   parts, back   the number of tasks into which it was split, and how many of them have a verified result
 //   tasks         the ids of those tasks
 //   result.found  what a model found, for models/findings.js
+//   paid          once it has ended, the wei that its tasks took from the deposit, as {amount, settling}
 //   local         true if it is computed on this device
 //   ended         how it ended, such as "settled" or "refused"; unset while it is under way
 
@@ -92,17 +93,19 @@ export class SubmissionCard {
     return h("p", {}, `${name || kernel || "own module"}: ${ended}, `, timeElement(beganMs), ". ", tasks.length ? link(`#/task/${tasks[0]}`, "On the ledger") : null);
   }
 
-  #resultContent({ ended, kernel, local, result, tasks }) {
+  #resultContent({ ended, kernel, local, paid, result, tasks }) {
     const saveButton = h("button", { type: "button", class: "primary", onclick: () => download(result.fileName, result.file, result.file.type) }, "Save");
     const preview = result.text && !result.found ? h("pre", { class: "slip-text" }, result.text) : null;
     if (local) return [preview, h("p", {}, `Computed on this device in ${formatDuration(result.tookMs)}. Nothing was sent or paid.`),
       h("div", { class: "slip-actions" }, saveButton)];
     const { checks, code, cost, executors, fix, log, proof, reason = log?.reason, written = [] } = result;
+    const price = paid?.settling ? [money(paid.amount + paid.settling), ", of which ", money(paid.settling), " for gas"]
+      : !paid && result.maxSettling ? [money(cost), ", plus up to ", money(result.maxSettling), " for gas"] : [money(cost)];
     const servers = [...new Set(executors)].join(", ");
     return [
       code === "OK" ? null : h("p", { class: "slip-fault" }, `The run ended with ${code}${reason ? `: ${reason}` : ""}${fix ? `; ${fix}` : ""}`),
       preview, log?.stderr ? h("pre", { class: "slip-text" }, log.stderr) : null,
-      h("p", {}, `Computed by server ${servers}`, this.where, " for ", money(cost),
+      h("p", {}, `Computed by server ${servers}`, this.where, " for ", ...price,
         ended === "settled" ? ", paid. " : ". ", link(`#/task/${kernel ? tasks[0] : tasks.at(-1)}`, "On the ledger")),
       h("div", { class: "slip-actions" },
         saveButton,

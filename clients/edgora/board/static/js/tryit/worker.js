@@ -194,9 +194,9 @@ async function followTicket(ticket, submission) {
     submission.result = await submissionResult(await ticket.result(), submission);
     submission.done = STEPS_DONE.verified;
     await publishAndStore(submission);
-    const { state } = await ticket.settled();
+    const { state, amount, settling } = await ticket.settled();
     await recording;
-    Object.assign(submission, { done: ALL_STEPS, ended: state.toLowerCase() });
+    Object.assign(submission, { done: ALL_STEPS, ended: state.toLowerCase(), paid: { amount, settling } });
   } catch (error) {
     if (!submission.result) markFailed(submission, error); // with a result, only the state of the payment is unknown
   }
@@ -225,11 +225,11 @@ async function recordEvents(ticket, submission) {
 
 // Convert a client result to the form in which a submission holds it.
 const submissionResult = async (result, submission) => {
-  const { log, code, reason, fix, files = [], cost, executors, tasks, checks, proof, runtime, labels, boxes, vectors } = result;
+  const { log, code, reason, fix, files = [], cost, maxSettling, executors, tasks, checks, proof, runtime, labels, boxes, vectors } = result;
   const written = [...files].map(([path, content]) => ({ path, file: new Blob([content]) }));
   const found = (labels || boxes || vectors) && { labels, boxes, likeness: vectors && likeness(submission.texts ?? [], vectors), runtime };
   const value = result.value ?? labels ?? boxes ?? vectors?.map((vector) => [...vector]);
-  return { ...await outputFile({ ...result, value }, submission), found, code, reason, fix, written, log, cost, executors, tasks, proof, checks: Object.keys(checks) };
+  return { ...await outputFile({ ...result, value }, submission), found, code, reason, fix, written, log, cost, maxSettling, executors, tasks, proof, checks: Object.keys(checks) };
 };
 
 // Compare each further text with the first, by the cosine of their vectors.

@@ -115,7 +115,8 @@ function fine({ verdict, isCaught, liar, taken }) {
 }
 
 function userPays({ task, ended, verdict, isCaught }) {
-  if (!ended) return ["The user pays", verdict, gwei(task.cost ?? 0), `${formatGwei(task.maximum)} were reserved for the task.`];
+  const gas = BigInt(task.settling ?? 0);
+  if (!ended) return ["The user pays", verdict, gwei(BigInt(task.cost ?? 0) + gas), `${gas ? `Of that, ${formatGwei(gas)} are for gas. ` : ""}${formatGwei(task.maximum)} were reserved for the task.`];
   return ["The user pays", ended, h("span", { class: "lie-true" }, "Nothing"),
     [`The ${formatGwei(task.maximum)} that `, accountLink(task.offer.ue), " had reserved for the task are free again."],
     isCaught && task.offer.flags & VERIFY ? "It never got the false result." : null];
