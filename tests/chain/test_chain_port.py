@@ -151,6 +151,8 @@ async def test_deployment_is_idempotent_and_known_again(bench: Bench, tmp_path: 
     first = await deploy_settlement(chain, DEPLOYER, *SETTINGS)
     second = await deploy_settlement(chain, DEPLOYER, *SETTINGS)
     assert first.block > 0
+    assert (await chain.creation(chain.market)).block == first.block
+    assert await chain.creation(b"\7" * 20) is None, "the newest block has the creation of another contract"
     assert (second.block, second.code_hash, second.address) == (first.block, first.code_hash, "0x" + chain.market.hex())
     path = tmp_path / "deployment.json"
     write_deployment(path, first)
