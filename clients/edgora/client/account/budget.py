@@ -229,12 +229,11 @@ class Budget:
                     hold.bill.costs[task] = cost
 
     def awaiting_fees(self) -> list[bytes]:
-        """Return the tasks that count with their highest fee, the oldest first."""
         with self._lock:
             return list(self._booked_fees)
 
     def settle_fee(self, task: bytes, fee: int | None) -> None:
-        """Replace a task's highest fee by the one that it has paid. With None, the highest stays for good."""
+        # Without a fee, the validators have forgotten the task, so its highest fee stays for good.
         with self._lock:
             booked = self._booked_fees.pop(task, 0)
             if fee is not None and 0 <= fee < booked:

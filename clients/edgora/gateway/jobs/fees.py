@@ -58,15 +58,21 @@ class JobFees:
 
     async def look_up(self, jobs: Iterable[GatewayJob]) -> None:
         """Ask the validators about the tasks of those jobs that have ended."""
-        session, clock = self._client.session, asyncio.get_running_loop().time
-        if session.trust is None or not session.trust.genesis.market.gas_price or clock() < self._rests_until_s:
-            return
+        clock = asyncio.get_running_loop().time
         ended = sorted((job for job in jobs if job.has_ended), key=lambda job: job.record.ended_ms or 0)
         tasks = dict.fromkeys(task for job in ended for task in _charged(job) if task not in self._splits)
-        try:
-            await within(self._client._run(look_up_payments(session, tasks, self._note)), _PATIENCE_S)  # noqa: SLF001 - no public operation
-        except (EdgoraError, TimeoutError):
-            self._rests_until_s = clock() + _REST_S
+        if tasks and clock() >= self._rests_until_s:
+            try:
+                await within(self._ask(tasks), _PATIENCE_S)
+            except (EdgoraError, TimeoutError):
+                self._rests_until_s = clock() + _REST_S
+
+    async def _ask(self, tasks: Iterable[bytes]) -> None:
+        session = self._client.session
+        if session.trust is None:  # the gateway has just started
+            await self._client.connect()
+        if session.known()[0].genesis.market.gas_price:
+            await self._client._run(look_up_payments(session, tasks, self._note))  # noqa: SLF001 - no public operation
 
     async def gas_of(self, job: GatewayJob) -> JobGas:
         """Return what is known without asking a node."""
