@@ -240,7 +240,7 @@ def test_a_timeout_comes_while_offline_and_its_task_is_cancelled_later(platform:
         hasty, program, began_s = ue.limited(timeout=20), Program(command("")), platform.loop.time()
         with pytest.raises(TimeoutError, match="timeout of 20 s"):
             list(hasty.map(program, [b""])) if is_map else hasty.run(program)
-        assert platform.loop.time() - began_s >= 20
+        assert round(platform.loop.time() - began_s, 6) >= 20
         with pytest.raises(TimeoutError):
             ue.limited(timeout=0.1).account()
         is_gone = False

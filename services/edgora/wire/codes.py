@@ -132,7 +132,7 @@ class Code(_ReceiptCode):
     OVERFLOW = 62, "a sum in this operation overflows; use smaller amounts"
     TASK_TOO_SMALL = (
         63,
-        "it pays {0} gwei at most, and settling takes {1} even in a full batch; offer {2} gwei/Mfuel, or more work at once",
+        "it pays {0} gwei at most, and settling takes {1} in a batch of 100; offer {2} gwei/Mfuel, or more work at once",
     )
     LOCK_UNPRICED = 64, "users pay for settling here, and a lock cannot; pay from a deposit, and clear flag 2"
 

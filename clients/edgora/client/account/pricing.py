@@ -132,7 +132,7 @@ def settlement_fee(
     if max_pay < min_pay and not is_long:
         min_price = ceil_div(min_pay, 1000 * order.fuel_limit)
         raise RuleRefused(
-            f"the task pays {format_money(max_pay)} at most, and settling it takes {format_money(min_pay)} even in a full batch",
+            f"the task pays {format_money(max_pay)} at most, and settling it takes {format_money(min_pay)} in a batch of 100",
             rule="TASK_TOO_SMALL",
             field="price",
             fix=f"offer at least {min_price} gwei/Mfuel, or put more work into one task",

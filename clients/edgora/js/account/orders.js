@@ -272,7 +272,7 @@ function choosePrice(order, { price, maxPrice }, live, inTime, source, minTakers
 }
 
 /**
- * Throw if a short offer pays less than settling it costs in a full batch.
+ * Throw if a short offer pays less than settling it costs in a batch of 100.
  * @param {import("../keys/trust.js").Trust} trust
  * @param {number} fuelLimit
  * @param {number} price
@@ -282,7 +282,7 @@ function checkLeastPay(trust, fuelLimit, price) {
   const minPay = minTaskPay(trust);
   if (maxPay >= minPay) return;
   const minPrice = (minPay + 1000n * BigInt(fuelLimit) - 1n) / (1000n * BigInt(fuelLimit)); // rounded up
-  throw new EdgoraError("rule_refused", `the task pays ${formatMoney(maxPay)} at most, and settling it takes ${formatMoney(minPay)} even in a full batch`, {
+  throw new EdgoraError("rule_refused", `the task pays ${formatMoney(maxPay)} at most, and settling it takes ${formatMoney(minPay)} in a batch of 100`, {
     rule: "TASK_TOO_SMALL", field: "price", fix: `offer at least ${minPrice} gwei/Mfuel, or put more work into one task`,
   });
 }

@@ -39,5 +39,5 @@ export const gasFlags = (cost = 0) => (cost > DEAR_COST ? DEAR_GAS : 0);
 /** The highest settlement cost of a task, in wei, which covers a batch that holds it alone. @param {GasTerms} trust @param {number} flags */
 export const maxSettlementFee = (trust, flags = 0) => costWei(taskGas(1, trust) * (flags & DEAR_GAS ? 2 : 1), trust.gasPrice);
 
-/** The least that a task must offer its servers, in wei: its settlement cost in a full batch. @param {GasTerms} trust */
+/** The least that a task must offer its servers, in wei: its settlement cost in a batch of 100. @param {GasTerms} trust */
 export const minTaskPay = (trust) => costWei(taskGas(FULL_BATCH_TASKS, trust), trust.gasPrice);

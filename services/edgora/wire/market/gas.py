@@ -34,7 +34,7 @@ __all__ = [
 ]
 
 FULL_BATCH_TASKS = 100
-"""The ledger freezes a batch, the tasks that one settlement pays, as soon as this many ended tasks are waiting."""
+"""Where gas is free, the ledger freezes a batch as soon as this many ended tasks wait. It also sets `min_task_pay`."""
 GAS_PRICE_UNIT = 10**6
 """The price at which a unit of gas costs 1 gwei."""
 MODEL_COST = 1_000
@@ -100,5 +100,5 @@ def max_settlement_fee(params: MarketParams, validators: int, flags: int = 0) ->
 
 
 def min_task_pay(params: MarketParams, validators: int) -> Wei:
-    """Return the least that a task must offer its servers: the task's settlement fee in a full batch."""
+    """Return the least that a task must offer its servers: the task's settlement fee in a batch of 100."""
     return cost_wei(task_gas(FULL_BATCH_TASKS, validators), params.gas_price)

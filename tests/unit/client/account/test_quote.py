@@ -267,7 +267,7 @@ def test_where_gas_costs_money_the_quote_has_it() -> None:
     free, priced = quoted(servers), quoted(servers, gas_price=1_000)
     assert (free.settling, free.maximum) == (0, 10**11)
     assert (priced.settling, priced.maximum) == (103_924 * 10**6, 10**11 + priced.settling)
-    with pytest.raises(RuleRefused, match=r"settling it takes 133\.4 gwei even in a full batch") as small:
+    with pytest.raises(RuleRefused, match=r"settling it takes 133\.4 gwei in a batch of 100") as small:
         quoted(servers, gas_price=10_000)
     assert (small.value.rule, small.value.field) == ("TASK_TOO_SMALL", "price")
     assert "at least 134 gwei/Mfuel" in small.value.fix
