@@ -84,6 +84,16 @@ async def test_a_first_task_goes_to_the_near_server_and_seldom_waits_for_far_one
 
 
 @in_virtual_time
+async def test_a_command_that_asks_for_the_description_again_waits_for_no_far_server():
+    async with user_at(2) as (platform, _, edge):
+        edge.session.pinned = platform.genesis.id
+        await edge.connect()
+        began_s = now_s()
+        await edge.connect()
+        assert now_s() - began_s < 0.06
+
+
+@in_virtual_time
 async def test_with_a_near_first_node_or_only_one_nothing_is_probed():
     async with user_at(0) as (platform, place, edge):
         far = platform.place(near=1)

@@ -316,7 +316,7 @@ def ask_several(
         if has_standby:
             timed_request = request._replace(timeout_ms=min(request.timeout_ms, long_poll_ms + short_timeout_ms))
         # A new client cannot tell which nodes are near. A first use takes its consortium from the user's first node.
-        is_verified = enough > 1 or (nodes.trust is None and nodes.pinned is not None)
+        is_verified = enough > 1 or (request.url == _INFO_PATH and nodes.pinned is not None)
         fans_out = nodes.is_new and nodes.has_choice and is_verified and among is None and len(urls) > enough
         accepted, problems = yield from _run_pass(
             nodes, timed_request, accept, urls, enough, long_poll_ms, fans_out=fans_out and is_plain_get
