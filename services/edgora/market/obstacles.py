@@ -14,6 +14,7 @@ from edgora.market.tasks import soonest
 from edgora.market.tasks.absence import is_unreached
 from edgora.market.tasks.standing import excused_ms, most_excused_ms, why_last
 from edgora.wire.market.events import Choice, RoundClosed
+from edgora.wire.market.short_calls import NEAR_DESIRED_MS
 from edgora.wire.market.transactions import LiveServer, OfferFlag, OpenTask, Reason, RoundInstance
 
 __all__ = ["with_causes"]
@@ -37,8 +38,8 @@ class _Round:
         self._measured = soonest.measured_sellers(execution, instance.servers)
         self._left = {seller.id: rules.room_of(seller) for seller in instance.servers}
         """Each server's room after the winning plan."""
-        has_stayed = any(choice.server == self._tasks[choice.offer_id].source for choice in closed.choices)
-        needs_loads = execution.state.open or (has_stayed and execution.rules.prefers_source)
+        has_asked = any(task.desired_ms == NEAR_DESIRED_MS for task in instance.tasks)
+        needs_loads = execution.state.open or (has_asked and execution.rules.prefers_source)
         self._loads = soonest.Loads(execution, instance.servers, self._measured) if needs_loads else None
         """The servers' runs before the task that is explained next. None if every soonest server stayed open to it."""
         for choice in closed.choices:

@@ -4,6 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.market.duties import likely_run, runs_owed
+from edgora.market.obstacles import with_causes
+from edgora.wire.market.events import RoundClosed, RoundOpened
 from edgora.wire.market.short_calls import MAX_SHORT_BYTES, NEAR_DESIRED_MS
 from edgora.wire.market.transactions import FileRef, OfferFlag
 from unit.market.cores import CORES_PARAMS, Cores
@@ -80,3 +82,11 @@ def test_a_source_can_tell_beforehand_what_it_will_owe():
     assert owed == guessed._replace(
         offer_id=owed.offer_id, offer=owed.offer, assigned_ms=owed.assigned_ms, file_by_ms=guessed.file_by_ms + late_ms
     )
+
+
+def test_a_cheaper_server_is_told_that_it_was_not_the_source():
+    w = world()
+    assert executor(w) == 3
+    opened, closed = (event for event in w.events if isinstance(event, RoundOpened | RoundClosed))
+    [choice] = with_causes(w.market.execution, opened.instance, closed).choices
+    assert {each.server: each.reason.subject for each in choice.alternatives}[0] == "NOT_SOURCE"

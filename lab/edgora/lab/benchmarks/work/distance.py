@@ -161,7 +161,9 @@ class _User:
         links.connected_s.clear()
         nodes = [f"--node={links.urls[server]}" for server in servers]
         command = [str(Path(sys.executable).with_name("edgora")), "submit", "--kernel=matmul", "matrices.json"]
-        nodes.append(f"--genesis-id={links.genesis_id}")  # a returning user has a pin, which loopback URLs do not enforce
+        nodes.append(
+            f"--genesis-id={links.genesis_id}"
+        )  # a returning user has a pin, which loopback URLs do not enforce
         starting = self._process([*command, "--json", *nodes]) if self._has_command else self._client("tasks", servers)
         async with starting as client:
             await self._next_line(client)
