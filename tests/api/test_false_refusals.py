@@ -6,6 +6,7 @@ import pytest
 
 from api.test_cheated_users import ORDER
 from api.world import Platform
+from edgora import Untrusted
 from edgora.wire.errors import RuleRefused
 from edgora.wire.market.events import TaskOpened
 from edgora.wire.problems import problem_from_error
@@ -17,7 +18,7 @@ class FalseRefusals(httpx2.AsyncBaseTransport):
     """The node at `url` asks for a new offer, and then says twice that its sequence number is used."""
 
     def __init__(self, url: str) -> None:
-        self.url, self.rules, self.is_alone = url, iter(()), False
+        self.url, self.rules, self.is_alone, self.hides_others = url, iter(()), False, False
 
     def __call__(self, link: httpx2.AsyncBaseTransport) -> "FalseRefusals":
         self.link = link
@@ -27,6 +28,10 @@ class FalseRefusals(httpx2.AsyncBaseTransport):
         if self.is_alone and not str(request.url).startswith(self.url):
             raise httpx2.ConnectError("only one port is forwarded")
         response = await self.link.handle_async_request(request)
+        if self.hides_others and request.url.path == "/v1/servers":
+            listed = msgspec.json.decode(await response.aread())
+            listed["items"][1:] = [server | {"keys": None} for server in listed["items"][1:]]
+            return httpx2.Response(200, json=listed)
         is_task = request.method == "POST" and str(request.url).startswith(f"{self.url}/v1/tasks?")
         if not is_task or (rule := next(self.rules, None)) is None:
             return response
@@ -44,6 +49,19 @@ async def test_a_false_refusal_buys_no_second_task(platform: Platform, named: in
     before = len(platform.events(TaskOpened))
     liar.rules = iter(["PRICE_TOO_LOW", "DUPLICATE", "DUPLICATE"])
     await user.submit(ORDER)
+    assert len(platform.events(TaskOpened)) - before == 1
+
+
+async def test_nor_does_one_of_a_node_that_hides_the_other_validators(platform: Platform) -> None:
+    user = platform.user(wrap=(liar := FalseRefusals(platform.urls[0])))
+    del user.session.nodes[1:]
+    liar.hides_others = True
+    for ticket in [await user.submit(ORDER) for _ in range(3)]:
+        await user.finish(ticket.task)
+    before = len(platform.events(TaskOpened))
+    liar.rules = iter(["PRICE_TOO_LOW", "DUPLICATE", "DUPLICATE"])
+    with pytest.raises(Untrusted, match="hides the validators"):
+        await user.submit(ORDER)
     assert len(platform.events(TaskOpened)) - before == 1
 
 

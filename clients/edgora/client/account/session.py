@@ -156,6 +156,8 @@ class Session(Nodes):
     """The tasks in `sealed_inputs` that have the limit `servers`. Under older rules, their offers do not show it."""
     fresh_ms: int = 0
     """How long the listing counts as new."""
+    are_members_hidden: bool = False
+    """Whether the last listing had the URLs of at most f validators. An honest node with a quorum knows more."""
     distant_servers: dict[int, Sequence[int]] = field(default_factory=dict)
     """By server, those that it last said were distant from it."""
     free_wei: int | None = None
@@ -227,7 +229,9 @@ def _fetch_listing(session: Session) -> Flow[Listing]:
         certified = [replace(server, admitted=proven.get(server.id, False)) for server in certified]
     signers = set(map(hex0x, session.known()[0].validators))
     by_signer = {server.signer: published_url(session, server) for server in certified if server.signer in signers}
-    session.learn_members(filter(None, by_signer.values()))
+    member_urls = list(filter(None, by_signer.values()))
+    session.learn_members(member_urls)
+    session.are_members_hidden = not session.only_given_nodes and len(member_urls) < weak_quorum_size(session)
     clocks_agree = all(asked_ms - MAX_SKEW_MS <= each.time_ms <= at_ms + MAX_SKEW_MS for _, each in infos)
     if not clocks_agree and (yield from check_clocks(session)):
         return (yield from _fetch_listing(session))

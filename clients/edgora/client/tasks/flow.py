@@ -30,7 +30,7 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, account, get_li
 from edgora.client.account.session import task as task_state
 from edgora.client.account.voucher_caps import VoucherCaps
 from edgora.client.files import LocalFile
-from edgora.client.keys.trust import hex0x, offer_body
+from edgora.client.keys.trust import Untrusted, hex0x, offer_body
 from edgora.client.network.checkups import check_clocks
 from edgora.client.network.nodes import ask_several, connect, decode_reply, weak_quorum_size
 from edgora.client.network.steps import Done, Flow, Http, Pause, ReadJournal, Tell, TimeOnline, UnixTime, WriteJournal
@@ -347,8 +347,12 @@ def _post_to_enough(
         raise
     except EdgoraError as error:
         refusal = error
-    others = [url for url in session.standby if url not in session.demoted]
-    if others and session.count_distinct(set(session.nodes) - session.demoted.keys()) < weak_quorum_size(session):
+    if session.count_distinct(set(session.nodes) - session.demoted.keys()) >= weak_quorum_size(session):
+        raise refusal
+    if session.are_members_hidden:
+        detail = f"the node refuses the task, and hides the validators that could confirm that: {refusal.detail}"
+        raise Untrusted(detail, field="node", fix="name a further node, and look at `edgora tasks list`")
+    if others := [url for url in session.standby if url not in session.demoted]:
         try:
             return (yield from post(among=others))
         except (RuleRefused, Conflict, Unknown):

@@ -63,6 +63,8 @@ export class Session extends Nodes {
   farUses = new Map();
   /** @type {Map<unknown, unknown>} by server, those that it last said were distant from it */
   distantServers = new Map();
+  /** Whether the last listing had the URLs of at most f validators. An honest node with a quorum knows more. */
+  areMembersHidden = false;
   /** @type {bigint | null} what the account had free when a node last said so */
   freeWei = null;
   _nextContactCheckMs = 0; // when `leaveIfCutOff` may ask again
@@ -131,7 +133,9 @@ export class Session extends Nodes {
     const servers = await this._certifiedServers(listed ?? await this._fetchServers(), info.time_ms);
     await Promise.all(servers.map(async (server) => { server.admitted &&= await this._isAdmitted(server.id); }));
     const urls = new Map(servers.map((server) => [server.signer, this.serverUrl(server)]));
-    this.learnMembers(this.trust.validators.flatMap((address) => urls.get(hex0x(address)) ?? []));
+    const memberUrls = this.trust.validators.flatMap((address) => urls.get(hex0x(address)) ?? []);
+    this.learnMembers(memberUrls);
+    this.areMembersHidden = !this.onlyGivenNodes && memberUrls.length < this.weakQuorumSize;
     for (const [url, { server, distant_servers: distant }] of answers) { // no server speaks for another
       if (servers.every((each) => this.serverUrl(each) !== url || each.id === server)) this.distantServers.set(server, distant);
     }

@@ -13,7 +13,7 @@
 // everything else from earlier tasks.
 
 import { fromBigEndian, hex0x, unhex } from "../wire/bytes.js";
-import { EdgoraError, isRefusal, unavailable } from "../wire/errors.js";
+import { EdgoraError, isRefusal, unavailable, untrusted } from "../wire/errors.js";
 import { backOff, explainRefusal, newCaps, signVoucher } from "../account/vouchers.js";
 import { ensureFunds, prepareOffer } from "./offers.js";
 import { encode } from "../wire/shapes.js";
@@ -240,7 +240,10 @@ async function postToEnough(session, body, firstNode) {
     const working = (/** @type {string[]} */ urls) => urls.filter((url) => !session.isDemoted(url));
     if (!isRefusal(refusal) || refusal.code === "conflict") throw refusal; // the same bytes are sent again
     const others = working(session.standby);
-    if (!others.length || session.countDistinct(new Set(working(session.nodes))) >= session.weakQuorumSize) throw refusal;
+    if (!(others.length || session.areMembersHidden) || session.countDistinct(new Set(working(session.nodes))) >= session.weakQuorumSize) throw refusal;
+    if (session.areMembersHidden) {
+      throw untrusted(`the node refuses the task, and hides the validators that could confirm that: ${refusal.detail}`, { field: "nodes", fix: "name a further node" });
+    }
     // Any other error means that none can be reached, or that the user has no login there.
     return post({ among: others }).catch((error) => Promise.reject(error.rule || ["conflict", "unknown"].includes(error.code) ? error : refusal));
   });

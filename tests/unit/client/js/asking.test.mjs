@@ -122,10 +122,10 @@ test("of an offer and the one that replaces it, one is executed", async () => {
   assert.deepEqual([refused.executed, refused.sent.stage, refused.last.stage], [["second"], "accepted", "accepted"]);
 });
 
-for (const [others, outcome] of [["honest", "accepted"], ["forbidden", "TASK_TOO_SMALL"], ["unreachable", "TASK_TOO_SMALL"]]) {
+for (const [others, outcome] of [["honest", "accepted"], ["forbidden", "TASK_TOO_SMALL"], ["unreachable", "TASK_TOO_SMALL"], ["hidden", "untrusted"]]) {
   test(`the only node refuses a task that it has ordered, and the others are ${others}`, async (context) => {
     const session = new Session(["http://a"], wallet, null, {});
-    Object.assign(session, { onlyGivenNodes: others === "forbidden", _trust: new Trust(vectors.genesis, vectors.genesis_id), requireQuorum() {} });
+    Object.assign(session, { onlyGivenNodes: others === "forbidden", areMembersHidden: others === "hidden", _trust: new Trust(vectors.genesis, vectors.genesis_id), requireQuorum() {} });
     session.learnMembers(["http://a", "http://b", "http://c", "http://d"]);
     const bodies = new Set();
     context.mock.method(globalThis, "fetch", async (url, { body }) => {
@@ -135,7 +135,7 @@ for (const [others, outcome] of [["honest", "accepted"], ["forbidden", "TASK_TOO
       return new Response(JSON.stringify({ height: 9, task: { why: "" } }));
     });
     const record = { task: "first", stage: "signed", salt: "0x", submission: JSON.stringify({ offer: vectors.offer, stored: "0x", seq: 7 }) };
-    const ended = await postUntilAccepted(session, record, async () => {}, () => {}, 1_000).then(({ stage }) => stage, ({ rule }) => rule);
+    const ended = await postUntilAccepted(session, record, async () => {}, () => {}, 1_000).then(({ stage }) => stage, ({ rule, code }) => rule ?? code);
     assert.deepEqual([ended, [...bodies]], [outcome, [record.submission]]);
   });
 }
