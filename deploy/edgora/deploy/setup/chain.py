@@ -246,7 +246,8 @@ async def deploy_once(chain: Chain, deployer: SigningKey, genesis: Genesis, fold
         return recorded
     deployment = await deploy(chain, deployer, genesis)
     if isinstance(genesis, RegionGenesis):
-        await check_contract(genesis, chain, os.environ.get("EDGORA_ACCEPT_CODE"))
+        hint = os.environ.get("EDGORA_CONTRACT_BLOCK", "")  # a wrong one only makes the search longer
+        await check_contract(genesis, chain, os.environ.get("EDGORA_ACCEPT_CODE"), int(hint) if hint.isdecimal() else 0)
     write_deployment(path, deployment)
     return deployment
 
