@@ -73,3 +73,22 @@ async def test_an_order_whose_log_was_lost_reaches_the_ledger_and_so_does_its_ro
         end.view = EndView(0, 0, 0, 0)
         await platform.until(lambda: end.on_ledger() == 0)
         assert not end.answers
+
+
+async def test_info_names_an_end_only_once_it_is_decided() -> None:
+    async with Platform() as platform:
+        end = End(platform)
+
+        async def announced() -> int | None:
+            return (await platform.clients[0].get("/v1/info")).json()["ends_at_s"]
+
+        async def lose_answer(*_) -> None:
+            pass
+
+        platform.chain.answer_end = lose_answer
+        assert await announced() is None
+        end.schedule(60)
+        await platform.until(lambda: end.on_ledger() == end.view.ends_at_s)
+        assert await announced() is None
+        await asyncio.sleep(62)
+        assert await announced() == end.view.ends_at_s

@@ -270,6 +270,13 @@ def exit_status(report: Report, monkeypatch: pytest.MonkeyPatch, *options: str) 
     return told.exit_code, told.stdout
 
 
+def test_the_summary_says_that_gas_comes_on_top_only_where_it_has_a_price(monkeypatch: pytest.MonkeyPatch) -> None:
+    report = a_report()
+    assert "Gas comes on top" not in exit_status(report, monkeypatch)[1]
+    report.gas["gas_price"] = 1_000_000
+    assert "Gas comes on top" in exit_status(report, monkeypatch)[1]
+
+
 def test_a_problem_makes_it_exit_1(monkeypatch: pytest.MonkeyPatch) -> None:
     fine, text = exit_status(a_report(), monkeypatch)
     assert fine == 0

@@ -84,9 +84,10 @@ def test_the_commands_show_gas_before_and_after_it_is_paid(platform, tmp_path, m
     tasks = edgora("tasks", "list", "--json")["tasks"]
     assert sum(int(task["amount_wei"]) + int(task["settling_wei"]) for task in tasks) == loss
     last, gas = tasks[-1]["task"], int(tasks[-1]["settling_wei"])
-    paid = format_money(int(tasks[-1]["amount_wei"]) + gas)
+    amount = int(tasks[-1]["amount_wei"])
+    paid = format_money(amount + gas)
     for text in (said, edgora("tasks", "fetch", last)):
-        assert f"cost {paid}, of which {format_money(gas)} for gas" in text
+        assert f"cost {paid}, of which {format_money(amount)} for computing and {format_money(gas)} for gas" in text
     assert paid in edgora("tasks", "show", last)
 
 

@@ -35,7 +35,8 @@ def format_cost(cost: int, gas: int, most_gas: int) -> str:
     """Word a cost with the `gas` that is paid on top of it, which can still grow to `most_gas`. All are in wei."""
     if most_gas > gas:
         return f"{format_money(cost)}, plus up to {format_money(most_gas)} for gas"
-    return format_money(cost + gas) + (f", of which {format_money(gas)} for gas" if gas else "")
+    parts = f", of which {format_money(cost)} for computing and {format_money(gas)} for gas" if gas else ""
+    return format_money(cost + gas) + parts
 
 
 def format_ms(ms: int) -> str:

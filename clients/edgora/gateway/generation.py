@@ -93,6 +93,10 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
         with use.sending():  # packs outlive the request that has led to them, and must not get on its bill
             return await asyncio.create_task(once_loaded(), context=Context())
 
+    async def most_gas(use: ChannelUse) -> int:
+        trust = edge.session.trust
+        return await edge.max_settling(list(use.costs)) if trust and trust.genesis.market.gas_price else 0
+
     async def plan_chat(request: JobRequest) -> JobPlan:
         protocol = _PROTOCOLS[request.route](await asyncio.to_thread(_read_object, request.parts[0].path))
         options = protocol.asked.keywords() | _GenerationLimits.model_validate(request.options).keywords()
@@ -113,6 +117,7 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
                 error.field = protocol.field_names.get((error.field or "").partition("[")[0], error.field)
                 raise
             output.in_channel = ChannelUse(reply.channel, Counter({reply.task: reply.cost}))
+            protocol.most_gas = await most_gas(output.in_channel)
             if ignored := protocol.ignored(reply):
                 output.headers[IGNORED_HEADER] = listed(ignored)
             keep_json(output, protocol.document(reply))
@@ -131,7 +136,7 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
             if heard.segments:  # the ledger rounds each task's cost up
                 use.add_cost(heard.segments[-1].task, heard.cost - use.costs.total())
             use.channel = heard.channel
-            keep_transcription(output, heard, asked.response_format)
+            keep_transcription(output, heard, asked.response_format, await most_gas(use))
 
         return JobPlan(run, 0)
 

@@ -22,6 +22,7 @@ _MAX_LINES = 40
 _MAX_KERNELS = _MAX_DECISIONS = 8
 """Leave room on the screen for the first problems of any run."""
 _INDENT = 11
+_GAS_NOTE = "  Gas comes on top of each task's cost. The cost in all, below, includes it."
 _NEXT = (
     ("demo --serve", "keep it running, with a live page"),
     ("demo --paper tcr", "one paper's system, beside its baseline"),
@@ -31,7 +32,8 @@ _NEXT = (
 
 def format_summary(report: Report) -> list[str]:
     """Return at most 40 lines of 80 columns: what was computed, how fast, at what cost, and whether all adds up."""
-    head = [*_headline(report), "", *_kernel_rows(report.records), ""]
+    gas_note = [_GAS_NOTE] if report.gas.get("gas_price") else []
+    head = [*_headline(report), "", *_kernel_rows(report.records), *gas_note, ""]
     head += [line for label, text in _findings(report) for line in _labelled(label, text)[:3]]
     tail = ["", "Try next:", *(f"  {_program()} {words:<17}# {what}" for words, what in _NEXT)]
     problems = [line for problem in report.problems for line in _labelled("PROBLEM:", problem, indent=9)]

@@ -23,7 +23,7 @@ def warn_if_contract_ends(contract: ContractSession) -> None:
 
 
 def warn_if_ledger_ends(client: Client) -> None:
-    """Pass on a node's word, for a command that does not ask the chain."""
+    """Pass on a node's word, for a command that does not ask the chain. A node names only an end that is decided."""
     with suppress(EdgoraError):
         if 0 < (ends_at_s := client.get("/v1/info", rest.Info).ends_at_s or 0) < _LATEST_S:
             _warn(ends_at_s, time.time())

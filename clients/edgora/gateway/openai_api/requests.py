@@ -12,7 +12,7 @@ from edgora.gateway.fields import NullAsAbsent
 from edgora.gateway.options import Limits
 from edgora.wire.errors import Refused
 
-__all__ = ["AS_IT_IS", "ChatProtocol", "TextRequest", "honoured", "schema_of", "server_event"]
+__all__ = ["AS_IT_IS", "ChatProtocol", "TextRequest", "cost_fields", "honoured", "schema_of", "server_event"]
 
 Asked = TypeVar("Asked", bound=BaseModel)
 
@@ -70,6 +70,8 @@ class ChatProtocol(ABC):
     asked: TextRequest
     field_names: ClassVar[Mapping[str, str]]
     """What the protocol calls the SDK's arguments."""
+    most_gas = 0
+    """The most wei that gas may add to the answer's cost. It is set once the answer is whole."""
 
     @abstractmethod
     def text_events(self, text: str) -> Iterator[bytes]: ...
@@ -89,8 +91,13 @@ class ChatProtocol(ABC):
 
     def own_fields(self, reply: ChatReply) -> dict[str, Any]:
         """Return the answer's field `edgora`."""
-        own = {"model": reply.model, "cost_wei": str(reply.cost), "task": f"0x{reply.task.hex()}", "seed": reply.seed}
-        return {**own, "ignored": self.ignored(reply)}
+        own = {"model": reply.model, **cost_fields(reply.cost, self.most_gas), "task": f"0x{reply.task.hex()}"}
+        return {**own, "seed": reply.seed, "ignored": self.ignored(reply)}
+
+
+def cost_fields(cost: int, most_gas: int) -> dict[str, str]:
+    """Return what the field `edgora` says about money. Where gas is free, that is only the cost."""
+    return {"cost_wei": str(cost), **({"max_settling_wei": str(most_gas)} if most_gas else {})}
 
 
 def honoured(kind: type[Asked], fields: Mapping[str, Any], as_it_is: Mapping[str, tuple[object, ...]]) -> Asked:

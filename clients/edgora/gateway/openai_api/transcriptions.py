@@ -9,7 +9,7 @@ from pydantic import BaseModel
 from edgora.client import Transcription
 from edgora.gateway.jobs import Output
 from edgora.gateway.models import keep_json
-from edgora.gateway.openai_api.requests import honoured
+from edgora.gateway.openai_api.requests import cost_fields, honoured
 from edgora.wire.errors import Refused
 
 __all__ = ["SpeechRequest", "keep_transcription", "read_form"]
@@ -43,13 +43,13 @@ def read_form(fields: Sequence[tuple[str, str]]) -> SpeechRequest:
     return honoured(SpeechRequest, given, _AS_IT_IS)
 
 
-def keep_transcription(output: Output, heard: Transcription, form: str) -> None:
+def keep_transcription(output: Output, heard: Transcription, form: str, most_gas: int) -> None:
     if cut := [f"{one.start:.0f}-{one.end:.0f}" for one in heard.segments if one.text and one.is_cut]:
         output.headers["Edgora-Cut-Seconds"] = ",".join(cut[:100])
     if form in {"json", "verbose_json"}:
         segments = [{"id": index, **phrase._asdict()} for index, phrase in enumerate(heard.phrases)]
         more = {"task": "transcribe", "language": heard.language, "duration": heard.seconds, "segments": segments}
-        own = {"model": heard.model, "cost_wei": str(heard.cost)}
+        own = {"model": heard.model, **cost_fields(heard.cost, most_gas)}
         keep_json(output, {"text": heard.text, **(more if form == "verbose_json" else {}), "edgora": own})
         return
     point = "," if form == "srt" else "."

@@ -269,6 +269,8 @@ def run_demo(
             in_turn=scenario is None and not settings,
         )
     )
+    if gas_price := loaded.market_params().gas_price:
+        report.gas["gas_price"] = gas_price
     report.problems += report.failures
     return report
 

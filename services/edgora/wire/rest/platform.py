@@ -269,7 +269,7 @@ class Info:
     distant_servers: list[int] = field(default_factory=list)
     """The servers whose round trip from this one exceeds 45 ms. A short call offers more to stay here instead."""
     ends_at_s: int | None = None
-    """The chain time at which the consortium is set to end, as far as the ledger knows. Null if it goes on."""
+    """The chain time at which the consortium ends, as far as the ledger knows. Null until that is decided."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -179,6 +179,9 @@ export function formatMoney(amount) {
   return BigInt(amount) < 0n ? `-${amounts.formatMoney(-BigInt(amount))}` : amounts.formatMoney(BigInt(amount));
 }
 
+// Format the cost of calls in a channel. Their gas has no bound of its own, because many calls share one task.
+export const formatCallCost = (amount, paysGas) => `${formatMoney(amount)}${paysGas && amount ? " plus gas" : ""}`;
+
 // Show an amount of wei, with the exact one as tooltip.
 export const money = (amount, tag = "span") => h(tag, { title: formatWei(amount), "data-wei": String(amount) }, formatMoney(amount));
 

@@ -79,6 +79,8 @@ def router(
         executor = follower.executor  # executes the ledger's blocks, not tasks
         validators = executor.members.addresses
         has_runtimes = rules_of(executor.upgrades.version_at(follower.height + 1)).long_forms
+        ends_at_s = ends_ms(member.market.execution) // 1000
+        is_end_decided = ends_at_s > 0 and ends_at_s - genesis.unbond_delay_s <= now // 1000
         return resources.build(
             rest.Info,
             genesis,
@@ -123,7 +125,7 @@ def router(
             runtimes=_runtimes(member.market.engines()) if has_runtimes else [],
             max_credit=member.market.max_raise() if has_runtimes else None,
             gas_cost=member.market.agreed_gas().cost,
-            ends_at_s=ends_ms(member.market.execution) // 1000 or None,
+            ends_at_s=ends_at_s if is_end_decided else None,
             credit_votes={str(server): credit for server, credit in member.market.credit_votes().items()},
         )
 

@@ -1,6 +1,6 @@
 // The open camera: a model answers frame after frame, and the panel shows delay and cost.
 
-import { factList, formatDuration, formatMoney, h, setChildren, setText } from "../dom.js";
+import { factList, formatCallCost, formatDuration, formatMoney, h, setChildren, setText } from "../dom.js";
 import { errorText } from "../tryit/rpc.js";
 import { boxElements, findings, whereItRan } from "./findings.js";
 import { FrameLoop } from "./frame-loop.js";
@@ -18,6 +18,7 @@ export class CameraPanel {
   #frames = 0;
   #timer = 0;
   #isClosed = false;
+  #paysGas = false;
   #onVisibilityChange = () => document.hidden && this.close();
 
   // `task` is "classify" or "detect". With `isPlayMoney`, frames are sent without asking. `onClose` is called once.
@@ -45,7 +46,7 @@ export class CameraPanel {
     this.video.srcObject = this.#stream;
     await this.video.play();
     this.element.scrollIntoView();
-    await this.client.ready;
+    this.#paysGas = (await this.client.ready).paysGas;
     this.card = await this.client.openModel(this.task, (sentence) => setText(this.status, sentence));
     if (this.#isClosed) return;
     const { maximum, runtime, missing } = await this.client.call("quote", { model: this.task, pixels: this.#grab() });
@@ -97,7 +98,7 @@ export class CameraPanel {
   #showFigures() {
     const { answered, dropped, late, spent, delayMs } = this.#loop;
     setChildren(this.figures, factList([
-      ["Delay", formatDuration(delayMs)], ["Cost of a frame", formatMoney(this.last?.cost)], ["Cost so far", formatMoney(spent)],
+      ["Delay", formatDuration(delayMs)], ["Cost of a frame", formatCallCost(this.last?.cost, this.#paysGas)], ["Cost so far", formatCallCost(spent, this.#paysGas)],
       ["Answered", answered], ["Dropped", `${dropped + late}${late ? `, ${late} of them after sending` : ""}`],
     ]));
   }

@@ -1,6 +1,6 @@
 // Hold a button and speak, or type. The answer appears as it is made, and then its price and its check.
 
-import { announce, append, formatMoney, h, setChildren, setText, taskLink } from "../dom.js";
+import { announce, append, formatCallCost, h, setChildren, setText, taskLink } from "../dom.js";
 import { errorText } from "../tryit/rpc.js";
 import { MOST_SECONDS, record } from "./microphone.js";
 
@@ -14,6 +14,7 @@ export class TalkPanel {
   #skills = [];
   #holding = null;
   #isBusy = false;
+  #paysGas = false;
 
   constructor(client, onPaid) {
     Object.assign(this, { client, onPaid });
@@ -43,7 +44,8 @@ export class TalkPanel {
     this.status = h("p", { class: "muted" });
     this.turns = h("div", { class: "talk" });
     this.element = h("section", { class: "talk", "aria-label": "Ask a model" }, this.button, this.form, this.status, this.turns);
-    client.ready.then(({ development }) => {
+    client.ready.then(({ development, paysGas }) => {
+      this.#paysGas = paysGas;
       this.terms = `Each answer is paid ${development ? "with play money" : "from your deposit"}. The model is given your last ${REMEMBERED_TURNS} questions, too.`;
       setText(this.status, this.terms);
     });
@@ -97,7 +99,7 @@ export class TalkPanel {
     const generate = async (skill, input) => {
       const part = await this.client.call("generate", turn, skill, input);
       parts.push(part);
-      setText(price, `${formatMoney(parts.reduce((sum, { cost }) => sum + cost, 0n))} for ${parts.map(({ model }) => model.split("/").at(-1)).join(" and ")}.`);
+      setText(price, `${formatCallCost(parts.reduce((sum, { cost }) => sum + cost, 0n), this.#paysGas)} for ${parts.map(({ model }) => model.split("/").at(-1)).join(" and ")}.`);
       if (part.finishReason === "length") price.before(h("p", { class: "muted" }, "The text was cut at the model's limit."));
       return part.text;
     };
@@ -129,7 +131,7 @@ export class TalkPanel {
     const repeat = h("button", { type: "button", onclick: () => {
       repeat.remove();
       setText(check, "Other servers are repeating it.");
-      this.client.call("auditTurn", turn).then((cost) => setText(check, `Other servers repeated it and got the same, for ${formatMoney(cost)}.`), showFault).finally(this.onPaid);
+      this.client.call("auditTurn", turn).then((cost) => setText(check, `Other servers repeated it and got the same, for ${formatCallCost(cost, this.#paysGas)}.`), showFault).finally(this.onPaid);
     } }, "Pay other servers to repeat it");
     this.client.call("certifyTurn", turn).then(() => {
       setChildren(check, `Checked: server ${parts.at(-1).server} signed this, and a quorum certified that it filed the same.`, parts.flatMap(({ task }) => [" ", taskLink(task)]));

@@ -99,7 +99,7 @@ export class SubmissionCard {
     if (local) return [preview, h("p", {}, `Computed on this device in ${formatDuration(result.tookMs)}. Nothing was sent or paid.`),
       h("div", { class: "slip-actions" }, saveButton)];
     const { checks, code, cost, executors, fix, log, proof, reason = log?.reason, written = [] } = result;
-    const price = paid?.settling ? [money(paid.amount + paid.settling), ", of which ", money(paid.settling), " for gas"]
+    const price = paid?.settling ? [money(paid.amount + paid.settling), ", of which ", money(paid.amount), " for computing and ", money(paid.settling), " for gas"]
       : !paid && result.maxSettling ? [money(cost), ", plus up to ", money(result.maxSettling), " for gas"] : [money(cost)];
     const servers = [...new Set(executors)].join(", ");
     return [

@@ -41,7 +41,7 @@ const callPage = connectRpc(self, {
         await new Promise((resolve) => { setTimeout(resolve, RETRY_MS); }); // meanwhile the banner reports the outage
       }
     }
-    return { address: ue.address, development: ue.development, checks: CHECKS };
+    return { address: ue.address, development: ue.development, checks: CHECKS, paysGas: ue.session.trust.gasPrice > 0 };
   },
   key: () => ue.key,
   // Switch to a saved key, starting with the next page load. The current key stays stored too.
