@@ -347,7 +347,8 @@ def _post_to_enough(
         raise
     except EdgoraError as error:
         refusal = error
-    if session.count_distinct(set(session.nodes) - session.demoted.keys()) >= weak_quorum_size(session):
+    asked = session.count_distinct(set(session.nodes) - session.demoted.keys())
+    if session.trust is None or asked >= weak_quorum_size(session):
         raise refusal
     if session.are_members_hidden:
         detail = f"the node refuses the task, and hides the validators that could confirm that: {refusal.detail}"
