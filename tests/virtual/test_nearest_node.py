@@ -73,12 +73,16 @@ class Tampering(httpx2.AsyncBaseTransport):
 async def test_a_first_task_goes_to_the_near_server_and_seldom_waits_for_far_ones(near, is_pinned, far_waits):
     async with user_at(near) as (platform, place, edge):
         edge.session.pinned = platform.genesis.id if is_pinned else None
-        began_s = now_s()
-        await multiply(edge)
-        first_s, began_s = now_s() - began_s, now_s()
-        await multiply(edge)
+        began_s = []
+        for _ in range(2):
+            began_s.append(now_s())
+            await multiply(edge)
         assert place.sources() == [near, near]
-        assert first_s - (now_s() - began_s) < (far_waits + 0.75) * 0.12
+        # What follows the post depends on when the ledger's last block was, and involves no far server.
+        posted_s = [sent.start_s for sent in place.requests if sent.path == "/v1/tasks"]
+        first_s, second_s = (posted - began for posted, began in zip(posted_s, began_s, strict=True))
+        assert first_s - second_s < (far_waits + 0.75) * 0.12
+        assert {sent.node for sent in place.requests if sent.path.startswith("/v1/tasks")} == {near}
         proofs = [sent for sent in place.requests if sent.path.startswith(("/v1/state", "/v1/servers")) and sent.end_s]
         assert len({(sent.node, sent.path) for sent in proofs}) >= 4, "each proof still comes from f + 1 nodes"
 

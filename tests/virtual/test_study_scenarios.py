@@ -113,7 +113,8 @@ def test_in_commute_handover_shortens_the_wait() -> None:
 )
 @pytest.mark.timeout(300)
 def test_in_papers_each_policy_beats_its_baseline_in_its_own_measure(figure: str, paper: str, baseline: str) -> None:
-    seeds = 10 if figure == "mining_reward" else sized(3, 10)  # only that varies much from seed to seed
+    varies_much = figure in {"mining_reward", "grants_reputation"}  # from seed to seed
+    seeds = 10 if varies_much else sized(3, 10)
     # tcr's plans take most of a run's time. So CI lets it plan one wave, and none where another paper is measured.
     cheaper = ["fleet.tasks=8"] * ("tcr:" in paper) if figure == "plan_objective" else ["fleet.allocation=dpe:gucaa"]
     cheaper += ["fleet.tasks=2"] * (figure == "mining_reward")  # the miners send tasks of their own
