@@ -22,6 +22,7 @@ EdgoraError
 |   |-- NoQuorum         too few validators answer each other
 |   |-- NoServers        too few servers sell
 |   |   `-- NoLiveRuntime    none of those that sell has the task's runtime
+|   |-- OldRules         the consortium has not yet reached the rules under which this release runs tasks
 |   |-- NoSpace          its disk, or its quota for files, is full; 507
 |   `-- Unknown          a timeout left the outcome unknown; send the identical bytes again; 504
 `-- Broken           an internal failure (diverged state, failed fsync, corrupt file); the process stops
@@ -54,6 +55,7 @@ __all__ = [
     "NoSpace",
     "NotANode",
     "NotFound",
+    "OldRules",
     "OverBudget",
     "Refused",
     "RuleRefused",
@@ -187,6 +189,10 @@ class NoServers(Unavailable):
 
 
 class NoLiveRuntime(NoServers):
+    pass
+
+
+class OldRules(Unavailable):
     pass
 
 

@@ -2,17 +2,17 @@
 
 A consortium starts with the version in its genesis document. It switches to a newer version at a height that a quorum
 of its validators approved. Blocks below that height keep their results. So every change to execution results is a new
-field of `RuleSet` that a new version turns on. Other modules read these fields, and compare no versions.
-The JavaScript client has a copy of what it needs, in `rulesOf`.
+field of `RuleSet` that a new version turns on. Only the state machine reads the fields up to `WORKING_VERSION`, because
+a stored ledger must replay. Everything else takes those rules for granted.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from edgora.wire.errors import Refused
+from edgora.wire.errors import OldRules, Refused
 from edgora.wire.ledger.blocks import Kind
 
-__all__ = ["NEWEST_VERSION", "VERSIONS", "RuleSet", "check_version", "rules_of"]
+__all__ = ["NEWEST_VERSION", "VERSIONS", "WORKING_VERSION", "RuleSet", "check_version", "check_working", "rules_of"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -319,6 +319,9 @@ VERSIONS: Mapping[int, str] = {version: rules.changes for version, rules in _RUL
 
 NEWEST_VERSION = max(VERSIONS)
 
+WORKING_VERSION = 10
+"""The oldest rules under which this release runs tasks. Below them, a node executes blocks and approves these."""
+
 
 def rules_of(version: int) -> RuleSet:
     """Return a version's rules. A client can meet a version that is newer than its release, and gets the newest."""
@@ -333,4 +336,14 @@ def check_version(version: int, height: int = 0) -> None:
             f"versions 1 to {NEWEST_VERSION}",
             field="version",
             fix=f"install the newest release of Edgora; version {version} must be one that it knows",
+        )
+
+
+def check_working(version: int) -> None:
+    """Raise OldRules if a consortium that follows `version` can take no task."""
+    if version < WORKING_VERSION:
+        raise OldRules(
+            f"this consortium follows version {version} of the rules, and new tasks need version {WORKING_VERSION}",
+            field="rules",
+            fix="try again once its operators have upgraded their nodes",
         )
