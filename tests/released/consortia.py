@@ -142,4 +142,16 @@ NINTH = Stored(
     earned=[51_430_800, 0, 17_000, 30_661_200],
 )
 """It audits every other task. It ran a kernel, a verified program, a map and a channel."""
-STORED = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH)
+TENTH = Stored(
+    release="c4e9f3b2",
+    version=10,
+    genesis_id="0x50ac9162c93b352bf42ade9803a3e5d47f7892cb3bc70c8b9b1777813ac715d1",
+    height=55,
+    ue="0xd80a1d4ebea74515b755c30f07ca53ec5c8f2f70",
+    tasks=5,
+    balance=3_439_364_118_308_000,
+    spent=242_912_000,
+    earned=[67_511_100, 17_000, 20_410_200, 154_973_700],
+)
+"""It audits every other task, and has snapshots. It ran a kernel, a verified program, a map and a channel."""
+STORED = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH)
