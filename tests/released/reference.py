@@ -1,11 +1,16 @@
-"""Reads what the pages of docs/reference list. Since 8239cc09, that is what a release offers."""
+"""Reads the names that the manual shows: those that docs/reference lists, and those that its programs import."""
 
 import re
 from pathlib import Path
 
-FOLDER = Path(__file__).parents[2] / "docs/reference"
+ROOT = Path(__file__).parents[2]
+FOLDER = ROOT / "docs/reference"
 _ROW = re.compile(r"^\| `([^`(]+)", re.MULTILINE)
 _ONLY_RETURNED = {"Model": "edgora.client.models.blocking", "Vectors": "edgora.client.models.ready"}
+_COPIED = ("allocator/edgora/allocator/baas/dqn_torch.py", "allocator/edgora/allocator/privacy/drlo_torch.py")
+"""policies.md tells users to copy these."""
+_PROGRAMS = ("README.md", "docs/**/*.md", "examples/**/*.py", "policies/*.py", *_COPIED)
+_IMPORT = re.compile(r"^ *(?:import (edgora[\w.]*)|from (edgora[\w.]*) import (\([^)]*\)|[\w, ]+))", re.MULTILINE)
 
 
 def _sections(text, heading):
@@ -29,12 +34,25 @@ def python_names():
     listed |= {module: {name: set(_ROW.findall(sdk[name]))} for name, module in _ONLY_RETURNED.items()}
     for module, text in _sections(_by_module(), "##").items():
         listed[module] = {name: set(_ROW.findall(body)) for name, body in _sections(text, "###").items()}
+    testing = _sections((FOLDER / "testing_api.md").read_text(), "##")
+    listed["edgora.testing"] = {name: set(_ROW.findall(body)) for name, body in testing.items()}
     return listed
+
+
+def programs():
+    """The text of each page and program that users take code from."""
+    return [path.read_text() for pattern in _PROGRAMS for path in sorted(ROOT.glob(pattern))]
+
+
+def imports(program):
+    """Yield each module of ours that a program imports, with the names that it takes from there."""
+    for whole, module, names in _IMPORT.findall(program):
+        yield whole or module, re.findall(r"(\w+)(?: as \w+)?", names)
 
 
 def is_made_by_programs(name, members, signature):
     """Whether the pages give the constructor of a class: as a signature, as its fields, or in its description."""
-    pages = (FOLDER / "sdk.md").read_text() + _by_module()
+    pages = (FOLDER / "sdk.md").read_text() + (FOLDER / "testing_api.md").read_text() + _by_module()
     takes_fields = {word.rstrip("=") for word in signature.split()} - {"*", "/"} <= members
     return takes_fields or name.endswith("Client") or f"```python\n{name}(" in pages
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import edgora
-from released.signatures import ROOT
+from released.reference import ROOT
 
 
 def test_a_name_is_what_type_checkers_are_told():
@@ -34,7 +34,7 @@ def test_an_error_is_imported_without_the_client():
     program = """
 import sys
 import edgora
-assert all(name.startswith("edgora.compat") for name in sys.modules if name.startswith("edgora."))
+assert [name for name in sys.modules if name.startswith(("edgora.", "joblib"))] == []
 from edgora import Refused
 assert not {"edgora.client", "httpx2", "msgspec"} & sys.modules.keys()
 """
@@ -44,3 +44,15 @@ assert not {"edgora.client", "httpx2", "msgspec"} & sys.modules.keys()
 def test_the_first_examples_need_no_other_import():
     imports = re.findall(r"^(?:from|import) (edgora\S*)", (ROOT / "docs/first_task.md").read_text(), re.MULTILINE)
     assert set(imports) == {"edgora"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("imports", ["edgora, joblib", "joblib, edgora"])
+def test_importing_edgora_adds_the_backend_to_joblib(imports):
+    program = f"""
+import importlib.machinery, {imports}
+with joblib.parallel_config(backend="edgora") as config:
+    assert type(config["backend"]).__module__ == "edgora.client.joblib_backend"
+assert isinstance(joblib.parallel.__loader__, importlib.machinery.SourceFileLoader)
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
