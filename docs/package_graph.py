@@ -35,7 +35,7 @@ Imports = Mapping[str, set[str]]
 def package_of(module: str) -> str | None:
     """Return the package below `edgora`; the papers' folders are drawn as one."""
     parts = module.split(".")[1:]
-    if not parts or parts[0] == "compat":  # it knows every package, and none imports it
+    if not parts:
         return None
     return "papers" if parts[0] == "allocator" and len(parts) > 1 and parts[1] in PAPERS else parts[0]
 

@@ -9,24 +9,42 @@ editable install, `extend_path` joins them; in a wheel, they are already merged.
 import sys
 from importlib import import_module
 from pkgutil import extend_path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, cast
 
 __path__ = extend_path(__path__, __name__)
 
-# A node's processes run only today's code, so they do without the wrappers that keep old calls working.
-_NODE_PROGRAMS = ("edgora.node.app", "edgora.node.consensus_app", "edgora.node.forks", "edgora.compute.runtimes.")
-_program = sys.orig_argv[-len(sys.argv)] if sys.argv[:1] == ["-m"] else ""  # while Python looks for that module
-if not _program.startswith(_NODE_PROGRAMS):
-    from edgora import compat
-    from edgora.compat.hook import when_imported as _when_imported
 
-    compat.install()
-    _when_imported(  # joblib has no entry points, and to import it here would take too long
-        "joblib.parallel",
-        lambda joblib: joblib.register_parallel_backend(
-            "edgora", lambda **options: import_module("edgora.client.joblib_backend").Backend(**options)
-        ),
+def _add_backend(parallel: Any) -> None:
+    parallel.register_parallel_backend(
+        "edgora", lambda **options: import_module("edgora.client.joblib_backend").Backend(**options)
     )
+
+
+class _JoblibFinder:
+    """Adds our backend once the program imports joblib, which has no entry points and takes long to import."""
+
+    def find_spec(self, name: str, path: Any, target: Any = None) -> Any:
+        if name != "joblib.parallel":
+            return None
+        found = (finder.find_spec(name, path, target) for finder in sys.meta_path[sys.meta_path.index(self) + 1 :])
+        if spec := next(filter(None, found), None):
+            self._loader: Any = spec.loader
+            spec.loader = cast(Any, self)
+        return spec
+
+    def create_module(self, spec: Any) -> Any:
+        return self._loader.create_module(spec)
+
+    def exec_module(self, module: Any) -> None:
+        module.__loader__ = module.__spec__.loader = self._loader
+        self._loader.exec_module(module)
+        _add_backend(module)
+
+
+if "joblib.parallel" in sys.modules:
+    _add_backend(sys.modules["joblib.parallel"])
+else:
+    sys.meta_path.insert(0, _JoblibFinder())
 
 __version__ = "0.9.0"
 

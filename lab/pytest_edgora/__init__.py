@@ -23,8 +23,7 @@ class _PlainImports:
         return PathFinder.find_spec(name, path, target) if name.partition(".")[0] == "edgora" else None
 
 
-if "edgora" not in sys.modules:  # its own finder of old names has to come first
-    sys.meta_path.insert(0, _PlainImports)
+sys.meta_path.insert(0, _PlainImports)
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -3,6 +3,5 @@
 from ...cli.edgora import cli as cli
 from ...clients.edgora import *
 from ...clients.edgora import __version__ as __version__
-from ...clients.edgora import compat as compat
 from ...contracts.edgora import contracts as contracts
 from ...lab.edgora import testing as testing

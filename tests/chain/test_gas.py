@@ -13,7 +13,7 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.contracts import gas_table
 from edgora.gas.compare import compare_five_users, compare_trades, paper_ether, paper_usd
 from edgora.gas.functions import MEASURED, functions_of, unmeasured
-from edgora.gas.limits import GOALS, PAPER_FUNCTIONS, PAPER_GAS, ratios
+from edgora.gas.limits import PAPER_FUNCTIONS
 from edgora.gas.measure import BUDGETS, gas_json, measure_on_fresh_anvil
 from edgora.gas.paper_trading import measure_paper_trading
 from edgora.gas.rows import MEANINGS
@@ -25,7 +25,6 @@ def test_reviewed_table_is_within_its_limits() -> None:
     table = gas_table()
     over = {name: (table[name], most) for name, most in BUDGETS.items() if table[name] > most}
     assert not over
-    assert set(GOALS) <= set(BUDGETS)
 
 
 @pytest.mark.parametrize("page", ["README.md", "docs/gas.md"])
@@ -121,15 +120,3 @@ def test_trades_of_others_stand_beside_ours() -> None:
     assert gas["BaaS paper", "one of the five users of Table III"] == 815_155
     assert gas["Edgora", "voucher, a task alone in its batch"] == gas_table()["settle_1"]
     assert [trade.gas for trade in trades] == sorted(gas.values(), reverse=True)
-
-
-def test_ratios_divide_the_papers_gas_by_a_trades() -> None:
-    table = {
-        "open": 40_000,
-        "settle_100_locks": 1_000_000,
-        "settle_100x100": 100,
-        "settle_100x10": 100,
-        "settle_1000x10": 1_000,
-    }
-    assert ratios(table)["lock lane"] == (PAPER_GAS / 50_000, 251_440 / 50_000)
-    assert ratios(table)["voucher lane, 100 tasks of 100 UEs"][0] == PAPER_GAS

@@ -10,7 +10,7 @@ from typing import Any, Generic, Literal, TypeVar
 import msgspec
 from numpy.typing import NDArray
 
-from edgora.allocator.formats.arrays import NotNegative, Seed, StructMeta
+from edgora.allocator.formats.arrays import NotNegative, Seed
 from edgora.allocator.formats.files import write_json
 from edgora.allocator.solvers import Found
 
@@ -30,13 +30,7 @@ PaperName = TypeVar("PaperName")
 
 
 class Solution(
-    msgspec.Struct,
-    Generic[PaperName],
-    metaclass=StructMeta,
-    frozen=True,
-    forbid_unknown_fields=True,
-    omit_defaults=True,
-    kw_only=True,
+    msgspec.Struct, Generic[PaperName], frozen=True, forbid_unknown_fields=True, omit_defaults=True, kw_only=True
 ):
     """The fields of every solution's JSON document. A paper adds its plan and any further claims."""
 
@@ -55,7 +49,7 @@ class Solution(
     info: Mapping[str, object] | None = None
 
 
-class Score(msgspec.Struct, metaclass=StructMeta, frozen=True, kw_only=True):
+class Score(msgspec.Struct, frozen=True, kw_only=True):
     """The fields that `edgora score` reports for every solution. A paper adds its own."""
 
     problem: str

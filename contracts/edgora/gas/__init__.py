@@ -17,7 +17,7 @@ paper_trading  the gas of a plain implementation of the BaaS paper's two functio
 
 Judging the figures:
 
-limits         the budget and the goal of each measurement
+limits         the budget of each measurement
 profile        a transaction's gas by cause
 compare        a paid task against a trade in other systems
 break_even     the smallest task that is worth settling

@@ -1,11 +1,11 @@
-"""Gas budgets for the contract's calls, and the gas of a trade relative to the BaaS paper's contract.
+"""Gas budgets for the contract's calls, and the gas of a trade in the BaaS paper's contract.
 
 "BaaS" is the source paper on blockchain as a service. CreationTrade and Trading are its contract's two functions.
 """
 
 from collections.abc import Mapping
 
-__all__ = ["BUDGETS", "GOALS", "PAPER_FUNCTIONS", "PAPER_GAS", "ratios"]
+__all__ = ["BUDGETS", "PAPER_FUNCTIONS", "PAPER_GAS"]
 
 BUDGETS: Mapping[str, int] = {
     "deploy": 3_100_000,
@@ -60,43 +60,6 @@ further block header in the settlement's proof. `check_*` verifies a task's cert
 creates a region, one consortium's part of it. `*_move` moves a deposit to another region.
 """
 
-GOALS: Mapping[str, int] = {
-    "deploy": 2_400_000,
-    "open": 46_500,
-    "refund": 31_000,
-    "withdraw": 37_000,
-    "settle_1": 76_000,
-    "settle_10x10": 188_000,
-    "settle_100x100": 1_145_000,
-    "settle_100x10": 225_000,
-    "settle_1000x10": 605_000,
-    "settle_100_locks": 575_000,
-    "more_13_validators": 27_000,
-    "check_4": 18_500,
-    "check_13": 39_500,
-}
-"""Tighter gas targets for some of the measurements. No test enforces them."""
-
 PAPER_FUNCTIONS: Mapping[str, int] = {"CreationTrade": 170_948, "Trading": 3_904_827}
 PAPER_GAS = sum(PAPER_FUNCTIONS.values())
 """The total of the BaaS paper's Table III: CreationTrade + Trading. The paper divides it among five users."""
-
-
-def ratios(table: Mapping[str, int]) -> dict[str, tuple[float, float]]:
-    """For each payment method, return how many times more gas a BaaS trade costs than one of our tasks.
-
-    The first ratio uses the paper's figure, and the second a plain implementation of the paper's two functions. A task
-    paid by lock opens its own lock and is settled in a batch of 100. A task paid by voucher shares a deposit with other
-    tasks, and the deposit is not counted.
-
-    This function was released, so it stays as it is: its keys say "lane" for the payment method, and the 251,440 gas of
-    the plain implementation is that release's figure. The module `compare` has the current figures.
-    """
-    plain_gas = 188_557 + 62_883  # CreationTrade + Trading
-    trades = {
-        "lock lane": table["open"] + table["settle_100_locks"] / 100,
-        "voucher lane, 100 tasks of 100 UEs": table["settle_100x100"] / 100,
-        "voucher lane, 100 tasks of 10 UEs": table["settle_100x10"] / 100,
-        "voucher lane, 1000 tasks of 10 UEs": table["settle_1000x10"] / 1000,
-    }
-    return {name: (PAPER_GAS / gas, plain_gas / gas) for name, gas in trades.items()}

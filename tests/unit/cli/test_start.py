@@ -14,7 +14,7 @@ from typer.core import TyperGroup
 
 from edgora import __version__, cli
 
-START = {"edgora", "edgora.cli", "edgora.compat"}
+START = {"edgora", "edgora.cli"}
 MESSAGES = START | {"edgora.wire", "edgora.decoding", "edgora.gc_at_start", "edgora.systems", "edgora.container_advice"}
 CLIENT = MESSAGES | {
     f"edgora.{name}"
@@ -41,7 +41,7 @@ def imported(*arguments: str) -> tuple[list[str], set[str]]:
 def test_the_version_needs_typer_alone(argument: str) -> None:
     said, modules = imported(argument)
     assert said == [__version__]
-    assert {name for name in modules if name.startswith("edgora") and not name.startswith("edgora.compat.")} <= START
+    assert {name for name in modules if name.startswith("edgora")} <= START
     others = {name.partition(".")[0] for name in modules} - sys.stdlib_module_names
     assert others <= {"edgora", "typer", "click", "annotated_doc", "shellingham", "typing_extensions"}
 

@@ -150,11 +150,7 @@ def test_the_sdk_names_a_proxy_in_front_of_a_node(
 LIBRARIES = ("requests", "aiohttp", "urllib3", "urllib.request", "http.client", "httpx", "httpcore2", "pooch")
 HTTPX_SENDERS = {"Client", "AsyncClient", "HTTPTransport", "AsyncHTTPTransport", "request", "stream"}
 HTTPX_SENDERS |= {"get", "head", "post", "put", "patch", "delete", "options"}
-EXEMPT = {
-    "services/edgora/adapters/kept_chain/keeper.py": "calls only its own anvil, in an image without libraries",
-    "clients/edgora/compat/shims/docker_transport.py": "turns the docker SDK's requests into calls of a given transport",
-    "clients/edgora/compat/restored/connections.py": "only reads the proxy settings, as its release did",
-}
+EXEMPT = {"services/edgora/adapters/kept_chain/keeper.py": "calls only its own anvil, in an image without libraries"}
 
 
 def bypasses(source: str) -> Iterator[str]:

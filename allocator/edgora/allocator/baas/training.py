@@ -18,7 +18,7 @@ from numpy.typing import DTypeLike
 from edgora.allocator.baas.instance import Batch, Stream
 from edgora.allocator.baas.model import Choice, Params, SlotResult, Slots
 from edgora.allocator.baas.view import Order, View
-from edgora.allocator.formats.arrays import Count, Floats, Ints, Settings, Share, StrictStruct, StructMeta
+from edgora.allocator.formats.arrays import Count, Floats, Ints, Settings, Share, StrictStruct
 from edgora.allocator.learn.network import TrainableNetwork
 from edgora.allocator.learn.problem import Note, Stopped, Trained
 from edgora.allocator.learn.replay import Replay
@@ -40,7 +40,7 @@ HiddenUnits = Annotated[int, msgspec.Meta(ge=0, le=256)]
 """The width of a hidden layer, as an option."""
 
 
-class TrainingOptions(StrictStruct, metaclass=StructMeta, frozen=True):
+class TrainingOptions(StrictStruct, frozen=True):
     """The `--set` options that all algorithms share, in addition to the environment's params."""
 
     slots: Count = 40_000

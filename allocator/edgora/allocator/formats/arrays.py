@@ -28,7 +28,6 @@ __all__ = [
     "Settings",
     "Share",
     "StrictStruct",
-    "StructMeta",
     "Switch",
     "checked_array",
     "get_field",
@@ -57,10 +56,6 @@ Floats = NDArray[np.float64]
 Floats32 = NDArray[np.float32]
 Ints = NDArray[np.int64]
 Bools = NDArray[np.bool_]
-
-
-StructMeta = msgspec.StructMeta
-"""The metaclass of solutions, scores and learners' options. It has a name here so that `edgora.compat` can extend it."""
 
 
 class StrictStruct(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

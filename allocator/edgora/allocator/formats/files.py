@@ -18,7 +18,7 @@ from typing import Any, BinaryIO, Literal, TypeVar
 import msgspec
 import numpy as np
 
-from edgora.allocator.formats.arrays import LARGEST, SMALLEST, FieldRule, Floats, Ints, Seed, Settings, checked_array
+from edgora.allocator.formats.arrays import FieldRule, Ints, Seed, Settings, checked_array
 from edgora.allocator.formats.large_json import decode_in_pieces, is_object, members, refuse_long_names
 from edgora.allocator.formats.spreadsheets import parquet_to_csv, read_csv
 from edgora.decoding import prepared
@@ -38,7 +38,6 @@ __all__ = [
     "check_writable",
     "checked_indices",
     "checked_number",
-    "checked_numbers",
     "given_fields",
     "head_fields",
     "missing_refusal",
@@ -337,12 +336,6 @@ def checked_number(name: str, value: float, low: float, high: float) -> float:
 def check_seed(seed: int) -> None:
     """Raise Refused if the seed is not a `Seed`."""
     checked_number("seed", seed, 0, 2**63 - 1)
-
-
-def checked_numbers(name: str, values: Sequence[float], length: int, *, zero: bool) -> Floats:
-    """Return a read-only array of `length` floats within SMALLEST..LARGEST, or within 0..LARGEST if `zero` is set."""
-    # The shape "m" means one axis; the letter is arbitrary.
-    return checked_array(name, values, FieldRule("m", 0.0 if zero else SMALLEST, LARGEST), {"m": length})
 
 
 def checked_indices(name: str, values: Sequence[int], length: int, low: int, high: int) -> Ints:

@@ -34,7 +34,6 @@ from edgora.allocator.formats.arrays import (
     Settings,
     Share,
     StrictStruct,
-    StructMeta,
 )
 from edgora.allocator.formats.files import check_seed, read_instance, read_settings, write_json
 from edgora.allocator.privacy.slot import Bits, SlotResult, State, sum_of_others
@@ -58,7 +57,7 @@ __all__ = [
 ]
 
 
-class Constants(StrictStruct, metaclass=StructMeta, frozen=True, kw_only=True, rename={"lambda_": "lambda"}):
+class Constants(StrictStruct, frozen=True, kw_only=True, rename={"lambda_": "lambda"}):
     """The constants of the model (privacy.md 1)."""
 
     C: Positive
@@ -235,13 +234,6 @@ class Model:
         reward = self.instance.w_P * P - cost
         backlog = np.maximum(0.0, state.backlog + work.sum(axis=(1, 2)) - c.F)  # a slot is 1 s, so F cycles
         return SlotResult(E, L, P, cost, reward, buffered, backlog, late=(c.tau < L).sum(axis=(1, 2)))
-
-    def imposed_cost(self, state: State, x: Bits | Ints) -> Floats:
-        """Return the cost that each miner's offloading imposes on the other miners by making them wait (B,N)."""
-        offloaded = np.asarray(x, dtype=np.bool_)
-        own_work = (self.work(state.D0 + state.D1) * offloaded).sum(axis=2)
-        cost: Floats = 0.5 * self.wait_price * own_work * sum_of_others(offloaded.sum(axis=2), 1)
-        return cost
 
     def privacy(self, state: State, off: Bits) -> Floats:
         """Return each miner's privacy (B,N): usage privacy on a good channel, location privacy on a bad one.

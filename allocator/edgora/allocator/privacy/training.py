@@ -11,7 +11,7 @@ from typing import Annotated, Any, ClassVar, NamedTuple
 import msgspec
 import numpy as np
 
-from edgora.allocator.formats.arrays import Count, Settings, Share, StructMeta
+from edgora.allocator.formats.arrays import Count, Settings, Share
 from edgora.allocator.learn import training
 from edgora.allocator.learn.network import Arrays, read, read_header
 from edgora.allocator.learn.problem import Progress
@@ -91,7 +91,7 @@ class Agent(training.Agent):
         return metrics
 
 
-class Learner(SolverOptions, metaclass=StructMeta, frozen=True):
+class Learner(SolverOptions, frozen=True):
     """A learning algorithm with its options."""
 
     agent: ClassVar[type[Agent]]

@@ -24,7 +24,7 @@ import numpy as np
 
 from edgora.allocator.conic.lift import Kind, Tight, check_lift_size
 from edgora.allocator.conic.program import Solver, require_solver
-from edgora.allocator.formats.arrays import Count, Positive, StrictStruct, StructMeta
+from edgora.allocator.formats.arrays import Count, Positive, StrictStruct
 from edgora.allocator.solvers import Found, Search, Status
 from edgora.allocator.tcr.association import LEAST_PHI, Association, Coefficients, PairResources, Placed, optimal_phi
 from edgora.allocator.tcr.model import Decision, Instance
@@ -56,7 +56,7 @@ class Incumbent:
         return Found(self.decision, status=self._search.status(status), info=info)
 
 
-class _Loop(StrictStruct, metaclass=StructMeta, frozen=True, kw_only=True):
+class _Loop(StrictStruct, frozen=True, kw_only=True):
     """Dinkelbach's loop, and the options that DASHF, AAUCO and GUCRO share."""
 
     outer: Count = 10

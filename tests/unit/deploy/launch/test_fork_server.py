@@ -17,7 +17,7 @@ pytestmark = pytest.mark.linux("a fork that is safe after any import")
 PROGRAM = """
 import os, signal, sys
 def main(arguments):
-    print(os.environ.get("WORD"), "edgora.compat" in sys.modules, file=sys.stderr, flush=True)
+    print(os.environ.get("WORD"), file=sys.stderr, flush=True)
     return int(arguments[0]) if arguments else signal.pause()
 if __name__ == "__main__":
     sys.exit(main(sys.argv[1:]))
@@ -36,8 +36,8 @@ async def test_forks_have_their_own_settings_and_statuses_and_none_is_left_unwat
         await asyncio.wait([cancelled])
 
         first, second, third = await start_children([ends, waits, waits], errors=PIPE, forks=forks)
-        assert (await first.stderr.read(), await first.wait()) == (b"one False\n", 3)
-        assert await second.stderr.readline() == b"None False\n"
+        assert (await first.stderr.read(), await first.wait()) == (b"one\n", 3)
+        assert await second.stderr.readline() == b"None\n"
         await stop_children([second])
         assert second.returncode == -signal.SIGTERM
 
@@ -47,4 +47,4 @@ async def test_forks_have_their_own_settings_and_statuses_and_none_is_left_unwat
         assert await third.wait() == -signal.SIGKILL
         await third.stderr.read()  # returns once the process is gone
         (anew,) = await start_children([ends], errors=PIPE, forks=forks)
-        assert (await anew.stderr.read(), await anew.wait()) == (b"one False\n", 3)
+        assert (await anew.stderr.read(), await anew.wait()) == (b"one\n", 3)
