@@ -167,7 +167,7 @@ def test_what_holds_in_any_slot(N: int, M: int, seed: int, beta: float, level: i
         local[0, i] = 0
         alone = instance.model.slot(state, local)
         others = np.arange(N) != i
-        assert (alone.reward - found.reward)[0, others].min() >= -1e-9
+        assert ((alone.reward - found.reward)[0, others] >= -1e-9).all()
 
 
 def test_an_instance_file_repeats_exactly() -> None:
