@@ -2,7 +2,6 @@
 
 from typing import NamedTuple
 
-from edgora.wire.versions import NEWEST_VERSION
 from support.checks.planted import Edit, plant
 from support.plugins.sizes import sized
 
@@ -12,7 +11,6 @@ class Mutant(NamedTuple):
     case: str
     broken: str
     """The property."""
-    version: int = NEWEST_VERSION
 
 
 MUTANTS = {
@@ -32,12 +30,6 @@ MUTANTS = {
         Edit("edgora.market.audits.channels", "if len(silent_to) > execution.f:", "if silent_to:"),
         "honest-channel/cancel:midway,silence:reported",
         "pay",
-    ),
-    "calls begin however near the deadline is": Mutant(
-        Edit("edgora.market.duties", " - max(0, done_by_ms - duty.offer.deadline_ms)", ""),
-        "honest-shared/neighbour:near-deadline",
-        "pay",
-        version=4,  # later, the call is stopped in time and paid
     ),
     "an auditor ignores the user's signature on a call": Mutant(
         Edit("edgora.node.runs.channels.audit", " or recover(signed, record.signature) != given.signer", ""),
@@ -86,10 +78,10 @@ def broken_by(name: str) -> set[str]:
 
     share_route_fields()
     scene, case = parse_case(MUTANTS[name].case)
-    assert any(plan.scene == scene and case in plan.cases for plan in quick_plans(0, NEWEST_VERSION))
+    assert any(plan.scene == scene and case in plan.cases for plan in quick_plans(0))
     if MUTANTS[name].broken != "gain" and sized(True, False):  # only a gain is an average over all draws
-        with trials_of(SCENES[scene], 0, MUTANTS[name].version) as trials:
+        with trials_of(SCENES[scene], 0) as trials:
             outcome = trials.run(case, Branch((True,) * trials.scene.tasks, rotation=0))
         return {broken for broken, _ in violations(trials.scene, case, outcome)}
-    report, _ = replay(scene, case, 0, MUTANTS[name].version)
+    report, _ = replay(scene, case, 0)
     return {finding.property for finding in report.findings}

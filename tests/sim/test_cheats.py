@@ -4,6 +4,7 @@ import json
 from collections import Counter
 from dataclasses import replace
 from fractions import Fraction
+from types import SimpleNamespace
 
 import pytest
 from typer.testing import CliRunner
@@ -18,7 +19,6 @@ from edgora.lab.cheats.scenes import FAULTY, SCENES
 from edgora.lab.cheats.script import ServedPack
 from edgora.lab.cheats.search import Plan, parse_case, quick_plans, replay, search
 from edgora.lab.cheats.trial import trials_of
-from edgora.wire.versions import NEWEST_VERSION
 from sim.cheat_mutants import MUTANTS, broken_by
 from support.checks.planted import check_places, hunt_all
 from support.plugins.sizes import sized
@@ -42,7 +42,7 @@ def telling_part(plan: Plan) -> Plan:
 @pytest.mark.slow
 @pytest.mark.timeout(1500)
 def test_the_quick_search_finds_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    whole = quick_plans(0, NEWEST_VERSION)
+    whole = quick_plans(0)
     assert sum(len(plan.cases) for plan in whole) > 30
     plans = sized([plan for plan in map(telling_part, whole) if plan.cases], whole)
     monkeypatch.setattr("edgora.lab.cheats.search.quick_plans", lambda *_: plans)
@@ -54,11 +54,11 @@ def test_the_quick_search_finds_nothing(monkeypatch: pytest.MonkeyPatch) -> None
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("plan", quick_plans(0, NEWEST_VERSION), ids=lambda plan: plan.scene)
+@pytest.mark.parametrize("plan", quick_plans(0), ids=lambda plan: plan.scene)
 def test_each_cheat_of_the_quick_search_breaks_nothing_when_it_is_audited(plan: Plan) -> None:
     """In the first draw of auditors that lets it happen. Only a gain needs all draws, as the search above has them."""
     scene = SCENES[plan.scene]
-    with trials_of(scene, plan.seed, plan.version) as trials:
+    with trials_of(scene, plan.seed) as trials:
         outcome_of = trials.run if scene.is_shared else Cases(trials).outcome  # a neighbour needs no chosen witness
         for case in plan.cases:
             for rotation in range(ROTATIONS):
@@ -84,64 +84,53 @@ def test_every_regression_can_still_be_planted() -> None:
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("case", ["executor:stopped,ledger:still", "call:wrong,draw:late"])
 def test_draws_are_arranged_though_the_witness_changes_or_is_late(case: str) -> None:
-    report, outcomes = replay("honest-channel", case_of(case), 0, NEWEST_VERSION)
+    report, outcomes = replay("honest-channel", case_of(case), 0)
     assert not report.findings
     assert {drawn for _, outcome in outcomes for drawn in outcome.by_witness[0]} == {False, True}
 
 
 @pytest.mark.slow
 def test_to_skip_a_sampled_audit_gains_nothing_even_on_a_dear_processor() -> None:
-    gains = [
-        search([Plan("honest", [case_of("audit:never")], version=version)]).margins[UNPAID_WORK] for version in (4, 5)
-    ]
-    assert gains[0] > gains[1] == 0
+    assert search([Plan("honest", [case_of("audit:never")])]).margins[UNPAID_WORK] == 0
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_each_of_two_tasks_is_audited_by_a_draw_of_its_own() -> None:
     """If both were audited or neither, an audited server would gain by giving up the second."""
-    report, outcomes = replay(*parse_case("stranger-shared/audit-advert:other-engine"), 0, NEWEST_VERSION)
+    report, outcomes = replay(*parse_case("stranger-shared/audit-advert:other-engine"), 0)
     both = sum(weight for weight, outcome in outcomes if outcome.by_witness == {0: {True}, 1: {True}})
     assert (report.findings, both) == ([], Fraction(5, 100) ** 2)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize(("version", "broken"), [(5, ["audit"]), (6, [])])
-def test_an_executor_that_keeps_auditors_waiting_pays_its_next_audit_in_full(version: int, broken: list[str]) -> None:
-    report, _ = replay(*parse_case("honest-shared/audited-executor:rebooted,audit-advert:other-engine"), 0, version)
-    assert [finding.property for finding in report.findings] == broken
+def test_an_executor_that_keeps_auditors_waiting_pays_its_next_audit_in_full() -> None:
+    report, _ = replay(*parse_case("honest-shared/audited-executor:rebooted,audit-advert:other-engine"), 0)
+    assert not report.findings
 
 
 @pytest.mark.slow
 def test_auditors_that_take_any_result_key_let_a_liar_escape(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("edgora.node.data.bulk.misfit", lambda *_: "")
     cases = [case_of(f"run:made-up,audit-input:{way}") for way in ("never", "rubbish-result-key")]
-    (finding,) = search([Plan("validator", cases, version=3)]).findings
+    (finding,) = search([Plan("validator", cases)]).findings
     assert (finding.property, finding.deviations) == ("gain", ("run:made-up", "audit-input:rubbish-result-key"))
+
+    repeated = CliRunner().invoke(app, [*finding.repeat.split()[1:], "--json"])
+    told = json.loads(repeated.stdout)
+    assert (repeated.exit_code, finding.detail in [each["detail"] for each in told["findings"]]) == (1, True)
+    assert sum(branch["probability"] for branch in told["branches"]) == pytest.approx(1)
 
 
 @pytest.mark.slow
 def test_a_stranger_gets_a_key_if_nobody_checks_who_asks(monkeypatch: pytest.MonkeyPatch) -> None:
     for check in "client.tasks.inputs.may_read", "market.duties.may_fetch_input":
         monkeypatch.setattr(f"edgora.{check}", lambda *_, **__: True)
+    monkeypatch.setattr("edgora.node.data.peer_answers.OfferFlag", SimpleNamespace(MEMBERS=0))
     cheats = "lure:to-stranger", "pry:asked"
-    findings = search([Plan("stranger-members", [(), *map(case_of, cheats)], version=6)]).findings
+    findings = search([Plan("stranger-members", [(), *map(case_of, cheats)])]).findings
     assert [(each.property, *each.deviations) for each in findings] == [("secret", cheat) for cheat in cheats]
-
-
-@pytest.mark.slow
-def test_under_version_3_strangers_fine_an_honest_server() -> None:
-    plans = [Plan(scene, [case_of("audit:made-up")], version=3) for scene in ("honest", "honest-apart")]
-    found = {(finding.scene, finding.property): finding for finding in search(plans, jobs=2).findings}
-    fined = found["honest", "stake"]
-    assert fined.detail.startswith("honest server 2 is fined")
-
-    repeated = CliRunner().invoke(app, [*fined.repeat.split()[1:], "--json"])
-    told = json.loads(repeated.stdout)
-    assert (repeated.exit_code, fined.detail in [finding["detail"] for finding in told["findings"]]) == (1, True)
-    assert sum(branch["probability"] for branch in told["branches"]) == pytest.approx(1)
 
 
 @pytest.mark.slow
@@ -165,7 +154,7 @@ def test_a_channel_that_a_contradiction_ends_still_gets_its_server_fined() -> No
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_a_friend_that_lies_in_the_repeat_of_a_pack_is_fined_with_the_liar() -> None:
-    report, outcomes = replay("stranger-channel", case_of("executor:rebooted,signed:otherwise"), 0, NEWEST_VERSION)
+    report, outcomes = replay("stranger-channel", case_of("executor:rebooted,signed:otherwise"), 0)
     assert not report.findings
     assert {frozenset(+outcome.fined) for _, outcome in outcomes} == {frozenset((1, 4))}
 
@@ -184,7 +173,7 @@ def broken_in(trials, text: str) -> list[str]:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sized(["validator-ahead"], ["validator-ahead", "honest-ahead"]))
 def test_a_source_files_before_the_ledger_has_its_task_and_is_audited_like_any_executor(name: str) -> None:
-    report, outcomes = replay(name, (), 0, NEWEST_VERSION)
+    report, outcomes = replay(name, (), 0)
     source = SCENES[name].source
     for _, outcome in outcomes:
         assert (outcome.filed_ahead, outcome.executors, len(outcome.runs_s[source])) == (True, [source], 1)
@@ -197,7 +186,7 @@ def test_a_source_harms_a_task_that_runs_elsewhere_only_if_holders_take_any_earl
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     cheats = "forgery:flood", "forgery:last-copy"
-    with trials_of(SCENES["validator-forwards-ahead"], 0, NEWEST_VERSION) as trials:
+    with trials_of(SCENES["validator-forwards-ahead"], 0) as trials:
         assert [broken_in(trials, cheat) for cheat in cheats] == [[], []]
         monkeypatch.setattr("edgora.node.data.early_results.EarlyResults.admit", lambda *_: bytes(20))
         assert [broken_in(trials, cheat) for cheat in cheats] == [["ahead"], ["copy"]]
@@ -205,7 +194,7 @@ def test_a_source_harms_a_task_that_runs_elsewhere_only_if_holders_take_any_earl
 
 @pytest.mark.slow
 def test_an_executor_cannot_take_back_the_copies_that_it_files() -> None:
-    with trials_of(SCENES["validator-ahead"], 0, NEWEST_VERSION) as trials:
+    with trials_of(SCENES["validator-ahead"], 0) as trials:
         assert broken_in(trials, "early-copy:another-once-assigned") == []
 
 
@@ -224,7 +213,7 @@ def test_pauses_forks_and_implied_outcomes_change_nobodys_money() -> None:
         earned = sorted((server if server in FAULTY else -1, wei) for server, wei in outcome.earned.items())
         return earned, outcome.fined, outcome.bill, outcome.got
 
-    with trials_of(SCENES["validator-forwards"], 0, NEWEST_VERSION) as trials:
+    with trials_of(SCENES["validator-forwards"], 0) as trials:
         cases = Cases(trials)
         branches = [Branch((audited,), rotation) for audited in (False, True) for rotation in sized((0, 3), range(4))]
         for case in map(case_of, ("input:never", "audited-executor:rebooted,audit-input:slow")):
@@ -297,7 +286,6 @@ def test_a_margin_needs_its_cause_and_is_a_share_of_what_was_paid() -> None:
         ("--cheats --case nobody/run:made-up", "name one of validator"),
         ("--cheats --case honest/run:fast", "run:made-up"),
         ("--cheats --case honest/run:made-up,run:longer", "named twice"),
-        ("--cheats --rules 2", "name one from 3"),
         ("--cheats --full --case honest/", "leave out --full"),
         ("--cheats --scene all --scene nobody", "name one of validator"),
         ("--cheats --strategies", "--strategies does not apply"),

@@ -7,10 +7,12 @@ import sys
 
 import pytest
 import typer
+from msgspec.structs import replace
 
 from edgora.lab.protocol_sim import campaign
 from edgora.lab.protocol_sim.schedules import BEHAVIOURS, FAULT_KINDS, NEMESES, Schedule, draw_schedule
 from edgora.lab.protocol_sim.world import World
+from edgora.wire.versions import NEWEST_VERSION
 from support.plugins.sizes import sampled, sized
 
 
@@ -44,16 +46,21 @@ def test_long_schedules_keep_every_property():
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("version", sampled(range(2, NEWEST_VERSION - 1), 2))
+def test_a_ledger_of_old_rules_is_upgraded_under_faults(version):
+    """The schedules themselves start at most one version back, and their reference does not know version 1."""
+    world = World(replace(draw_schedule(2), version=version, upgrade_ms=0))
+    world.run()
+    assert world.reference.upgrades[-1].version == NEWEST_VERSION
+
+
+@pytest.mark.slow
 def test_found_seeds_stay_found():
     """Seed 209: a Byzantine primary ordered a lane out of order; the client has to fill the number anew.
 
     Scenario 3002536: a late message brings one backup a transaction that nobody else has, in the place of the client's new one.
 
     Scenario 3003415: a replica commits by the certificate of a block that it has, while one between is missing, and restarts.
-
-    Market seed 900041: a liar sends what the rules do not know yet, and waits for ever.
-
-    Market seed 8840012: the ledger stays at version 1, so the load must send nothing of later versions.
 
     Seed 941329: the replicas that are ahead restart at their checkpoint, and no block follows without those that lag.
 
@@ -63,7 +70,6 @@ def test_found_seeds_stay_found():
     """
     run("seed", [209, 941_329, 2_001_512, 2_011_716])
     run("scenario", [3_002_536, 3_003_415])
-    run("seed", [900_041, 8_840_012], app="market")
 
 
 def test_p8_an_equivocation_that_replicas_could_prove_and_do_not_is_a_finding(monkeypatch):
@@ -130,7 +136,7 @@ def test_shrinking_keeps_the_failure_and_drops_the_rest(monkeypatch):
 
     def fake(_job, options=None, tell=None):
         broken = any(fault.kind == "crash" for fault in (options or draw_schedule(job.number)).faults)
-        return campaign.Outcome(
+        return campaign.SeedResult(
             job=job, events=1, blocks=1, views=0, answered=0, seconds=0.0, trace="", rule="P1" if broken else ""
         )
 
@@ -167,7 +173,7 @@ def test_the_verb_prints_one_document_and_one_command_for_each_failure(monkeypat
     assert CliRunner().invoke(verb, ["--app", "chess"]).exit_code == 2
 
     def broken(job, *_):
-        return campaign.Outcome(
+        return campaign.SeedResult(
             job=job,
             events=1,
             blocks=1,

@@ -13,9 +13,9 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
-from edgora.lab.protocol_sim.market.load import MarketLoad
 from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import keccak
+from unit.market.any_version import AnyVersionLoad
 from unit.market.test_market_machine import step, variant
 
 _REPLAY = """
@@ -35,7 +35,7 @@ print(digest.hexdigest()[:16])
 """
 
 
-class _KnownKinds(MarketLoad):
+class _KnownKinds(AnyVersionLoad):
     """The ledger orders no transaction of a kind that the rules lack."""
 
     def orders(self, market, now_ms):

@@ -10,8 +10,6 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from msgspec.structs import replace
 
-from edgora.lab.protocol_sim.market.invariants import Watch
-from edgora.lab.protocol_sim.market.load import MarketLoad
 from edgora.lab.protocol_sim.market.restarts import ComparedMarket
 from edgora.market.duties import audits_owed, draw_due, runs_owed
 from edgora.market.reasons import explain_task, reason_sentence
@@ -22,6 +20,7 @@ from edgora.wire.market.events import TaskSettled
 from edgora.wire.market.transactions import Cancel, ChainFact, Deposited, Dispute, OfferFlag, ResultCode, TaskState
 from edgora.wire.versions import NEWEST_VERSION
 from support.plugins.sizes import sampled, sized
+from unit.market.any_version import AnyVersionLoad, AnyVersionWatch
 from unit.market.model import Model
 from unit.market.world import TEST_PARAMS, World
 
@@ -60,8 +59,8 @@ def variant(seed, version=None, market=None):
 
 def run(seed, blocks, with_model=True):
     rng, world, rate = variant(seed)
-    load = MarketLoad(world.consortium, seed, tasks_per_s=rate)
-    world.watch = Watch(world.market, load.honest)
+    load = AnyVersionLoad(world.consortium, seed, tasks_per_s=rate)
+    world.watch = AnyVersionWatch(world.market, load.honest)
     model = Model(world.market) if with_model else None
     for number in range(blocks):
         load.stopped = number > 0.7 * blocks
@@ -92,7 +91,7 @@ def test_many_long_loads(seed):
 def test_every_admitted_task_ends_settled_or_refunded_and_says_why():
     """Load stops, everybody stays honest about what is under way: a day later nothing is unfinished."""
     rng, world, rate = variant(7)
-    load = MarketLoad(world.consortium, 7, tasks_per_s=rate)
+    load = AnyVersionLoad(world.consortium, 7, tasks_per_s=rate)
     opened, ended = set(), set()
     for number in range(800):
         load.stopped = number > 150
@@ -118,7 +117,7 @@ def twin_run(seed, blocks):
     """A replica that is restored from its own snapshot again and again, and follows some blocks, beside one that does not."""
     rng, world, rate = variant(seed, market=lambda group: ComparedMarket(group.genesis, group.ledger_domain))
     world.watch = None
-    load = MarketLoad(world.consortium, seed, tasks_per_s=rate)
+    load = AnyVersionLoad(world.consortium, seed, tasks_per_s=rate)
     twin, state = world.consortium.market(), dict(world.market.snapshot())
     for number in range(blocks):
         if number == blocks // 3:
@@ -182,12 +181,12 @@ _TRACE = """
 import random, sys
 sys.path.insert(0, sys.argv[1])
 from unit.market.test_market_machine import variant, step
-from edgora.lab.protocol_sim.market.load import MarketLoad
+from unit.market.any_version import AnyVersionLoad
 from edgora.wire.encoding.codec import encode, to_u96
 from edgora.wire.encoding.hashing import keccak
 rng, world, rate = variant(21)
 world.watch = None
-load = MarketLoad(world.consortium, 21, tasks_per_s=rate)
+load = AnyVersionLoad(world.consortium, 21, tasks_per_s=rate)
 trace = b""
 for _ in range(60):
     step(world, load, rng)

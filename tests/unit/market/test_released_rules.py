@@ -1,4 +1,4 @@
-"""Under versions 1 to 9 of the rules the market computes what the releases did, to the byte."""
+"""Under versions 1 to 10 of the rules the market computes what the releases did, to the byte."""
 
 import pytest
 
@@ -24,6 +24,8 @@ from unit.market.released_blocks import record
         (8, 1, "7b5850d1776ccb4d"),
         (9, 0, "5f21431f92c91fd7"),  # by e13d645c, as the next
         (9, 1, "5abb8c06a0c9453f"),
+        (10, 0, "6fb7c308c8ac4e48"),  # by c4e9f3b2, as the next
+        (10, 1, "b7020c4993b078d3"),
     ],
 )
 def test_receipts_and_writes_are_those_of_the_releases(version, seed, digest):

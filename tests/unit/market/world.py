@@ -15,7 +15,6 @@ from msgspec.structs import replace
 
 from edgora.crypto.sign import SigningKey
 from edgora.lab.protocol_sim.market.actors import Consortium, DevChain, Seller, Ue, make_ordered_tx
-from edgora.lab.protocol_sim.market.invariants import Watch
 from edgora.market.machine import Market
 from edgora.market.model.costs import max_fuel_cost
 from edgora.market.model.records import Server, Task
@@ -38,6 +37,7 @@ from edgora.wire.market.transactions import (
 )
 from edgora.wire.market.work import WorkParams
 from edgora.wire.versions import NEWEST_VERSION
+from unit.market.any_version import AnyVersionWatch
 
 START_MS = 1_700_000_000_000
 TEST_PARAMS = MarketParams(file_ms=20_000, batch_ms=3_000, audit_max_ms=5_000, margin_ms=20_000, auditors=2)
@@ -67,7 +67,7 @@ class World:
         self.validators: tuple[bytes, ...] = ()
         """Of the epoch, once it is not the first one."""
         self.now_ms = START_MS
-        self.watch = Watch(self.market) if watched else None
+        self.watch = AnyVersionWatch(self.market) if watched else None
         self.events: list[object] = []
         self.applied: Applied | None = None
         self._ues = 0

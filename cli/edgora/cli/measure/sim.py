@@ -19,7 +19,6 @@ from edgora.cli.measure.cheats import replay_cheat, search_cheats
 from edgora.cli.options import parse_range
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.wire.errors import Refused
-from edgora.wire.versions import NEWEST_VERSION
 
 if TYPE_CHECKING:
     from edgora.lab.protocol_sim.campaign import Job, SeedResult
@@ -31,8 +30,6 @@ _PROGRESS_S = 2.0
 
 _MORE_AUDITS_BPS = 2_000
 """Fines fall as audits rise, so a lie is worth the same. At the usual share, one run in thirty would catch none."""
-_FIRST_SEARCHED_VERSION = 3
-"""Earlier rules have no files and no verified results, which the searched task needs."""
 
 _MAX_PRINTED_FAILURES = 5
 """The maximum number of failures that are printed in full."""
@@ -94,10 +91,6 @@ def sim(
         str,
         typer.Option(metavar="SCENE/STEP:WAY,...", help="With --cheats: try only this case, and tell what happens."),
     ] = "",
-    rules: Annotated[
-        int | None,
-        typer.Option(metavar="VERSION", help="With --cheats: the version of the rules. Default: the newest."),
-    ] = None,
     strategies: Annotated[
         bool,
         typer.Option(
@@ -135,12 +128,10 @@ def sim(
         if pairs and (full or case):
             raise Refused("--pairs does not apply to --full or --case", field="pairs", fix="leave one of them out")
         chosen = parse_range(seeds or "0..0", "seeds")
-        return _search_cheats(chosen, rules, jobs, case, scene or [], full=full, pairs=pairs)
-    if full or pairs or scene or case or rules is not None:
+        return _search_cheats(chosen, jobs, case, scene or [], full=full, pairs=pairs)
+    if full or pairs or scene or case:
         raise Refused(
-            "--full, --pairs, --scene, --case and --rules belong to the search for cheats",
-            field="cheats",
-            fix="add --cheats",
+            "--full, --pairs, --scene and --case belong to the search for cheats", field="cheats", fix="add --cheats"
         )
     if strategies:
         return _compare_strategies(parse_range(seeds or "1..1", "seeds"))
@@ -173,19 +164,15 @@ def sim(
 
 
 def _search_cheats(
-    seeds: Sequence[int], rules: int | None, jobs: int, case: str, scenes: Sequence[str], *, full: bool, pairs: int
+    seeds: Sequence[int], jobs: int, case: str, scenes: Sequence[str], *, full: bool, pairs: int
 ) -> CommandResult:
-    version = NEWEST_VERSION if rules is None else rules
-    if not _FIRST_SEARCHED_VERSION <= version <= NEWEST_VERSION:
-        fix = f"name one from {_FIRST_SEARCHED_VERSION} to {NEWEST_VERSION}"
-        raise Refused(f"version {version} of the rules cannot be searched", field="rules", fix=fix)
     if case and (full or scenes or len(seeds) > 1):
         raise Refused(
             "--case tries one case with one seed", field="case", fix="leave out --full and --scene, and give one seed"
         )
     if case:
-        return replay_cheat(case, seeds[0], version)
-    return search_cheats(seeds, version, jobs or os.cpu_count() or 1, scenes, full=full, pairs=pairs)
+        return replay_cheat(case, seeds[0])
+    return search_cheats(seeds, jobs or os.cpu_count() or 1, scenes, full=full, pairs=pairs)
 
 
 def _compare_strategies(seeds: Iterable[int]) -> CommandResult:

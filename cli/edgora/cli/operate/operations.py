@@ -398,18 +398,16 @@ def allocators(
     from edgora.deploy.launch.following import follow_scenario
     from edgora.deploy.launch.supervise import allocator_children, run_children
     from edgora.deploy.scenario import load
-    from edgora.deploy.setup.run_folder import read_genesis
 
     follow_scenario(scenario, own_policies.FOLDER)
     config = load(scenario, settings or [])
-    founded = read_genesis(scenario) if scenario is not None and (scenario / "genesis.bin").is_file() else None
     ports = [first_port + i for i in range(config.consortium.nodes)]
     urls = [f"http://{host}:{port}" for port in ports]
     summary = f"allocators: {', '.join(urls)}"
-    if founded is not None:  # in a container, whose ports are not the host's
+    if scenario is not None and (scenario / "genesis.bin").is_file():  # in a container, whose ports are not the host's
         summary = f"{len(ports)} allocators start" + (f", with the policy {config.policy}" if config.policy else "")
     announce_server(summary, {"allocators": urls}, as_json=as_json)
-    children = allocator_children(config, redis, ports, host, jobs, nodes=node or (), genesis=founded)
+    children = allocator_children(config, redis, ports, host, jobs, nodes=node or ())
     raise typer.Exit(asyncio.run(run_children(children)))
 
 

@@ -44,8 +44,7 @@ def format_report(report: Report) -> Iterator[str | Table]:
         )
     if (call := report.call) is not None:
         yield f"the Python function {call.call} returned {call.value} from a server, and cost {format_gwei(call.amount)} gwei"
-        if call.channel_ms is not None:
-            yield f"its median time is {call.channel_ms:g} ms in a channel, and {call.plain_ms:g} ms as a task"
+        yield f"its median time is {call.channel_ms:g} ms in a channel, and {call.plain_ms:g} ms as a task"
     vs_optimum = "no round"
     if report.optimum:
         vs_optimum = f"{100 * report.utility / report.optimum:.2f} % of the proven optimum"

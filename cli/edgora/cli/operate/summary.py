@@ -110,9 +110,8 @@ def _kernel_rows(records: Sequence[TaskRecord]) -> Iterator[str]:
 def _findings(report: Report) -> Iterator[tuple[str, str]]:
     if (call := report.call) is not None:
         yield "Python", f"a server computed {call.call} = {call.value}, for {format_money(call.amount)}"
-        if call.channel_ms is not None:
-            direct = f"{call.channel_ms:g} ms in a channel, which is a direct line to one server"
-            yield "Speed", f"that call takes {call.plain_ms:g} ms through the ledger, and {direct}"
+        direct = f"{call.channel_ms:g} ms in a channel, which is a direct line to one server"
+        yield "Speed", f"that call takes {call.plain_ms:g} ms through the ledger, and {direct}"
     yield "Results", f"{report.verified:,} were computed again by their devices, and are right"
     if (outcome := report.outcome) is not None and outcome.policy:
         decided = f"{outcome.policy} decided {outcome.rounds_decided:,} of {outcome.rounds:,} rounds of scheduling"

@@ -58,7 +58,7 @@ from edgora.deploy.launch.supervise import (
 )
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup import chain as chains
-from edgora.deploy.setup.edits import Commands, compare, with_settings
+from edgora.deploy.setup.edits import compare, with_settings
 from edgora.deploy.setup.environments import await_environments, science_offered
 from edgora.deploy.setup.faucets import write_faucet_keys
 from edgora.deploy.setup.own_models import await_generating, install_for_scenario, scenario_folder
@@ -334,13 +334,7 @@ def start_services(
     jobs_folder = folder / "jobs" if accept_jobs else None
     urls = [endpoint.network_url for endpoint in setup.endpoints]
     allocators = allocator_children(
-        setup.scenario,
-        redis_url,
-        allocator_ports,
-        jobs=jobs_folder,
-        listener=descriptor,
-        nodes=urls,
-        genesis=setup.genesis,
+        setup.scenario, redis_url, allocator_ports, jobs=jobs_folder, listener=descriptor, nodes=urls
     )
     for i, child in enumerate(allocators):
         parts[f"allocator {i}"] = _single_process(child)
@@ -384,8 +378,7 @@ def run_platform(
         stack.callback(lock.close)
         setup = ensure_local_setup(scenario, folder)
         wanted = scenario if scenario_file is not None else with_settings(setup.scenario, settings)
-        upgrade = f"`edgora consortium upgrade --home {folder / 'node0'}`, and so for each node"
-        edits = compare(folder, wanted, Commands("`edgora up` with another --folder", upgrade))
+        edits = compare(folder, wanted, "`edgora up` with another --folder")
         setup = dataclasses.replace(setup, scenario=msgspec.structs.replace(edits.scenario, chain=setup.scenario.chain))
         if setup.scenario.policy and not with_allocators:
             raise Refused(

@@ -21,14 +21,12 @@ from edgora.adapters.child_group import ChildGroup, default_group
 from edgora.allocator.own_policies import JOBS_VARIABLE
 from edgora.deploy.launch.fork_server import ForkedProcess, ForkServer
 from edgora.deploy.scenario import Scenario
-from edgora.deploy.scenario.preference import is_founded_with_votes
 from edgora.deploy.setup.faucets import FAUCET_KEY
 from edgora.deploy.setup.founding import check_all_signed
 from edgora.deploy.setup.run_folder import read_endpoint
 from edgora.node.host.process import stop_on_signal
 from edgora.node.host.settings import read_settings, stated_settings
 from edgora.user_files import read_text
-from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.members import Member
 
@@ -206,24 +204,15 @@ def allocator_children(
     jobs: Path | None = None,
     listener: int | None = None,
     nodes: Sequence[str] = (),
-    genesis: Genesis | None = None,
 ) -> list[Child]:
     """Return one allocator process per node, with that server's policy. Each allocator also makes plans for UEs.
 
     If `jobs` is given, the first allocator accepts jobs (long computations) and keeps them in that folder.
     `listener` is the descriptor of a socket that listens on its port already. `nodes` are URLs to ask for decisions.
-    `genesis` is needed if the scenario may have been edited since.
     """
     inherited = () if listener is None else (listener,)
     params, work = scenario.market_params(), scenario.work_params()
     named = {params.prefer, work.prefer if work else "", *(server.policy for server in scenario.servers)}
-    sole, floor_bps = scenario.policy, params.floor_bps
-    if genesis is not None and not is_founded_with_votes(
-        genesis
-    ):  # the founders' policy holds until a node tells of a vote
-        founded = genesis.market
-        if (founded.prefer, founded.floor_bps) != (params.prefer, floor_bps):
-            sole, floor_bps = "" if founded.floor_bps else founded.prefer, founded.floor_bps
     return [
         Child(
             f"allocator{i}",
@@ -231,10 +220,10 @@ def allocator_children(
             (
                 f"--node={i}",
                 f"--policy={scenario.server(i).policy}",
-                *((f"--sole={sole}",) if sole else ()),
+                *((f"--sole={scenario.policy}",) if scenario.policy else ()),
                 *(f"--known={name}" for name in sorted(named) if ":" in name or "=" in name),
                 f"--solve-ms={params.solve_ms}",
-                f"--floor-bps={floor_bps}",
+                f"--floor-bps={params.floor_bps}",
                 f"--seed={scenario.seed}",
                 f"--host={host}",
                 f"--port={ports[i]}",

@@ -60,9 +60,9 @@ class CallLine(msgspec.Struct, kw_only=True):
     amount: int
     address: str
     """The caller's account."""
-    plain_ms: float | None = None
-    channel_ms: float | None = None
-    """The median times of the same call as a task and in a channel. None under rules without channels."""
+    plain_ms: float
+    channel_ms: float
+    """The median times of the same call as a task and in a channel."""
 
     def problems(self) -> list[str]:
         is_good = self.value == self.expected and self.state == "SETTLED"

@@ -4,9 +4,8 @@ from edgora.deploy.scenario.model import Scenario
 from edgora.deploy.scenario.policy_names import check_policy_name
 from edgora.wire.consortium.genesis import Genesis, work_params
 from edgora.wire.market.votes import Preference
-from edgora.wire.versions import rules_of
 
-__all__ = ["check_policy_names", "founders_preference", "is_founded_with_votes", "preference_of"]
+__all__ = ["check_policy_names", "founders_preference", "preference_of"]
 
 
 def check_policy_names(scenario: Scenario) -> None:
@@ -29,8 +28,3 @@ def preference_of(scenario: Scenario) -> Preference:
 def founders_preference(genesis: Genesis) -> Preference:
     work = work_params(genesis)
     return Preference(genesis.market.prefer, genesis.market.floor_bps, work.prefer if work else "")
-
-
-def is_founded_with_votes(genesis: Genesis) -> bool:
-    """Whether a quorum can prefer other policies without an upgrade of the rules."""
-    return rules_of(genesis.version).shared_preference

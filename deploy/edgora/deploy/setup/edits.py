@@ -18,31 +18,18 @@ from edgora.contracts.sources import stale_contracts
 from edgora.decoding import prepared
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.scenario.effects import unused_keys
-from edgora.deploy.scenario.preference import (
-    check_policy_names,
-    founders_preference,
-    is_founded_with_votes,
-    preference_of,
-)
+from edgora.deploy.scenario.preference import check_policy_names, founders_preference, preference_of
 from edgora.deploy.setup.run_folder import flat_settings, list_settings, read_genesis, read_scenario
 from edgora.deploy.setup.stakes import required_stake_gwei
 from edgora.wire.chain.region import region_code
 from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 from edgora.wire.encoding.hashing import keccak
 
-__all__ = ["Commands", "Edits", "compare", "with_settings"]
+__all__ = ["Edits", "compare", "with_settings"]
 
 _SERVERS = ("servers", "paced")
 _TASKS = ("workloads", "groups", "device", "city", "fleet", "platform", "enforce")
 """Some edits of these two groups of keys change what the genesis document has derived from them."""
-
-
-@dataclass(frozen=True, slots=True)
-class Commands:
-    """What the user of a kind of platform types."""
-
-    new_consortium: str
-    upgrade: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,8 +44,11 @@ class Edits:
     """Sentences on what is not in force, with the command that applies it."""
 
 
-def compare(folder: Path, wanted: Scenario, commands: Commands) -> Edits:
-    """Compare a folder with a scenario of the same consortium, and with the contract's code. Nothing is written."""
+def compare(folder: Path, wanted: Scenario, new_consortium: str) -> Edits:
+    """Compare a folder with a scenario of the same consortium, and with the contract's code. Nothing is written.
+
+    `new_consortium` tells the user of this kind of platform how to found one.
+    """
     genesis, stored, wanted = read_genesis(folder), read_scenario(folder).public(), wanted.public()
     wanted = replace(wanted, ports=replace(wanted.ports, api=stored.ports.api, api_step=stored.ports.api_step))
     edited = _with_possible_edits(stored, wanted)
@@ -71,11 +61,7 @@ def compare(folder: Path, wanted: Scenario, commands: Commands) -> Edits:
         pending.append(f"a policy gets the {genesis.market.solve_ms} ms of the first start for a round, not {solve_ms}")
     pending += _contract_differences(folder, genesis)
     if pending:
-        pending.append(f"only a new consortium can change that: {commands.new_consortium}")
-    if has_new_policies and not is_founded_with_votes(genesis):
-        pending.append(
-            f"the scenario's policies need this release's rules; unless the ledger has them: {commands.upgrade}"
-        )
+        pending.append(f"only a new consortium can change that: {new_consortium}")
     applied = [f"edits take effect: {taken}"] if taken else []
     applied += [f"but {line}" for line in unused_keys(edited, "live") if line not in unused_keys(stored, "live")]
     if edited.max_fine_ask > stored.max_fine_ask and (stake := required_stake_gwei(edited)) > genesis.min_stake_gwei:

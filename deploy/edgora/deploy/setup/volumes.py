@@ -5,7 +5,7 @@ from pathlib import Path
 
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.scenario.files import PENDING_EDITS
-from edgora.deploy.setup.edits import Commands, compare
+from edgora.deploy.setup.edits import compare
 from edgora.deploy.setup.faucets import write_faucet_keys
 from edgora.deploy.setup.run_folder import (
     Endpoint,
@@ -22,10 +22,7 @@ from edgora.wire.errors import Refused
 
 __all__ = ["prepare_volumes"]
 
-_COMMANDS = Commands(
-    new_consortium="`docker compose down --volumes` deletes this one with all its data; then `docker compose up`",
-    upgrade="`docker compose exec node0 edgora consortium upgrade --home /node`, and so for each node",
-)
+_NEW_CONSORTIUM = "`docker compose down --volumes` deletes this one with all its data; then `docker compose up`"
 
 
 def prepare_volumes(
@@ -34,7 +31,7 @@ def prepare_volumes(
     """Return what the user should read. Raises Refused. A node whose volume is lost keeps no other from starting."""
     if not (folder / "genesis.bin").exists():
         ensure_setup(scenario, endpoints, folder, time_ms, homes)
-    fix = f"undo that, or found a new consortium: {_COMMANDS.new_consortium}"
+    fix = f"undo that, or found a new consortium: {_NEW_CONSORTIUM}"
     check_identity(folder, read_scenario(folder), scenario, fix)
     for node, endpoint in enumerate(endpoints):
         home = homes / f"node{node}"
@@ -43,7 +40,7 @@ def prepare_volumes(
                 f"node {node} is to be at {endpoint.public_url}, and the ledger has other URLs: {stored.public_url}"
             )
             raise Refused(detail, field=f"EDGORA_NODE{node}_PORT", fix=fix)
-    genesis, edits = read_genesis(folder), compare(folder, scenario, _COMMANDS)
+    genesis, edits = read_genesis(folder), compare(folder, scenario, _NEW_CONSORTIUM)
     write_faucet_keys(homes, read_deployer_key(homes, genesis), genesis)
     write_public(folder / PENDING_EDITS, "\n".join(edits.pending).encode())
     if edits.applied:

@@ -44,9 +44,8 @@ class Cases:
             for rotation in range(ROTATIONS)
         }
         """With their probabilities."""
-        may_be_refused = trials.scene.excludes_strangers and not trials.platform.ledger.market.rules.admission
         for _, outcome in self.outcomes(()):  # where nothing runs, every property holds
-            if (outcome.got != "right" or not outcome.bill) and not may_be_refused:
+            if outcome.got != "right" or not outcome.bill:
                 raise Broken(f"without any deviation, no right result is paid for: {outcome.story[-1].strip()}")
 
     def _choose_task(self) -> None:

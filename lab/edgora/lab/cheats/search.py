@@ -17,7 +17,6 @@ from edgora.lab.cheats.series import SERIES, SERIES_CASES, check_series
 from edgora.lab.cheats.steps import STEPS
 from edgora.lab.cheats.trial import trials_of
 from edgora.wire.errors import Refused
-from edgora.wire.versions import NEWEST_VERSION, rules_of
 
 __all__ = ["DEVIATIONS", "Finding", "Plan", "Report", "parse_case", "quick_plans", "replay", "scene_plans", "search"]
 
@@ -38,7 +37,6 @@ class Plan(NamedTuple):
     longer: int = 0
     """The number of further cases of three to six deviations, which the seed chooses."""
     seed: int = 0
-    version: int = NEWEST_VERSION
 
 
 @dataclass(frozen=True)
@@ -72,28 +70,19 @@ def _cases(size: int) -> Iterator[Case]:
     return (case for case in combinations(DEVIATIONS, size) if len(dict(case)) == size)
 
 
-def scene_plans(scenes: Sequence[str], seed: int, version: int, *, full: bool, pairs: int = 0) -> list[Plan]:
+def scene_plans(scenes: Sequence[str], seed: int, *, full: bool, pairs: int = 0) -> list[Plan]:
     """Every deviation in these scenes; if `full`, also every two of them and some longer cases. Raises Refused.
 
     pairs: Without `full`, how many pairs of deviations the seed draws for each scene.
     """
     cases = [(), *_cases(1), *(_cases(2) if full else ())]
     chosen = dict.fromkeys(scene for name in scenes for scene in (SCENES if name == "all" else [name]))
-    has_series = SERIES in chosen or ("all" in scenes and rules_of(version).standings)
+    has_series = SERIES in chosen or "all" in scenes
     chosen.pop(SERIES, None)
-    if "all" in scenes and not rules_of(version).environments:
-        chosen = {scene: None for scene in chosen if not SCENES[_known_scene(scene, "scene")].is_native}
-    if "all" in scenes and not rules_of(version).channels:
-        chosen = {scene: None for scene in chosen if not SCENES[_known_scene(scene, "scene")].channel}
-        chosen = {scene: None for scene in chosen if not SCENES[scene].is_shared}
-    if "all" in scenes and not rules_of(version).admission:
-        chosen = {scene: None for scene in chosen if not scene.endswith("-members")}
-    if "all" in scenes and not rules_of(version).prefers_source:
-        chosen = {scene: None for scene in chosen if not scene.endswith("-ahead")}
-    plans, all_pairs = [Plan(SERIES, (), 0, seed, version)] if has_series else [], [] if full else list(_cases(2))
+    plans, all_pairs = [Plan(SERIES, (), 0, seed)] if has_series else [], [] if full else list(_cases(2))
     for scene in chosen:
         drawn = random.Random(f"{seed} {scene}").sample(all_pairs, min(pairs, len(all_pairs)))
-        plans.append(Plan(_known_scene(scene, "scene"), [*cases, *drawn], _LONGER_CASES if full else 0, seed, version))
+        plans.append(Plan(_known_scene(scene, "scene"), [*cases, *drawn], _LONGER_CASES if full else 0, seed))
     return plans
 
 
@@ -103,7 +92,7 @@ def _known_scene(scene: str, field: str) -> str:
     return scene
 
 
-def quick_plans(seed: int, version: int) -> list[Plan]:
+def quick_plans(seed: int) -> list[Plan]:
     """Two minutes' worth: how a liar treats its auditors, what is done to honest servers and users, and verified lies."""
     lie, away = Deviation("run", "made-up"), Deviation("audited-executor", "down")
     lies = [(lie, other) for other in DEVIATIONS if other.step in {"audit-input", "audit-module", "audit"}]
@@ -121,39 +110,32 @@ def quick_plans(seed: int, version: int) -> list[Plan]:
     ]
     cancel = Deviation("cancel", "at-once")
     with_packs = [
-        Plan("validator-channel", in_channel, 0, seed, version),
-        Plan("honest-channel", [(Deviation("cancel", "midway"), Deviation("silence", "reported"))], 0, seed, version),
+        Plan("validator-channel", in_channel, 0, seed),
+        Plan("honest-channel", [(Deviation("cancel", "midway"), Deviation("silence", "reported"))], 0, seed),
         Plan(
             "honest-shared",
             [(each,) for each in DEVIATIONS if each.step == "neighbour" and each.way != "flood"],
             0,
             seed,
-            version,
         ),
     ]
     dawdling: list[Case] = [(each,) for each in DEVIATIONS if each.step == "time"]
     prying: list[Case] = [(each,) for each in DEVIATIONS if each.step in {"pry", "lure"}]
     slowed: list[Case] = [(away, other) for other in DEVIATIONS if other.way == "slow"]
     ahead = [
-        Plan(scene, [parse_case(f"{scene}/{text}")[1] for text in texts], 0, seed, version)
+        Plan(scene, [parse_case(f"{scene}/{text}")[1] for text in texts], 0, seed)
         for scene, texts in _QUICK_AHEAD.items()
     ]
     return [
-        Plan("validator", [(), (lie,), *lies, (cancel, Deviation("run", "past-cancel"))], 0, seed, version),
-        Plan("honest", [(), *against_honest], 1, seed, version),
-        Plan("stranger-forwards", withheld + slowed, 0, seed, version),
-        Plan(
-            "validator-verified",
-            [(Deviation("delivery", "wrong"), Deviation("audit-ledger", "still"))],
-            0,
-            seed,
-            version,
-        ),
-        Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied"))], 0, seed, version),
-        *([Plan("stranger-members", prying, 0, seed, version)] if rules_of(version).admission else []),
-        *([Plan("native-validator-verified", dawdling, 0, seed, version)] if rules_of(version).measured_time else []),
-        *(with_packs if rules_of(version).channels else []),
-        *(ahead if rules_of(version).prefers_source else []),
+        Plan("validator", [(), (lie,), *lies, (cancel, Deviation("run", "past-cancel"))], 0, seed),
+        Plan("honest", [(), *against_honest], 1, seed),
+        Plan("stranger-forwards", withheld + slowed, 0, seed),
+        Plan("validator-verified", [(Deviation("delivery", "wrong"), Deviation("audit-ledger", "still"))], 0, seed),
+        Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied"))], 0, seed),
+        Plan("stranger-members", prying, 0, seed),
+        Plan("native-validator-verified", dawdling, 0, seed),
+        *with_packs,
+        *ahead,
     ]
 
 
@@ -208,7 +190,7 @@ def _reports(plan: Plan) -> Iterator[Report]:
     if plan.scene == SERIES:
         yield from _series_reports(plan)
         return
-    with trials_of(SCENES[plan.scene], plan.seed, plan.version) as trials:
+    with trials_of(SCENES[plan.scene], plan.seed) as trials:
         cases, counted = Cases(trials, plan.cases), 0
         broken: list[tuple[str, set[Deviation]]] = []
         for case in _planned(plan, cases):
@@ -224,9 +206,9 @@ def _reports(plan: Plan) -> Iterator[Report]:
 
 
 def _series_reports(plan: Plan) -> Iterator[Report]:
-    repeat = f"edgora sim --cheats --scene {SERIES} --rules {plan.version} --seeds {plan.seed}"
+    repeat = f"edgora sim --cheats --scene {SERIES} --seeds {plan.seed}"
     for case in SERIES_CASES:
-        trouble = check_series(case, plan.seed, plan.version)
+        trouble = check_series(case, plan.seed)
         yield Report(1, 1, [Finding("time", SERIES, (str(case),), f"if {case}, {trouble}", repeat)] if trouble else [])
 
 
@@ -259,15 +241,15 @@ def _judge(plan: Plan, case: Case, cases: Cases) -> Report:
         details["gain"] = f"the faulty gain {float(gain):.1%} of the task's worth beyond honest work"
     elif gain > 0:
         report.margins[max(margins, key=margins.__getitem__)] = float(gain)
-    repeat = f"edgora sim --cheats --case {plan.scene}/{','.join(names)} --rules {plan.version} --seeds {plan.seed}"
+    repeat = f"edgora sim --cheats --case {plan.scene}/{','.join(names)} --seeds {plan.seed}"
     report.findings = [Finding(name, plan.scene, names, detail, repeat) for name, detail in details.items()]
     return report
 
 
-def replay(scene: str, case: Case, seed: int, version: int) -> tuple[Report, Weighed]:
+def replay(scene: str, case: Case, seed: int) -> tuple[Report, Weighed]:
     """Try one case. Also return its distinct outcomes, with what happened in each."""
-    with trials_of(SCENES[scene], seed, version) as trials:
+    with trials_of(SCENES[scene], seed) as trials:
         cases = Cases(trials)
-        report, outcomes = _judge(Plan(scene, [case], 0, seed, version), case, cases), cases.outcomes(case)
+        report, outcomes = _judge(Plan(scene, [case], 0, seed), case, cases), cases.outcomes(case)
         report.trials = cases.trial_count
     return report, outcomes

@@ -79,24 +79,23 @@ class _Runner(EchoRunner):
         return await self._run()
 
 
-def check_series(case: SeriesCase, seed: int, version: int) -> str | None:
+def check_series(case: SeriesCase, seed: int) -> str | None:
     """Return what went wrong with the first call that failed or took too long, or None."""
     level = logging.root.manager.disable
     logging.disable()  # the nodes would report each staged fault
     try:
-        return run_in_virtual_time(_call_in_turn(case, seed, version))
+        return run_in_virtual_time(_call_in_turn(case, seed))
     finally:
         logging.disable(level)
 
 
-async def _call_in_turn(case: SeriesCase, seed: int, version: int) -> str | None:
+async def _call_in_turn(case: SeriesCase, seed: int) -> str | None:
     validators, now = len(_VALIDATOR_ASKS), asyncio.get_running_loop().time
     cheap = {"ask": _SELLER_ASK} | ({"slots": 128} if "advert" in case.way else {})
     adverts = [*({"ask": ask} for ask in _VALIDATOR_ASKS), *[cheap] * case.sellers]
     platform = SimulatedPlatform(
         seed=seed,
         strangers=case.sellers,
-        version=version,
         params=replace(SimulatedPlatform().genesis.market, prefer="own", floor_bps=0) if case.has_policy else None,
         adverts=[ADVERT.model_copy(update=each) for each in adverts],
         runner=lambda settings: _Runner(_answer if settings.index < validators else _RUNS[case.way]),

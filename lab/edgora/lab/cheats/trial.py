@@ -36,7 +36,7 @@ from edgora.lab.cheats.seams import FaultyServer, UsersTransport, WatchedTaskRun
 from edgora.lab.platform_sim import SimulatedPlatform
 from edgora.lab.platform_sim.idle_time import ForkableLoop
 from edgora.lab.platform_sim.memory_disks import MemoryDisks
-from edgora.lab.platform_sim.platform import ADVERT, EARLIER_AUDITORS, Hooks
+from edgora.lab.platform_sim.platform import ADVERT, Hooks
 from edgora.lab.protocol_sim.market.restarts import ComparedMarket
 from edgora.market.model.records import UNFINISHED
 from edgora.node.api.routes.lazy import LazyRoute
@@ -45,7 +45,6 @@ from edgora.node.view.member import wait_at_most
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Broken, EdgoraError
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.versions import rules_of
 
 __all__ = ["Trials", "trials_of"]
 
@@ -69,17 +68,14 @@ _rehearsed = set[bool]()
 class Trials:
     """A platform that is ready for a scene. Each trial goes on from here, in a copy."""
 
-    def __init__(self, loop: ForkableLoop, scene: Scene, seed: int, version: int) -> None:
+    def __init__(self, loop: ForkableLoop, scene: Scene, seed: int) -> None:
         self._loop, self.scene = loop, scene
         self._runners: list[tuple[int, ProgramRunner]] = []
         params = replace(Scenario().market_params(), **_SHORTER_TIMES)
-        if not rules_of(version).paid_audits:
-            params = replace(params, auditors=EARLIER_AUDITORS)
         self.platform = SimulatedPlatform(
             seed=seed,
             validators=VALIDATORS,
             strangers=SERVERS - VALIDATORS,
-            version=version,
             params=params,
             adverts=[_advert_of(scene, index) for index in range(SERVERS)],
             runner=self._new_runner,
@@ -92,9 +88,7 @@ class Trials:
             self.platform.engines[index] = {**self.platform.engines[index], **NATIVE_ENGINES}
         self.disks = MemoryDisks(self.platform.clock)
         self.platform.open_disk = self.disks.open
-        self._script = Script(
-            self.platform, loop, excludes_strangers=scene.excludes_strangers and rules_of(version).admission
-        )
+        self._script = Script(self.platform, loop, excludes_strangers=scene.excludes_strangers)
         self._faulty = [FaultyServer(self._script, index) for index in sorted(FAULTY)]
         self.platform.hooks.update({server.index: server.hooks() for server in self._faulty})
         for index in set(range(SERVERS)) - FAULTY:
@@ -291,19 +285,19 @@ def _judge(result: Result) -> Literal["right", "false", "stopped"]:
 
 
 @contextmanager
-def trials_of(scene: Scene, seed: int, version: int) -> Iterator[Trials]:
+def trials_of(scene: Scene, seed: int) -> Iterator[Trials]:
     if scene.channel not in _rehearsed:
-        with _started(scene, seed, version) as spare:
+        with _started(scene, seed) as spare:
             spare.rehearse()
         _rehearsed.add(scene.channel)
-    with _started(scene, seed, version) as trials:
+    with _started(scene, seed) as trials:
         yield trials
 
 
 @contextmanager
-def _started(scene: Scene, seed: int, version: int) -> Iterator[Trials]:
+def _started(scene: Scene, seed: int) -> Iterator[Trials]:
     async def create(loop: ForkableLoop) -> Trials:
-        trials = Trials(loop, scene, seed, version)
+        trials = Trials(loop, scene, seed)
         await trials.prepare()
         return trials
 

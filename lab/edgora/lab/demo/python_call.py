@@ -11,7 +11,6 @@ from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.reports.run import CallLine
 from edgora.wire.errors import Broken
 from edgora.wire.tasks.runtimes import PYTHON
-from edgora.wire.versions import rules_of
 
 __all__ = ["call_function", "collatz"]
 
@@ -48,11 +47,9 @@ async def call_function(cluster: Cluster, wallet: Wallet, is_due: Callable[[], A
             return None
         value = await edge.call(collatz, _COLLATZ_START)
         *_, called = edge.journal.tasks()
-        plain_ms = channel_ms = None
-        if rules_of(cluster.setup.genesis.version).channels:
-            plain_ms = await _median_ms(partial(edge.call, collatz), _PLAIN_CALLS)
-            async with edge.channel(collatz) as near:
-                channel_ms = await _median_ms(near, _CHANNEL_CALLS)
+        plain_ms = await _median_ms(partial(edge.call, collatz), _PLAIN_CALLS)
+        async with edge.channel(collatz) as near:
+            channel_ms = await _median_ms(near, _CHANNEL_CALLS)
         task = {task: await edge.finish(task) for task in edge.journal.tasks()}[called]
     return CallLine(
         call=f"collatz({_COLLATZ_START})",

@@ -213,7 +213,7 @@ def draw_schedule(seed: int, app: App = "counter") -> Schedule:
         behaviours=behaviours,
         dead=dead,
         faults=tuple(sorted(faults, key=lambda f: f.at_ms)),
-        version=rng.randint(1, NEWEST_VERSION),
+        version=NEWEST_VERSION - 1 if rng.randrange(10) < 9 else NEWEST_VERSION,  # most schedules have an upgrade
         upgrade_ms=rng.randrange(safety_ms),
     )
 

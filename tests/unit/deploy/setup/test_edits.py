@@ -6,17 +6,15 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from edgora.adapters.chain.chain_deploy import describe_deployment, write_deployment
 from edgora.allocator import papers, registry
 from edgora.cli import app
 from edgora.contracts import expected_code, released, settlement
-from edgora.deploy.launch.supervise import allocator_children
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.edits import with_settings
-from edgora.deploy.setup.run_folder import read_genesis, write_genesis
+from edgora.deploy.setup.run_folder import read_genesis
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
 
@@ -109,14 +107,6 @@ def test_edited_solidity_is_named_before_it_is_compiled(folder, tmp_path, monkey
     assert start(folder) == ""
     source.write_text(source.read_text() + "// edited\n")
     assert "its sources are edited, and `edgora gas` compiles them" in start(folder)
-
-
-def test_under_earlier_rules_the_allocators_keep_the_ledgers_policy_and_the_start_names_the_upgrade(folder):
-    before = load(folder)
-    write_genesis(folder, before, genesis := replace(read_genesis(folder), version=6))
-    assert "edgora consortium upgrade" in start(folder, "policy=mine:Mine")
-    [first, *_] = allocator_children(load(folder), "redis://x", range(4), genesis=genesis)
-    assert {f"--sole={before.policy}", "--known=mine:Mine"} <= set(first.arguments)
 
 
 def test_a_lost_volume_stays_empty_and_stops_nobody(folder):

@@ -36,6 +36,8 @@ MAX_TX_OCTETS = 16 * 1024
 MAX_BLOCK_OCTETS = 512 * 1024
 UPGRADE_DELAY_BLOCKS = 16
 OK = LedgerCode.OK
+_LEDGER_KINDS = frozenset((Kind.RECONFIG, Kind.NOOP))
+"""The application executes all other kinds."""
 
 # The prefixes of the ledger's own state keys.
 _LANE_PREFIX = b"\x00ledger/lane/"
@@ -47,13 +49,6 @@ _EPOCH_PREFIX = b"\x00ledger/epoch/"
 
 def _result_key(height: int) -> bytes:
     return _RESULT_PREFIX + height.to_bytes(8, "big")
-
-
-def _is_for_application(tx: Tx, version: int) -> bool:
-    """Whether the application executes the transaction, under this version of the rules."""
-    if tx.kind == Kind.EVIDENCE:
-        return version >= 2
-    return tx.kind not in {Kind.RECONFIG, Kind.NOOP}
 
 
 def _min_quorum(n: int) -> int:
@@ -95,7 +90,7 @@ class Reference:
         recover: Callable[[bytes, bytes], bytes],
         application: Application,
         params: Params,
-        version: int = 1,
+        version: int,
     ) -> None:
         self.headers = [genesis]
         self.receipts: list[tuple[Receipt, ...]] = [()]
@@ -204,9 +199,7 @@ class Reference:
         header = block.header
         codes = [self._advance_lane(signed.tx) for signed in block.txs]
         version = max(upgrade.version for upgrade in self.upgrades if upgrade.height <= header.height)
-        app_indices = [
-            i for i, code in enumerate(codes) if code == OK and _is_for_application(block.txs[i].tx, version)
-        ]
+        app_indices = [i for i, code in enumerate(codes) if code == OK and block.txs[i].tx.kind not in _LEDGER_KINDS]
         epoch_validators = self.validators if self.epoch else ()  # a `BlockContext` lists none in the first epoch
         context = BlockContext(
             header.height, header.time_ms, header.struct_hash(), header.proposer, version, epoch_validators
@@ -221,11 +214,9 @@ class Reference:
                 outcome = outcomes[index]
             elif code != OK or signed.tx.kind == Kind.NOOP:
                 outcome = Outcome(code)
-            elif signed.tx.kind == Kind.RECONFIG:  # approves either a validator set or an upgrade
-                set_outcome = self._approve_set(signed.tx, version)
+            else:  # a RECONFIG approves either a validator set or an upgrade
+                set_outcome = self._approve_set(signed.tx)
                 outcome = self._approve_upgrade(signed.tx) if set_outcome is None else set_outcome
-            else:  # EVIDENCE before version 2
-                outcome = Outcome(LedgerCode.BAD_PAYLOAD)
             output = signed.tx.kind.to_bytes(2, "big") + outcome.output
             receipts.append(Receipt(digest, header.height, index, outcome.code, output))
         self._decide_upgrade(header.height)
@@ -287,13 +278,13 @@ class Reference:
         addresses = keccak(b"".join(member.address for member in members))
         return Epoch(self.epoch + 1, height + 1, addresses, keccak(encode(members))).struct_hash()
 
-    def _approve_set(self, tx: Tx, version: int) -> Outcome | None:
+    def _approve_set(self, tx: Tx) -> Outcome | None:
         """Execute an approval of the next validator set. Return None if `tx` does not count as one."""
         try:
             next_set = decode(tx.payload, NextMembers)
         except WireError:
             return None
-        if tx.sender not in self.validators or version < 2:
+        if tx.sender not in self.validators:
             return None
         if self.upcoming_epoch is not None:
             first_height, _ = self.upcoming_epoch

@@ -268,7 +268,7 @@ class Seller:
     ) -> ResultHash:
         """Build an auditor's RESULT_HASH payload.
 
-        `proven` says that the executor filed a proof of its run, as all executors do since version 2 of the rules.
+        `proven` says that the executor filed a proof of its run.
         """
         filing = ResultHash(offer_id, code, keccak(offer_id + output), fuel_used)
         if not proven or code not in SEALED_CODES:

@@ -1,4 +1,4 @@
-"""The servers of a `load.MarketLoad` under version 3 of the rules: what they sell, how they run, and how they fail.
+"""The servers of a `load.MarketLoad`: what they sell, how they run, and how they fail.
 
 Most servers sell cores; a few stay paced. Now and then one is killed in the middle of its runs, which begin again when
 it is back. Once in a run, all move to new engines, one restart at a time. A lost or wrong chunk of a file and a full
@@ -61,7 +61,7 @@ class _Machine:
 
 
 class Fleet:
-    """All servers of one consortium. It has a generator of its own, so that runs under earlier rules do not change."""
+    """All servers of one consortium. It has a generator of its own, so that its draws do not shift those of the load."""
 
     def __init__(self, consortium: Consortium, seed: int, liars: frozenset[int]) -> None:
         self._sellers, self._liars = consortium.sellers, liars
@@ -124,7 +124,7 @@ class Fleet:
     # ---- servers
 
     def advert(self, seller: Seller, paced: Advert) -> Advert:
-        """Return the server's advert, given the one that it would file under earlier rules."""
+        """Return the server's advert, given the one that it would file if it were paced."""
         machine = self._machines[seller.id]
         runtimes = engines_of(machine.release)
         if not machine.cores and not machine.release:

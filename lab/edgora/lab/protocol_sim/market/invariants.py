@@ -221,7 +221,7 @@ def _check_queue(market: Market, tasks: Sequence[Task]) -> Iterator[str]:
     users_pay_gas = market.params.gas_price > 0
     entries = [entry for entry in market.queue() if entry.line or not users_pay_gas]
     if batch is None and entries:
-        if len(entries) >= (2_000 if users_pay_gas and market.execution.rules.large_batches else 100):  # a full batch
+        if len(entries) >= (2_000 if users_pay_gas else 100):  # a full batch
             yield f"J6: {len(entries)} ended tasks wait and no batch is frozen"
         if market.now_ms - entries[0].queued_ms >= market.params.batch_ms:
             yield f"J6: an ended task has waited {market.now_ms - entries[0].queued_ms} ms and no batch is frozen"
@@ -382,26 +382,26 @@ class Watch:
             yield f"J4: task {offer_id.hex()[:8]} held {reserved_wei} wei and gave back or paid {moved_wei}"
         self._moved_wei[offer_id] = moved_wei
 
+    def _fine_bounds(self, deterrent: int) -> tuple[int, int, int]:
+        """Return the least and the most wei of a fine, and the least of it that is burnt."""
+        return deterrent, deterrent + self._market.params.audit_pay, deterrent
+
     def _check_verdict(self, event: events.Verdict) -> Iterator[str]:
         """Each server against the verdict pays a fine, of which the agreeing auditors get up to `audit_pay`."""
         f = max_faulty(self._market.execution.validators)
         if len(set(event.agreeing)) < f + 1:
             yield f"J4: a verdict of {len(event.agreeing)} filings, {f + 1} are needed"
         params, offer = self._market.params, self._offers[event.offer_id]
-        least = most = params.audit_pay
         # Twice the possible gain of a lie, divided by the audit rate.
         deterrent = 2 * 10_000 * fuel_cost(offer, offer.fuel_limit) // (params.audit_bps or 1)
-        if self._market.rules.fines_follow_asks:
-            least, most = deterrent, deterrent + params.audit_pay
-        elif self._market.rules.deterrent_fines:
-            least = most = max(params.audit_pay, deterrent)
+        least, most, least_burnt = self._fine_bounds(deterrent)
         for server in event.against:
             fines = [from_u96(part.wei) for part in event.penalties if part.server == server]
             if not least <= sum(fines) <= most:
                 yield f"J4: server {server} is fined {sum(fines)} wei, {least} to {most} are due"
             burnt = sum(from_u96(part.wei) for part in event.penalties if (part.server, part.to) == (server, None))
-            if self._market.rules.fines_follow_asks and burnt < deterrent:
-                yield f"J4: {burnt} wei of the fine of server {server} are burnt, {deterrent} must be"
+            if burnt < least_burnt:
+                yield f"J4: {burnt} wei of the fine of server {server} are burnt, {least_burnt} must be"
             auditors_pay = sum(from_u96(part.wei) for part in event.penalties if part.to is not None)
             if auditors_pay > params.audit_pay * len(event.against):
                 yield "J4: auditors get more than audit_pay"

@@ -2,7 +2,7 @@
 
 Duties are derived from the state, so a lost or refused transaction is generated again. The liars, at most
 f = `max_faulty(n)` of the n servers, lie in every way they can. UEs cancel, dispute, run out of money and make invalid
-offers. `fleet` has what version 3 of the rules adds.
+offers. `fleet` has the servers' machines and terms, and the long offers.
 
 A lane is a numbered sequence of one sender's transactions. The caller signs each `Order` with the next number of its
 lane, and keeps at most one transaction per lane pending. A lock is money set aside on the chain for one task.
@@ -102,8 +102,7 @@ class MarketLoad:
         self._last_ms = now_ms
         self._advance_chain(market, now_ms)
         orders = [*self._offer_tasks(market, now_ms, elapsed_ms), *self._cancel_and_dispute(market)]
-        if market.rules.long_forms:
-            self._fleet.advance(now_ms, elapsed_ms)
+        self._fleet.advance(now_ms, elapsed_ms)
         for seller in self.consortium.sellers:
             if self._fleet.is_down(seller.id, now_ms):
                 continue
@@ -180,7 +179,7 @@ class MarketLoad:
             _, offer_id = rng.choice(state.open)
             if owner := owners.get(state.tasks[offer_id].offer.ue):
                 yield _order(owner, Kind.CANCEL, Cancel(offer_id), lane=_TASK_LANES)
-        if market.rules.long_forms and state.assigned and rng.random() < 0.1:
+        if state.assigned and self._cancels_a_run():
             offer_id = rng.choice(sorted(state.assigned))
             if owner := owners.get(state.tasks[offer_id].offer.ue):
                 yield _order(owner, Kind.CANCEL, Cancel(offer_id), lane=_TASK_LANES)
@@ -188,6 +187,9 @@ class MarketLoad:
             offer_id = rng.choice(sorted(state.done))
             if owner := owners.get(state.tasks[offer_id].offer.ue):
                 yield _order(owner, Kind.DISPUTE, Dispute(offer_id), lane=_TASK_LANES + 1)
+
+    def _cancels_a_run(self) -> bool:
+        return self._rng.random() < 0.1
 
     def _draw_offer(self, ue: Ue, market: Market, now_ms: int) -> Offer:
         rng = self._rng
@@ -203,7 +205,7 @@ class MarketLoad:
             desired_ms=rng.choice((10, 1_000, 3_600_000)),
         )
         if rng.random() >= 0.03:  # the other 3 % get one invalid field
-            return self._fleet.long_offer(ue, offer) if market.rules.long_forms else offer
+            return self._fleet.long_offer(ue, offer)
         invalid_fields = (
             ("fuel_limit", 10**12 + 1),
             ("desired_ms", 0),
@@ -223,7 +225,7 @@ class MarketLoad:
         server = market.server(seller.id)
         if server is None:
             return
-        has_new_terms = market.rules.long_forms and not self._fleet.is_advertised(market, seller.id)
+        has_new_terms = not self._fleet.is_advertised(market, seller.id)
         if (has_new_terms or duties.advert_due(market, seller.id, now_ms, lead_ms=60_000)) and rng.random() < 0.3:
             # `seller.chain` is the hash chain that the server reveals in its audit draws. The ledger stores its tip.
             chain_used_up = server.tip is not None and not seller.chain.draws_left(server.tip)
@@ -237,9 +239,8 @@ class MarketLoad:
                 slots=rng.choice((1, 2, 4)),
                 capacity=rng.choice((5 * 10**8, 10**10)),
             )
-            yield _order(seller, Kind.ADVERT, self._fleet.advert(seller, advert) if market.rules.long_forms else advert)
-        if market.rules.long_forms:
-            yield from (_order(seller, kind, vote) for kind, vote in self._fleet.votes(market, seller, now_ms))
+            yield _order(seller, Kind.ADVERT, self._fleet.advert(seller, advert))
+        yield from (_order(seller, kind, vote) for kind, vote in self._fleet.votes(market, seller, now_ms))
         if duties.draw_due(market, seller.id) and (seller.id not in self.liars or rng.random() < 0.7):
             draw = seller.draw(market, market.height)
             if draw is not None:
@@ -250,11 +251,13 @@ class MarketLoad:
 
     def _file_results(self, market: Market, seller: Seller, now_ms: int) -> Iterator[Order]:
         rng = self._rng
-        if market.rules.long_forms and not self._fleet.is_advertised(market, seller.id):
+        if not self._fleet.is_advertised(market, seller.id):
             return
         filing: ResultHash | None
         for run in duties.runs_owed(market, seller.id):
-            if run.budget_ms and (seller.id not in self.liars or run.offer_id[1] % 2):  # old lies are told too
+            if run.budget_ms and (
+                seller.id not in self.liars or run.offer_id[1] % 2
+            ):  # liars also tell the lies of `_build_result`
                 filing = self._fleet.result(seller, run, now_ms)
             elif now_ms >= run.assigned_ms + run.expected_ms * rng.choice((1, 1, 2)) and rng.random() < 0.4:
                 filing = self._build_result(seller, run.offer_id, run.offer, now_ms)

@@ -97,9 +97,7 @@ class MarketWorldLoad(Load):
                 self._send(operation)
 
     def _submit(self, order: Order) -> None:
-        """Sign and send an order. Skip it if the current rules lack its kind, because a pool would refuse it."""
-        if not self._market.rules.has_kind(order.kind):
-            return
+        """Sign and send an order."""
         sender = order.key.address
         valid_until = self._world.height + self._rng.choice((60, 150, 250))  # in blocks
         tx = Tx(order.kind, sender, order.lane, self._next_seq[sender, order.lane], valid_until, order.payload)

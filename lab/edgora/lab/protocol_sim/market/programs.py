@@ -1,4 +1,4 @@
-"""Models of programs, and what an honest server files for a run of one under version 3 of the rules (market.md 5)."""
+"""Models of programs, and what an honest server files for a run of one (market.md 5)."""
 
 from typing import NamedTuple
 
