@@ -9,7 +9,6 @@ from pathlib import Path
 import psutil
 import pytest
 
-from edgora.adapters.chain import anvil_chain
 from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.net.loopback import free_port
@@ -171,13 +170,12 @@ def test_a_damaged_state_is_left_alone(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("is_cut_off", [False, True])
-async def test_a_chain_from_an_image_without_the_keeper_opens(tmp_path: Path, is_cut_off: bool) -> None:
-    """There, as in earlier releases, anvil itself writes its last state beside the file."""
+async def test_a_chain_that_anvil_itself_has_stored_opens(tmp_path: Path, is_cut_off: bool) -> None:
+    """Volumes and run folders of releases up to 0.6.0 have its last state beside the file."""
     state, dump, port = tmp_path / "state.json", tmp_path / "state.json.new", free_port()
     (await asyncio.to_thread(start_anvil, state=state)).stop()
-    launcher = Path(anvil_chain.__file__).parent.with_name("keep_anvil.sh")
-    command = ["/bin/sh", launcher, state, find_anvil(), f"--port={port}"]
-    alone = await asyncio.create_subprocess_exec(*command, env={"PATH": "/usr/bin:/bin", "PYTHONHOME": "none"})
+    options = f"--port={port}", f"--load-state={state}", f"--dump-state={dump}", "--state-interval=1"
+    alone = await asyncio.create_subprocess_exec(find_anvil(), *options, "--prune-history=64", "--silent")
     chain = RpcChain(f"http://127.0.0.1:{port}", bytes(20))
     await eventually(dump.exists)
     await chain.rpc("anvil_setBalance", "0x" + address(1).hex(), hex(MONEY))

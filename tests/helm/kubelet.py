@@ -44,8 +44,6 @@ class Kubelet:
     elsewhere: set[int] = field(default_factory=set)
     """The members that vote from other clusters."""
     observers: set[int] = field(default_factory=set)
-    tells_tolerance: bool = False
-    """Whether the nodes serve /v1/tolerance, which earlier releases lack."""
     fewest_voting: int = MEMBERS
     """The fewest nodes that have voted at once, since a test last set this."""
     said: str = ""
@@ -190,10 +188,10 @@ def running_kubelet(plane: ControlPlane, namespace: str, folder: Path) -> Iterat
         def do_GET(self) -> None:
             number, route = self.path.removeprefix("/edgora-node").split(":8000/v1/")
             index, voting = int(number), [i for i in range(MEMBERS) if i not in kubelet.observers]
-            is_known = route == "status" or kubelet.tells_tolerance
-            self.send_response(503 if index not in kubelet.nodes else 200 if is_known else 404)
+            self.send_response(503 if index not in kubelet.nodes else 200)
             self.end_headers()
-            body = kubelet.status(index) if route == "status" else {"voting": voting, "unconfirmed": []}
+            tolerance = {"voting": voting, "unconfirmed": [], "spare": len(voting) - QUORUM, "sentence": ""}
+            body = kubelet.status(index) if route == "status" else tolerance
             self.wfile.write(json.dumps(body).encode())
 
         def log_message(self, *_: object) -> None:

@@ -109,15 +109,15 @@ def test_a_node_stays_while_a_member_elsewhere_is_down_or_one_here_only_observes
     assert "the quorum of 3 needs edgora-node0: only servers [0, 1, 2] vote" in kubelet.said
     assert kubelet.images() == ["old", "old"]
 
-    kubelet.observers, kubelet.elsewhere, kubelet.tells_tolerance = {3}, {2, 3}, True
+    kubelet.observers, kubelet.elsewhere = {3}, {2, 3}
     assert not release.upgrade("images.node=new", "rollout.patienceSeconds=1")
     assert kubelet.images() == ["old", "old"]
 
-    kubelet.observers, kubelet.tells_tolerance = {1}, False
+    kubelet.observers = {1}
     assert not release.upgrade("images.node=new", "rollout.patienceSeconds=1")
     assert kubelet.nodes[0].image == "old"
 
-    kubelet.observers, kubelet.tells_tolerance = set(), True
+    kubelet.observers = set()
     assert release.upgrade("images.node=new"), kubelet.said
     assert kubelet.images() == ["new", "new"]
     assert kubelet.fewest_voting == QUORUM

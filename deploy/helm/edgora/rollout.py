@@ -97,18 +97,12 @@ class Cluster:
 
     def status(self, node: Node) -> Any:
         """Return the node's /v1/status with its /v1/tolerance, or None if it does not answer."""
+        if not node.started:
+            return None
         url = self._urls[node.name]
         try:
-            return {**self._read(f"{url}/v1/status"), "tolerance": self._tolerance(url)} if node.started else None
+            return {**self._read(f"{url}/v1/status"), "tolerance": self._read(f"{url}/v1/tolerance")}
         except (OSError, HTTPException, ValueError):
-            return None
-
-    def _tolerance(self, url: str) -> Any:
-        try:
-            return self._read(f"{url}/v1/tolerance")
-        except HTTPError as error:
-            if error.code != 404:  # earlier releases lack the route
-                raise
             return None
 
     def remove(self, node: Node) -> None:
@@ -135,10 +129,10 @@ def why_needed(node: Node, statuses: Mapping[str, Any]) -> str:
     connected = (voter for voter in status["voters"] if voter["connected"])
     voting = {v["index"] for v in connected if v["committed_height"] >= status["committed_height"] - MAX_LAG_BLOCKS}
     voting -= {other["server"] for other in statuses.values() if other and other["waiting"] in NOT_VOTING}
-    if tolerance := status.get("tolerance"):  # links do not show that a member elsewhere only observes
-        voting &= {status["server"], *tolerance["voting"]} - set(tolerance["unconfirmed"])
-        if status["server"] in voting and len(voting) > status["quorum"] and tolerance["spare"] < 1:
-            return f"the quorum needs {node.name}: {tolerance['sentence']}"
+    tolerance = status["tolerance"]  # links do not show that a member elsewhere only observes
+    voting &= {status["server"], *tolerance["voting"]} - set(tolerance["unconfirmed"])
+    if status["server"] in voting and len(voting) > status["quorum"] and tolerance["spare"] < 1:
+        return f"the quorum needs {node.name}: {tolerance['sentence']}"
     if status["server"] not in voting or len(voting) > status["quorum"]:
         return ""
     return f"the quorum of {status['quorum']} needs {node.name}: only servers {sorted(voting)} vote"

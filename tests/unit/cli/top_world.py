@@ -198,6 +198,7 @@ def status(number: int, **changes: Any) -> rest.Status:
         "running": 0,
         "round": None,
         "duties": {},
+        "selling": True,
         "voters": [
             rest.Voter(
                 index=i,
@@ -217,7 +218,7 @@ def status(number: int, **changes: Any) -> rest.Status:
 def info(number: int, **changes: Any) -> rest.Info:
     zeros = dict.fromkeys(rest.MarketParams.__slots__, 0)
     base: dict[str, Any] = {
-        "version": "0.1.0",
+        "version": "0.9.0",
         "time_ms": NOW,
         "height": 41,
         "header_time_ms": NOW - 300,
@@ -235,6 +236,9 @@ def info(number: int, **changes: Any) -> rest.Info:
         "params": rest.MarketParams(**(zeros | {"prefer": "", "audit_pay": "0"})),
         "consensus": rest.ConsensusParams(**dict.fromkeys(rest.ConsensusParams.__slots__, 0)),
         "limits": rest.Limits(**dict.fromkeys(rest.Limits.__slots__, 0)),
+        "rules": rest.Rules(version=10, newest=10, upcoming=None, approvals=[]),
+        "membership": rest.Membership(can_change=True, validators=[], upcoming=None, proposed=[]),
+        "max_credit": 0,
     }
     return rest.Info(**(base | changes))
 

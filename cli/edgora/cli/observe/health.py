@@ -135,7 +135,7 @@ def status(
 
 
 def _node_sentence(status: "Status") -> str:
-    if alarm := status.trouble("alarm"):  # the sentence of an earlier release names one cause for every halt
+    if alarm := status.trouble("alarm"):
         return f"voting has stopped for good: {alarm}"
     trouble = status.reach_trouble or status.sales_trouble
     return f"{status.sentence}; {trouble}" if trouble else status.sentence
@@ -149,7 +149,7 @@ def _judge_ledger(statuses: Mapping[int, "Status"], urls: list[str], timeout_s: 
 
     found = tolerance_of(statuses)
     if found.unconfirmed:
-        with suppress(EdgoraError):  # earlier releases lack the route
+        with suppress(EdgoraError):  # our own count then stands
             told = query_nodes(urls[:1], timeout_s, lambda poller: poller.get("/v1/tolerance", Tolerance))
             return with_roll_call(found, told)
     return found

@@ -101,7 +101,7 @@ def ledger_blocks(
 
 
 def _server_id(block: rest.BlockSummary, index: int) -> int:
-    return block.servers[index] if block.servers and 0 <= index < len(block.servers) else index
+    return block.servers[index] if 0 <= index < len(block.servers) else index
 
 
 def _certified_by(block: rest.BlockSummary) -> str:

@@ -321,7 +321,7 @@ class ServerRow(msgspec.Struct, frozen=True, kw_only=True):
     """The cores that it sells. None if it is paced."""
     memory_mib: int | None = None
     runtimes: Mapping[str, str] = {}
-    """Its engine for each runtime. Empty before version 3 of the rules."""
+    """Its engine for each runtime."""
     earned_wei: str
     score: float | None
     """The reputation: desired time over actual time. None before the first task."""

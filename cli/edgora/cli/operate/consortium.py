@@ -48,12 +48,15 @@ def consortium_upgrade(
     Shows the active version of the rules and who has approved the newest version. With --home, approves it. The newest
     version takes effect a few blocks after a quorum has approved it. Install this release on every node first.
     """
+    from edgora.deploy.operate.approvals import rules_trouble
     from edgora.deploy.operate.upgrade import approve, fetch_rules_status
 
     status = fetch_rules_status(announced(node)) if home is None else approve(home, from_height)
     lines = [f"version {status.version} of the rules holds"]
     if status.upcoming is not None:
         lines.append(f"version {status.upcoming.version} holds from block {status.upcoming.height:,} on")
+    elif trouble := rules_trouble(status.version):
+        lines = [str(trouble)]
     elif status.version < status.newest:
         lines.append(f"version {status.newest} needs approval by {status.quorum} validators. {status.changes}")
     rows = [(n.server, n.release or "no answer", n.knows or "-", n.approved or "-") for n in status.nodes]

@@ -15,8 +15,8 @@ from edgora.cli.operate.server import ask_creation_block
 from edgora.cli.options import LOCAL_RPC_URL, GenesisId, Json, RpcUrl
 from edgora.cli.output import announce_server, cli_command, print_wrapped, progress
 from edgora.cli.use.payments import AcceptCode, YesFlag
-from edgora.wire.errors import NoRoute, Refused, Unavailable
-from edgora.wire.urls import base_url, shown_url
+from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.urls import base_url
 
 if TYPE_CHECKING:
     from edgora.deploy.setup.run_folder import Endpoint
@@ -141,9 +141,6 @@ def _ask(node: str, home: Path) -> "rest.Joining":
         request = partial(request_json, http, f"{node}/v1/joining", rest.Joining)
         try:
             return request() if saved else asyncio.run(retry_until_available(partial(asyncio.to_thread, request)))
-        except NoRoute:
-            detail = f"{shown_url(node)} has a release that takes no sellers"
-            raise Refused(detail, field="node", fix="have the consortium's operators upgrade their nodes") from None
         except Unavailable as error:
             if saved is None:
                 raise

@@ -222,8 +222,7 @@ def node_unpace(folder: RunFolder = Path("run")) -> CommandResult:
     """Let the nodes that start from this folder sell their processor.
 
     Removes the stated speeds, capacities and slots from the folder's scenario, and divides those servers' asks and
-    forwarding fees by 1,000. It counts from each node's next start. Upgrade to version 3 of the rules first: until
-    then a server stays paced, at the lower ask.
+    forwarding fees by 1,000. It counts from each node's next start.
     """
     from edgora.deploy.setup.run_folder import read_genesis, read_scenario, write_scenario
 

@@ -38,6 +38,7 @@ from edgora.deploy.launch.allocator_port import describe_allocator, listen_for_a
 from edgora.deploy.launch.folder_lock import FolderLock
 from edgora.deploy.launch.fork_server import ForkServer, start_fork_server
 from edgora.deploy.launch.log_files import LogFiles
+from edgora.deploy.launch.passage import await_passage
 from edgora.deploy.launch.phones import (
     choose_address,
     ensure_certificate,
@@ -76,6 +77,7 @@ from edgora.own_hosts import ORIGINS_VARIABLE, stated_origins
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.ledger.blocks import quorum
 from edgora.wire.urls import shown_url
+from edgora.wire.versions import WORKING_VERSION
 
 __all__ = [
     "Services",
@@ -466,6 +468,8 @@ def run_platform(
         async def announce_when_ready(gateway_url: str) -> None:
             """Users submit work as soon as they see the URLs."""
             await _await_quorum(node_urls)
+            if setup.genesis.version < WORKING_VERSION:
+                await await_passage(node_urls, report)
             await await_environments(node_urls)
             await await_generating(cards, node_urls, progress)
             announce(gateway_url)

@@ -5,14 +5,13 @@ from pathlib import Path
 
 import msgspec
 
-from edgora.deploy.operate.approvals import TIMEOUT_S, request_json, submit_approval
+from edgora.deploy.operate.approvals import TIMEOUT_S, check_rules, request_json, submit_approval
 from edgora.deploy.setup.run_folder import read_endpoint
 from edgora.outbound.clients import http_client
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.transactions import Admit
-from edgora.wire.versions import rules_of
 
 __all__ = ["AdmissionStatus", "ServerAdmission", "fetch_admissions", "vote_on_admission"]
 
@@ -34,17 +33,11 @@ class AdmissionStatus(msgspec.Struct, frozen=True):
 
 
 def fetch_admissions(url: str) -> AdmissionStatus:
-    """Ask the node at `url`. Raises Refused if the consortium's rules know no admission."""
+    """Ask the node at `url`."""
     with http_client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
         listed = request_json(http, f"{url}/v1/servers", rest.ServerList)
-    version = info.rules.version if info.rules else 1
-    if not rules_of(version).admission:
-        raise Refused(
-            f"this consortium follows version {version} of the rules, under which every registered server audits",
-            field="version",
-            fix="run `edgora consortium upgrade` first",
-        )
+    check_rules(info)
     servers = [
         ServerAdmission(
             server.id, server.signer, server.signer in info.validators, server.admitted, server.admission_votes

@@ -20,16 +20,26 @@ from edgora.wire import rest
 from edgora.wire.chain.settlement import Voucher
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode, to_u96
-from edgora.wire.errors import Refused, RuleRefused, Unavailable
+from edgora.wire.errors import OldRules, Refused, RuleRefused, Unavailable
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, Upgrade
 from edgora.wire.ledger.members import NextMembers
 from edgora.wire.market.terms import RaiseCredit
 from edgora.wire.market.transactions import Admit, VoucherPart
 from edgora.wire.market.votes import Permit, Preference
 from edgora.wire.problems import error_from_response, is_from_stranger
+from edgora.wire.troubles import Trouble
 from edgora.wire.urls import NOT_A_NODE_FIX
+from edgora.wire.versions import WORKING_VERSION
 
-__all__ = ["TIMEOUT_S", "decode_answer", "fund_reward_pool", "request_json", "submit_approval"]
+__all__ = [
+    "TIMEOUT_S",
+    "check_rules",
+    "decode_answer",
+    "fund_reward_pool",
+    "request_json",
+    "rules_trouble",
+    "submit_approval",
+]
 
 R = TypeVar("R")
 TIMEOUT_S = 30.0
@@ -61,6 +71,22 @@ def decode_answer(response: httpx2.Response, url: str, response_type: type[R]) -
         raise not_a_node from None
 
 
+def rules_trouble(version: int) -> Trouble | None:
+    """Return what an operator should know about a ledger of this version, if it is too old to work with."""
+    if version >= WORKING_VERSION:
+        return None
+    return Trouble(
+        f"the ledger follows version {version} of the rules, and this release works only from version {WORKING_VERSION} on",
+        "run this release on a quorum of validators, which then approve that version by themselves",
+    )
+
+
+def check_rules(info: rest.Info) -> None:
+    """Raise OldRules if the ledger's rules are too old to work with."""
+    if trouble := rules_trouble(info.rules.version):
+        raise OldRules(trouble.cause, field="rules", fix=trouble.fix)
+
+
 def submit_approval(home: Path, change: Upgrade | NextMembers | RaiseCredit | Admit | Permit | Preference) -> None:
     """Sign the approval and submit it through the node of `home`. Raises RuleRefused if the ledger rejects it."""
     url = read_endpoint(home).network_url
@@ -86,6 +112,8 @@ def _submit(url: str, key: SigningKey, kind: Kind, payload: msgspec.Struct) -> N
     """Sign a transaction with `key` and submit it to the node at `url`. Raises RuleRefused if it is rejected."""
     with http_client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
+        if not isinstance(payload, Upgrade):
+            check_rules(info)
         account = request_json(http, f"{url}/v1/accounts/0x{key.address.hex()}", rest.Account)
         lane = lane_of(kind)  # a sender numbers its transactions separately in each lane
         seq = next((entry.next_seq for entry in account.lanes if entry.lane == lane), 0)

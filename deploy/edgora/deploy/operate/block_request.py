@@ -1,6 +1,6 @@
 """Finds out whether a quorum makes new blocks, from what the operator's own node commits.
 
-An idle ledger makes no blocks, so this files a NOOP in the node's name, as a node of every release takes it.
+An idle ledger makes no blocks, so this files a NOOP in the node's name.
 """
 
 import time

@@ -8,11 +8,10 @@ from pathlib import Path
 
 import msgspec
 
-from edgora.deploy.operate.approvals import TIMEOUT_S, request_json, submit_approval
+from edgora.deploy.operate.approvals import TIMEOUT_S, check_rules, request_json, submit_approval
 from edgora.deploy.setup.run_folder import read_endpoint
 from edgora.outbound.clients import http_client
 from edgora.wire import rest
-from edgora.wire.errors import Refused
 from edgora.wire.market.terms import DEFAULT_CREDIT, RaiseCredit
 
 __all__ = ["CreditStatus", "fetch_credit", "vote_for_credit"]
@@ -32,17 +31,11 @@ class CreditStatus(msgspec.Struct, frozen=True):
 
 
 def fetch_credit(url: str) -> CreditStatus:
-    """Ask the node at `url`. Raises Refused if the consortium's rules know no raise."""
+    """Ask the node at `url`."""
     with http_client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
         servers = request_json(http, f"{url}/v1/servers", rest.ServerList)
-    if info.max_credit is None:
-        raise Refused(
-            f"this consortium follows version {info.rules.version if info.rules else 1} of the rules, "
-            "and only version 3 can raise its credit",
-            field="version",
-            fix="run `edgora consortium upgrade` first",
-        )
+    check_rules(info)
     adverts = {server.id: server.advert for server in servers.items if server.live and server.advert is not None}
     paced = [number for number, advert in adverts.items() if advert.terms is None or not advert.terms.cores]
     votes = {server: vote for server, vote in info.credit_votes.items() if vote > info.params.credit0}

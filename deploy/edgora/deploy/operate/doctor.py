@@ -24,6 +24,7 @@ from edgora.compute.generations import NEWEST, PORTABLE_FIX, generation_of, id_i
 from edgora.compute.meter import calibrated_speed, ordinary_speed
 from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.decoding import prepared
+from edgora.deploy.operate.approvals import rules_trouble
 from edgora.deploy.operate.native_classes import shortfalls
 from edgora.deploy.operate.votes import OPEN_NOTICE
 from edgora.fsync import sync
@@ -155,7 +156,7 @@ def _check_chain_of(url: str, status: rest.Status) -> Finding:
         return _finding(name, "bad", trouble)
     if trouble := status.trouble("gas_trouble"):
         return _finding(name, "warn", trouble)
-    if not says.startswith("attested"):  # its last poll failed. Nodes of earlier releases say no more than that
+    if not says.startswith("attested"):  # its last poll failed
         return Finding(name, "warn", says, "if this lasts, check the Ethereum node and the node's --rpc")
     if "cannot be added up" in (review := status.duties.get("chain_review", "")):
         return Finding(name, "warn", review, "to have them checked, use a provider with all of the contract's blocks")
@@ -170,11 +171,8 @@ def _check_sales(url: str, status: rest.Status) -> Finding:
         return Finding(name, "bad", f"no task reaches it: {status.sentence}", "`edgora status` shows each validator")
     if status.selling and (trouble := status.trouble("reach_trouble") or status.trouble("standing_trouble")):
         return _finding(name, "warn", trouble)
-    is_earlier_release = status.selling is None  # such a node has only the line of its duty
-    if status.selling or (is_earlier_release and says.startswith("live until")):
+    if status.selling:
         return Finding(name, "ok", "it takes tasks")
-    if is_earlier_release and not says.startswith(("this server takes no tasks", "this server is leaving")):
-        return Finding(name, "bad", f"it has no live advert: {says}", "look into its log, or upgrade it")
     return Finding(name, "ok", f"it is set to sell nothing: {says}")
 
 
@@ -182,8 +180,6 @@ def _check_pay(url: str, status: rest.Status) -> Finding:
     name = f"pay of {url}"
     if trouble := status.trouble("pay_trouble"):
         return _finding(name, "bad", trouble)
-    if status.selling is None:
-        return Finding(name, "warn", "its release does not say whether it is paid", "upgrade it")
     return Finding(name, "ok", "no payment is overdue")
 
 
@@ -239,9 +235,7 @@ def _check_consensus(url: str, status: rest.Status) -> Finding:
         fix = "it gets its vote back by itself while a quorum votes; otherwise run `edgora consortium restart`"
         return Finding(name, "bad", status.sentence, fix)
     if is_validator and status.waiting == "OBSERVING":
-        return Finding(
-            name, "warn", status.sentence, "install this release on it, or replace it: edgora consortium rotate"
-        )
+        return Finding(name, "warn", status.sentence, "if this lasts, replace it: edgora consortium rotate")
     healthy = all(voter.connected for voter in status.voters)
     return Finding(name, "ok" if healthy else "warn", status.sentence)
 
@@ -250,7 +244,7 @@ async def _check_tolerance(http: httpx2.AsyncClient, statuses: Mapping[str, rest
     """Count the voting validators from the statuses by URL. If some are missing, let a node ask for them."""
     found = rest.tolerance_of({status.server: status for status in statuses.values()})
     if found.unconfirmed:
-        with suppress(httpx2.HTTPError, msgspec.DecodeError, UnicodeDecodeError):  # earlier releases lack the route
+        with suppress(httpx2.HTTPError, msgspec.DecodeError, UnicodeDecodeError):  # our own count then stands
             reply = await http.get(f"{next(iter(statuses))}/v1/tolerance")
             found = with_roll_call(found, msgspec.json.decode(reply.content, type=prepared(rest.Tolerance)))
     numbers = {"spare": found.spare}
@@ -331,6 +325,8 @@ async def _check_node(http: httpx2.AsyncClient, url: str, statuses: dict[str, re
         ]
     if _is_stranded(status):
         return [_check_chain_of(url, status), clock, _check_consensus(url, status)]
+    if trouble := rules_trouble(info.rules.version):  # it has no duties yet, so it neither reads the chain nor sells
+        return [clock, _check_consensus(url, status), _finding(f"rules of {url}", "bad", trouble)]
     return [
         _check_chain_of(url, status),
         clock,
@@ -345,13 +341,9 @@ async def _check_openness(http: httpx2.AsyncClient, url: str) -> Finding:
     fix = "to choose the sellers, a quorum runs `edgora consortium sellers --remove anybody --home HOME`"
     try:
         reply = await http.get(f"{url}/v1/consortium")
-        decided = (
-            None if reply.status_code == 404 else msgspec.json.decode(reply.content, type=prepared(rest.Consortium))
-        )
+        decided = msgspec.json.decode(reply.content, type=prepared(rest.Consortium))
     except (httpx2.HTTPError, msgspec.DecodeError) as error:
         return Finding("sellers", "warn", f"{url} does not say who may sell: {describe(error)}", "ask again")
-    if decided is None or not decided.can_vote:
-        return Finding("sellers", "warn", OPEN_NOTICE, f"upgrade to version 7 of the rules. Then, {fix}")
     if decided.anybody.allowed:
         return Finding("sellers", "warn", OPEN_NOTICE, fix)
     return Finding("sellers", "ok", "only validators, and servers that a quorum has approved, may sell")
@@ -366,11 +358,14 @@ async def _check_servers(http: httpx2.AsyncClient, url: str, asked: set[int]) ->
         ).items
     except (httpx2.HTTPError, msgspec.DecodeError) as error:
         return [Finding("classes", "warn", f"{url} does not list its servers: {describe(error)}", "ask again")]
+    if rules_trouble(info.rules.version):  # the check of each node says so, and no server works meanwhile
+        return []
     findings = [] if is_for_development(info.chain_id, info.consortium_id) else [await _check_openness(http, url)]
-    for server in servers:
-        if server.bonded and server.hindrance and server.id not in asked:
-            trouble = server.hindrance_trouble or Trouble(server.hindrance_sentence)
-            findings.append(_finding(f"server {server.id}", "warn", trouble))
+    findings += [
+        _finding(f"server {server.id}", "warn", server.hindrance_trouble)
+        for server in servers
+        if server.bonded and server.hindrance_trouble and server.id not in asked
+    ]
     return findings + [
         Finding(f"classes of {name}", "warn", sentence, fix)
         for name, sentence, fix in shortfalls(servers, info.validators)

@@ -32,7 +32,7 @@ class ValidatorStatus(msgspec.Struct, frozen=True):
     epoch: int
     quorum: int
     can_change: bool
-    """Whether the nodes' release and the rules in force allow the validators to change."""
+    """Whether the rules in force allow the validators to change."""
     validators: Sequence[rest.Validator]
     upcoming: rest.NextValidators | None
     """The next set, if a quorum has approved one."""
@@ -41,16 +41,10 @@ class ValidatorStatus(msgspec.Struct, frozen=True):
 
 
 def fetch_validators(url: str) -> ValidatorStatus:
-    """Fetch the validators from the node at `url`. Raises Refused if its release is too old to report them."""
+    """Fetch the validators from the node at `url`."""
     with http_client(timeout=TIMEOUT_S) as http:
         info = request_json(http, f"{url}/v1/info", rest.Info)
     membership = info.membership
-    if membership is None:
-        raise Refused(
-            f"the node at {url} runs release {info.version}, which does not tell its validators' ids",
-            field="node",
-            fix="install this release there, or ask another node",
-        )
     return ValidatorStatus(
         info.epoch, info.quorum, membership.can_change, membership.validators, membership.upcoming, membership.proposed
     )
@@ -97,12 +91,6 @@ def next_validators(
     `registered` maps the nodes' signer addresses to their server ids on the ledger. Newcomers take the positions of
     leaving validators, in order of server id; any others are appended.
     """
-    if not status.can_change:
-        raise Refused(
-            "the nodes of this consortium do not change their validators",
-            field="node",
-            fix="`edgora consortium upgrade` shows whether newer rules wait for approval",
-        )
     if status.upcoming is not None:
         raise Refused(
             f"the validators of epoch {status.upcoming.epoch} are decided already",

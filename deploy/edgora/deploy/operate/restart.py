@@ -19,7 +19,7 @@ from edgora.timeouts import within
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Conflict, Refused, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
-from edgora.wire.ledger.restarts import Ticket, first_view_at
+from edgora.wire.ledger.restarts import Ticket
 from edgora.wire.rest.tolerance import STANDSTILL_MS, ledger_state
 
 __all__ = ["check_contract", "consent", "examine", "is_done", "new_ticket", "newest_status"]
@@ -61,13 +61,7 @@ async def _statuses(consensus: Consensus) -> AsyncGenerator[tuple[ConsensusStatu
 
 def is_done(status: ConsensusStatus, ticket: Ticket | None) -> bool:
     """Whether the node knows that a quorum has restarted the ledger with this ticket."""
-    if ticket is None:
-        return False
-    if status.used_tickets is not None:
-        return ticket in status.used_tickets
-    # A node of 0.8.0 shows it only by its views, which follow from the ticket's time until a validator returns.
-    first_view, beyond = first_view_at(1000 * ticket.time_s), first_view_at(1000 * (ticket.time_s + 1))
-    return status.committed_height > ticket.height and first_view <= status.view < beyond
+    return ticket in status.used_tickets
 
 
 async def newest_status(
@@ -158,12 +152,6 @@ def _check_standstill(*, makes_blocks: bool | None, refusal: str = "") -> None:
 
 def check_contract(status: ConsensusStatus, contract: HeadView) -> None:
     """Raise Conflict if the contract has gone on from blocks that this ledger lacks. It could never pay for it."""
-    if status.last_batch is None:
-        raise Conflict(
-            "this node runs release 0.7.0 or an earlier one, which cannot restart a ledger",
-            field="home",
-            fix="start it with this release on the same home, and run this again",
-        )
     for what, there, here in (("batch", contract.batch_id, status.last_batch), ("epoch", contract.epoch, status.epoch)):
         if there > here:
             raise Conflict(

@@ -60,34 +60,20 @@ def fetch_rules_status(url: str) -> RulesStatus:
                 infos[number] = request_json(http, f"{urls[number]}/v1/info", rest.Info)
             except EdgoraError:  # the node is then listed as not answering
                 continue
-    # A release that does not report its rules knows only the first version.
-    rules = info.rules or rest.Rules(version=1, newest=1, upcoming=None, approvals=[])
+    rules, validators = info.rules, [validator.server for validator in info.membership.validators]
     return RulesStatus(
         version=rules.version,
         upcoming=rules.upcoming,
         newest=NEWEST_VERSION,
         changes=VERSIONS[NEWEST_VERSION],
         quorum=info.quorum,
-        nodes=[_node_rules(number, urls.get(number, ""), infos.get(number), rules) for number in _validator_ids(info)],
+        nodes=[_node_rules(number, urls.get(number, ""), infos.get(number), rules) for number in validators],
     )
 
 
-def _validator_ids(info: rest.Info) -> Sequence[int]:
-    """Return the validators' server ids. Releases that do not report them have only the founders as validators."""
-    if info.membership is None:
-        return range(len(info.validators))
-    return [validator.server for validator in info.membership.validators]
-
-
 def _node_rules(number: int, url: str, info: rest.Info | None, rules: rest.Rules) -> NodeRules:
-    if info is None:
-        knows = 0
-    elif info.rules is None:  # an old release, as in `fetch_rules_status`
-        knows = 1
-    else:
-        knows = info.rules.newest
     approved = next((approval.version for approval in rules.approvals if approval.server == number), None)
-    return NodeRules(number, url, info.version if info else "", knows, approved)
+    return NodeRules(number, url, info.version if info else "", info.rules.newest if info else 0, approved)
 
 
 def approve(home: Path, from_height: int = 0) -> RulesStatus:

@@ -9,7 +9,7 @@ from edgora.deploy.setup.run_folder import read_endpoint
 from edgora.outbound.clients import http_client
 from edgora.wire import rest
 from edgora.wire.chain.coins import parse_address
-from edgora.wire.errors import NoRoute, Refused
+from edgora.wire.errors import Refused
 from edgora.wire.market.votes import Permit, Preference
 
 __all__ = ["OPEN_NOTICE", "fetch_decisions", "parse_permits", "vote_on_preference", "vote_on_sellers"]
@@ -19,10 +19,7 @@ OPEN_NOTICE = "the consortium is open: anybody with a stake may sell, and reads 
 
 def fetch_decisions(url: str) -> rest.Consortium:
     with http_client(timeout=TIMEOUT_S) as http:
-        try:
-            return request_json(http, f"{url}/v1/consortium", rest.Consortium)
-        except NoRoute:
-            raise Refused(f"{url} has a release without these votes", field="node", fix="upgrade it") from None
+        return request_json(http, f"{url}/v1/consortium", rest.Consortium)
 
 
 def parse_permits(approve: Sequence[str], remove: Sequence[str]) -> list[Permit]:
@@ -45,17 +42,10 @@ def _subject(text: str, field: str) -> int | bytes | None:
     raise Refused(f"--{field} is {text!r}", field=field, fix="give a seller's number, a wallet's address, or `anybody`")
 
 
-def _before_voting(url: str) -> rest.Consortium:
-    if not (decided := fetch_decisions(url)).can_vote:
-        fix = "run `edgora consortium upgrade` first"
-        raise Refused("this vote needs version 7 of the rules, and an earlier one holds", field="version", fix=fix)
-    return decided
-
-
 def vote_on_sellers(home: Path, votes: Sequence[Permit]) -> rest.Consortium:
     """Vote as the node of `home`, and return what holds afterwards."""
     url = read_endpoint(home).network_url
-    sellers = {seller.signer: seller.server for seller in _before_voting(url).sellers}
+    sellers = {seller.signer: seller.server for seller in fetch_decisions(url).sellers}
     for vote in votes:
         subject, field = vote.subject, "approve" if vote.allowed else "remove"
         if isinstance(subject, int) and subject not in sellers.values():
@@ -73,7 +63,7 @@ def vote_on_preference(home: Path, policy: str | None, floor_bps: int | None, gr
     check_policy_name(policy or "", "policy")
     check_policy_name(grants or "", "grants")
     url = read_endpoint(home).network_url
-    held = _before_voting(url).preference
+    held = fetch_decisions(url).preference
     if floor_bps is None:
         floor_bps = held.floor_bps if policy is None else 0 if policy else 10_000
     policy, grants = held.policy if policy is None else policy, held.grants_policy if grants is None else grants

@@ -91,7 +91,7 @@ async def await_environments(urls: Sequence[str]) -> None:
 
 
 def _has_started(server: rest.Server) -> bool:
-    """A first advert has the approvals. Paced servers, and those under earlier rules, will never list a class."""
+    """A first advert has the approvals. Paced servers will never list a class."""
     if not (server.live and server.advert):
         return False
     if server.advert.terms is None or not (terms := rest.terms_of(server.advert.terms)).cores:

@@ -48,12 +48,6 @@ helm.sh/chart: {{ (index . 0).Chart.Name }}-{{ (index . 0).Chart.Version }}
 {{ ternary (printf "%s-trial-genesis" .Release.Name) .Values.genesis.configMap (.Values.trial | default false) }}
 {{- end }}
 
-{{/* (list $ "board"). With --reuse-values, the values of an earlier chart lack the newer parts. */}}
-{{- define "edgora.resources" -}}
-{{- $all := (index . 0).Values.resources }}
-{{- toJson (get $all (index . 1) | default $all.allocator) }}
-{{- end }}
-
 {{/* The variable that tells a client where the nodes are. */}}
 {{- define "edgora.nodeUrls" -}}
 {{- $urls := list }}

@@ -25,7 +25,7 @@
 
 {{/* A container beside a validator. It has a user of its own, and no volume with a key. */}}
 {{- define "edgora.science.container" -}}
-{{- $nodeUser := int (include "edgora.podSecurityContext" . | fromYaml).runAsUser }}
+{{- $nodeUser := int (.Values.podSecurityContext).runAsUser }}
 {{- $user := int (.Values.science.runAsUser | default (add1 $nodeUser)) }}
 {{- if or (eq $user $nodeUser) (not (or $nodeUser .Values.science.runAsUser)) }}
 {{- fail "science.runAsUser must be a user id that the namespace allows, and another one than the node's" }}

@@ -17,16 +17,6 @@
 {{- end }}
 {{- end }}
 
-{{- define "edgora.podSecurityContext" -}}
-{{- $context := deepCopy (.Values.podSecurityContext | default dict) }}
-{{- if not (hasKey $context "runAsNonRoot") }}{{/* --reuse-values has brought an earlier chart's values */}}
-{{- range $key, $value := dict "runAsNonRoot" true "runAsUser" 10001 "runAsGroup" 10001 "fsGroup" 10001 "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
-{{- if not (hasKey $context $key) }}{{ $_ := set $context $key $value }}{{ end }}
-{{- end }}
-{{- end }}
-{{- toYaml $context }}
-{{- end }}
-
 {{/* The start of a pod's spec: (list $ OVERRIDES). Nobody gets a token for the cluster's API unasked. */}}
 {{- define "edgora.podWith" -}}
 {{- $root := index . 0 }}
@@ -38,7 +28,7 @@ enableServiceLinks: false
 {{ $key }}: {{ toJson . }}
 {{- end }}
 {{- end }}
-securityContext: {{ include "edgora.podSecurityContext" $root | nindent 2 }}
+securityContext: {{ toYaml ($root.Values.podSecurityContext | default dict) | nindent 2 }}
 {{- end }}
 
 {{- define "edgora.pod" -}}

@@ -102,7 +102,7 @@ spec: # one process and policy a node
           readinessProbe:
             httpGet: { path: /readyz, port: http }
             timeoutSeconds: 5
-          resources: {{ include "edgora.resources" (list $ (ternary "allocator" "allocatorWithJobs" (empty $hasRest))) }}
+          resources: {{ toJson (ternary $.Values.resources.allocator $.Values.resources.allocatorWithJobs (empty $hasRest)) }}
           {{- include "edgora.container" $ | nindent 10 }}
           volumeMounts:
             - { name: tmp, mountPath: /tmp }

@@ -31,7 +31,7 @@ spec: # it holds no key and no token
           readinessProbe: # the board does not answer to its pod's address
             httpGet: { path: /healthz, port: http, httpHeaders: [{ name: Host, value: localhost }] }
             timeoutSeconds: 5
-          resources: {{ include "edgora.resources" (list $ "board") }}
+          resources: {{ toJson $.Values.resources.board }}
           {{- include "edgora.container" $ | nindent 10 }}
           volumeMounts:
             - { name: tmp, mountPath: /tmp }

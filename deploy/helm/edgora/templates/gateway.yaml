@@ -47,7 +47,7 @@ spec:
           readinessProbe: # not /readyz: without a quorum, callers should still get their jobs and the reason
             exec: { command: [/dist/healthy, "8070", /healthz] }
             timeoutSeconds: 10
-          resources: {{ include "edgora.resources" (list $ "gateway") }}
+          resources: {{ toJson $.Values.resources.gateway }}
           {{- include "edgora.container" $ | nindent 10 }}
           volumeMounts:
             - { name: home, mountPath: /gateway }

@@ -42,22 +42,10 @@ spec:
       annotations: {{ include "edgora.node.annotations" $ | nindent 8 }}
     spec: {{ include "edgora.podWith" (list $ $sellers) | nindent 6 }}
       terminationGracePeriodSeconds: 30 # a seller finishes or hands over its work
-      {{- if or $sellers.secret .Values.models }}
+      {{- if .Values.models }}
       initContainers:
-      {{- end }}
-        {{- if .Values.models }}
         {{- include "edgora.models.installer" (list $ $resources) | nindent 8 }}
-        {{- end }}
-        {{- if $sellers.secret }}
-        - name: wallet # a Secret's file is open to its group, which images up to 0.5.0 refuse
-          image: {{ include "edgora.node.image" $ }}
-          command: [install, --mode=600, /secret/key, /wallet/key]
-          resources: {{ $resources }}
-          {{- include "edgora.container" $ | nindent 10 }}
-          volumeMounts:
-            - { name: secret, mountPath: /secret, readOnly: true }
-            - { name: wallet, mountPath: /wallet }
-        {{- end }}
+      {{- end }}
       containers:
         - name: seller
           image: {{ include "edgora.node.image" $ }}
@@ -83,7 +71,9 @@ spec:
           resources: {{ $resources }}
           {{- include "edgora.container" $ | nindent 10 }}
           volumeMounts:
+            {{- if $sellers.secret }}
             - { name: wallet, mountPath: /wallet, readOnly: true }
+            {{- end }}
             - { name: home, mountPath: /node }
             - { name: tmp, mountPath: /tmp }
             {{- if .Values.models }}
@@ -93,10 +83,8 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
-        - name: wallet
-          emptyDir: { medium: Memory, sizeLimit: 1Mi }
         {{- with $sellers.secret }}
-        - name: secret
+        - name: wallet
           secret: { secretName: {{ quote . }}, defaultMode: 0440 }
         {{- end }}
         - name: tmp

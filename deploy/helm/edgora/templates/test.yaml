@@ -25,7 +25,7 @@ spec: {{ include "edgora.pod" $ | nindent 2 }}
           {{- end }}
       env:
         - {{ include "edgora.nodeUrls" $ }}
-      resources: {{ include "edgora.resources" (list $ "job") }}
+      resources: {{ toJson $.Values.resources.job }}
       {{- include "edgora.container" $ | nindent 6 }}
       volumeMounts:
         - { name: tmp, mountPath: /tmp }

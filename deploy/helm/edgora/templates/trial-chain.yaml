@@ -14,7 +14,7 @@ spec: # compose's development chain, whose state survives a kill
         - name: anvil # Foundry's image has no Python for the keeper
           image: {{ .Values.images.chain }}
           command: [sh, -c, 'cp "$(command -v anvil)" /tmp']
-          resources: {{ include "edgora.resources" (list $ "chain") }}
+          resources: {{ toJson $.Values.resources.chain }}
           {{- include "edgora.container" $ | nindent 10 }}
           volumeMounts:
             - { name: tmp, mountPath: /tmp }
@@ -28,7 +28,7 @@ spec: # compose's development chain, whose state survives a kill
           ports:
             - { name: http, containerPort: 8545 }
           readinessProbe: { tcpSocket: { port: http }, periodSeconds: 3 }
-          resources: {{ include "edgora.resources" (list $ "chain") }}
+          resources: {{ toJson $.Values.resources.chain }}
           {{- include "edgora.container" $ | nindent 10 }}
           volumeMounts:
             - { name: home, mountPath: /chain }
@@ -53,6 +53,6 @@ spec: # the port to forward for a wallet. It refuses strangers' web pages, which
           ports:
             - { name: http, containerPort: 8545 }
           readinessProbe: { tcpSocket: { port: http } }
-          resources: {{ include "edgora.resources" (list $ "board") }}
+          resources: {{ toJson $.Values.resources.board }}
           {{- include "edgora.container" $ | nindent 10 }}
 {{- end }}

@@ -32,7 +32,7 @@ spec:
             {{- with $.Values.allocators.tokenSecret }}
             - { name: EDGORA_ALLOCATOR_TOKEN, valueFrom: { secretKeyRef: { name: {{ quote . }}, key: token } } }
             {{- end }}
-          resources: {{ include "edgora.resources" (list $ "fleet") }}
+          resources: {{ toJson $.Values.resources.fleet }}
           {{- include "edgora.container" $ | nindent 10 }}
           volumeMounts:
             - { name: genesis, mountPath: /genesis, readOnly: true }

@@ -69,7 +69,7 @@ spec:
             {{- range until (int .Values.genesis.members) }}
             - --public-url=http://{{ $release }}-node{{ . }}.{{ $.Release.Namespace }}.svc:8000
             {{- end }}
-          resources: {{ include "edgora.resources" (list $ "job") }}
+          resources: {{ toJson $.Values.resources.job }}
           {{- include "edgora.container" $ | nindent 10 }}
           volumeMounts:
             - { name: founding, mountPath: /founding, readOnly: true }

@@ -206,7 +206,7 @@ async def _pry(script: Script, stranger: int, offer_id: bytes) -> None:
 
 def _step_of(request: peer.Request, *, is_audit: bool) -> Step[peer.Request, peer.Answer] | None:
     match request:
-        case peer.GetInput() | peer.GetInputShared():
+        case peer.GetInput():
             return steps.AUDIT_INPUT if is_audit else steps.INPUT
         case peer.GetModule():
             return steps.AUDIT_MODULE if is_audit else steps.MODULE

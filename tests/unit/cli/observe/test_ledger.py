@@ -7,6 +7,7 @@ import pytest
 from edgora.cli.observe.ledger_model import diagnose
 from edgora.cli.observe.top_model import StatusProbe
 from edgora.wire import rest
+from edgora.wire.troubles import Trouble
 from unit.cli import top_world as world
 
 
@@ -72,7 +73,10 @@ def test_all_run_but_their_links_are_cut() -> None:
 
 @pytest.mark.parametrize(
     ("change", "helps"),
-    [({"alarm": "results differ"}, "results differ"), ({"waiting": "OBSERVING"}, "consortium restart")],
+    [
+        ({"alarm": "results differ", "troubles": {"alarm": Trouble("results differ")}}, "results differ"),
+        ({"waiting": "OBSERVING"}, "consortium restart"),
+    ],
 )
 def test_those_that_run_and_do_not_vote(change: dict[str, Any], helps: str) -> None:
     everybody = {0, 1, 2, 3}

@@ -276,7 +276,7 @@ async def test_what_answers_nonsense_is_no_node() -> None:
     nodes = world.Nodes()
     nodes.strange = {0}
     async with nodes.client() as http:
-        picture = await NodePoller(http, ["http://node0.test", "http://node1.test"]).look()
+        picture = await NodePoller(http, ["http://node0.test", "http://node1.test"]).poll()
     assert picture.node == "http://node1.test"
 
 

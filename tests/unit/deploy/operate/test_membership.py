@@ -65,7 +65,6 @@ NEXT = rest.NextValidators(epoch=3, validators=[], first_height=128, approved_by
         (present(4), [2], [], "member", "is a validator already"),
         (present(4), [12], [], "member", "is not registered"),
         (replace(present(4), upcoming=NEXT), [9], [], "epoch", "epoch 3 are decided already"),
-        (replace(present(4), can_change=False), [9], [], "node", "do not change their validators"),
     ],
 )
 def test_a_set_that_cannot_be_the_next_one_is_refused_with_a_fix(

@@ -2,17 +2,15 @@
 
 import asyncio
 import time
-from types import SimpleNamespace
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.operate import restart
-from edgora.ports.consensus import Admission, ConsensusStatus
+from edgora.ports.consensus import Admission
 from edgora.wire.errors import Conflict
-from edgora.wire.ledger.restarts import Ticket, first_view_at
+from edgora.wire.ledger.restarts import Ticket
 from edgora.wire.troubles import Trouble
 from virtual import Virtual
 
@@ -123,22 +121,9 @@ def test_a_halted_node_gives_its_own_cure_even_with_force(platform):
     assert raised.value.fix == "move"
 
 
-@pytest.mark.parametrize(
-    "told",
-    [{"used_tickets": (TICKET,)}, {"used_tickets": None, "view": first_view_at(1000 * TICKET.time_s) + 1}],
-    ids=["this release", "0.8.0"],
-)
-def test_a_used_ticket_is_done_and_another_one_is_not(platform, told):
-    node = Node(platform, runs=True, committed_height=9, **told)
+def test_a_used_ticket_is_done_and_another_one_is_not(platform):
+    node = Node(platform, runs=True, committed_height=9, used_tickets=(TICKET,))
     assert restart.is_done(node.examine(TICKET), TICKET)
     assert not node.taken
     with pytest.raises(Conflict, match="the ledger runs"):
         node.examine(replace(TICKET, time_s=TICKET.time_s - 1))
-
-
-def test_a_node_that_names_no_batch_is_told_to_upgrade_and_not_that_its_ledger_is_lost(platform):
-    fields = msgspec.structs.asdict(Node(platform).now)
-    del fields["last_batch"]
-    with pytest.raises(Conflict, match=r"release 0\.7\.0") as raised:
-        restart.check_contract(ConsensusStatus(**fields), SimpleNamespace(batch_id=3, epoch=0))
-    assert "found" not in raised.value.fix

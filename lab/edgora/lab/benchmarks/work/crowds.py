@@ -1,4 +1,4 @@
-"""`edgora bench calls --part crowds`: many calls at once on `edgora up`, beside an earlier release, Dask and Ray.
+"""`edgora bench calls --part crowds`: many calls at once on `edgora up`, beside another release, Dask and Ray.
 
 The systems take turns, so that a slow minute of the machine meets all of them. Each figure is the median of the runs.
 """

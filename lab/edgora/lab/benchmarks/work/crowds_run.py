@@ -1,6 +1,6 @@
 """One run of `edgora bench calls --part crowds`: a script that starts `edgora up`, uses it, and prints its figures as JSON.
 
-The Python of an earlier release runs this file too, so it imports only what release 0.4.0 has.
+The Python of another release runs this file too, so it imports only what release 0.9.0 has.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
-"""`edgora bench calls --part data`: what large values and a search cost a client, beside an earlier release and joblib.
+"""`edgora bench calls --part data`: what large values and a search cost a client, beside another release and joblib.
 
-Each measurement is a new process that runs this file. The Python of release 0.4.0 runs it too, so it imports only what
+Each measurement is a new process that runs this file. The Python of release 0.9.0 runs it too, so it imports only what
 that release has.
 """
 

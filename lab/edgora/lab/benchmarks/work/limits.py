@@ -1,6 +1,6 @@
 """`edgora bench calls --part limits`: what native work is billed at its first use, and how users take turns.
 
-Each run starts `edgora up`, and each row has new users. The Python of release 0.4.0 runs this file too, as a script.
+Each run starts `edgora up`, and each row has new users. The Python of another release runs this file too, as a script.
 """
 
 import asyncio
