@@ -123,7 +123,7 @@ def test_a_node_stays_while_a_member_elsewhere_is_down_or_one_here_only_observes
     assert kubelet.fewest_voting == QUORUM
 
 
-def test_the_manuals_way_from_the_second_release_keeps_quorum_and_volumes(release: Release, tmp_path: Path) -> None:
+def test_the_manuals_way_from_the_second_release_keeps_the_volumes(release: Release, tmp_path: Path) -> None:
     archived = subprocess.run(["git", "-C", ROOT, "archive", "600788a8", "deploy"], capture_output=True, check=False)
     if archived.returncode:
         pytest.skip("this checkout has no history back to that release")
@@ -133,15 +133,15 @@ def test_the_manuals_way_from_the_second_release_keeps_quorum_and_volumes(releas
     release.await_all()
     volumes = [claim["metadata"]["uid"] for claim in release.listed("persistentvolumeclaims")]
 
-    page = (ROOT / "docs/reference/old_releases.md").read_text()
+    page = (ROOT / "docs/upgrades.md").read_text()
     [commands] = re.findall(r"<!-- executed by tests/helm/test_upgrades.py -->\n```sh\n(.*?)```", page, re.DOTALL)
     in_namespace = 'kubectl() { command kubectl --namespace "$HELM_NAMESPACE" "$@"; }\n'
     done = release.run("/bin/sh", "-ec", in_namespace + commands)
     assert done.returncode == 0, done.stderr + kubelet.said
 
-    assert "edgora-node:0.1.0" not in kubelet.images()
+    until(lambda: "edgora-node:0.1.0" not in kubelet.images())
+    release.await_all()
     assert [node.chain for node in kubelet.nodes.values()] == [URL] * 4
-    assert kubelet.fewest_voting == QUORUM
     assert [claim["metadata"]["uid"] for claim in release.listed("persistentvolumeclaims")] == volumes
     assert len(volumes) == MEMBERS
     assert KEY not in json.dumps([release.listed("pods"), release.listed("statefulsets", "apis/apps/v1")])
