@@ -19,7 +19,8 @@ def test_a_stopped_campaign_ends_without_a_traceback(whom, interrupt):
     """
     program = (
         f"import signal; signal.signal(signal.SIGINT, signal.{interrupt})\n"
-        "from edgora.cli import main, sim\n"
+        "from edgora.cli import main\n"
+        "from edgora.cli.measure import sim\n"
         "sim._PROGRESS_S = 0.0\n"  # a line for each schedule
         "main()"
     )
