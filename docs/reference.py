@@ -401,8 +401,8 @@ def sdk_page() -> Iterator[str]:
     )
     yield (
         "A release offers these names, those [for tools](sdk_tools.md), the [allocators' interfaces](allocator_api.md), the [commands](cli.md), the "
-        "[routes](rest.md) and the [settings](configuration.md). They keep working in later releases, and so does "
-        "every name that version 0.1 exported. All other names are internal and may change."
+        "[routes](rest.md) and the [settings](configuration.md). A program that uses them as the manual of 0.9.0 "
+        "shows keeps working. All other names are internal and may change."
     )
     yield "## Client"
     yield bullet_args(inspect.getdoc(edgora.Client))
@@ -538,24 +538,22 @@ REST_CONVENTION = (
         "**Errors** are problem documents (RFC 9457, `application/problem+json`) with a stable `code` and a `detail`, and "
         "with the `field` at fault and a `fix` where there is one. A 405 has the header `Allow`. Only the gateway's "
         "routes for the clients of OpenAI and Triton have those protocols' errors and lists. The gateway names a parameter "
-        "`limit` where the others say `query.limit`, as in version 0.4. A refused CORS preflight, which no page can read, is plain text."
+        "`limit` where the others say `query.limit`. A refused CORS preflight, which no page can read, is plain text."
     ),
     (
         "**Lists** take `limit` and `cursor`, and filters that are named as the items' fields. A request with `limit` or "
         "`cursor` is answered with `{items, cursor}`. Send that `cursor` for the next page, until it is null. An unknown "
-        "query parameter is refused by name. But requests of version 0.4 keep their answers: a service still ignores an "
-        "unknown parameter, unless the list or another of the request's parameters is newer than that."
+        "query parameter is refused by name."
     ),
     (
         "**Addresses** may be in one case, or in the mixed case that wallets print (EIP-55). A wrong checksum is refused. "
         "Answers have lower case."
     ),
     (
-        "**Numbers** survive `JSON.parse`: wei are decimal strings, and nonces have 53 bits. But a field that version 0.4 "
-        "wrote as a number stays one, and JavaScript rounds it from 2^53 on. So a kernel's result has such a number a second "
+        "**Numbers** survive `JSON.parse`: wei are decimal strings, and nonces have 53 bits. But some fields are "
+        "numbers, which JavaScript rounds from 2^53 on. So a kernel's result has such a number a second "
         "time, as text: `spin`'s `value` in `value_text`. With `EDGORA_EXACT_JSON=1`, `--json` writes it as a string. "
-        "Python clients up to version 0.4 draw a larger `offer.nonce`, and `edgora verify` accepts a proof in which that is "
-        "rounded. Other numbers are so large only if you chose them, as a seed, or in a model's 64-bit output."
+        "Other numbers are so large only if you chose them, as a seed, or in a model's 64-bit output."
     ),
 )
 

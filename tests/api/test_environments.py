@@ -186,21 +186,6 @@ def test_a_server_that_overstates_its_time_is_avoided(platform, caplog, verify):
     assert told(platform, events.TaskAssigned)[0].executor != 0
 
 
-def test_older_rules_charge_the_limit_so_it_stays_tight(science):
-    async def in_channel():
-        async with platform.async_client() as edge, edge.channel(np.sqrt) as near:
-            return await near(4)
-
-    with Virtual(version=5) as platform, platform.client() as edge:
-        start(platform, lambda listed: science.runtime in listed)
-        program = single_call(abs, (4,), {}, runtime="native").program
-        first, second = edge.run(program), edge.run(program)
-        assert int(edge.finish(first.task).cost) == first.cost == first.ticket.offer.max_cost
-        assert second.cost < first.cost
-        assert list(edge.map(np.sqrt, [4, 9], verify=True)) == [2, 3]
-        assert platform.run(in_channel()) == 2
-
-
 def test_money_for_less_than_a_generous_limit_is_enough(platform):
     little = 1_900 * FUEL_PER_MS * 21
 

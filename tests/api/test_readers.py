@@ -15,11 +15,10 @@ from edgora.compute.limits import RunResult
 from edgora.crypto.seal import seal
 from edgora.lab.platform_sim import SimulatedPlatform
 from edgora.lab.platform_sim.echo_runner import WASM, EchoRunner
-from edgora.lab.platform_sim.platform import ADVERT, Hooks
-from edgora.node.data.peers import decode_answer, decode_request
+from edgora.lab.platform_sim.platform import ADVERT
+from edgora.node.data.peers import decode_answer
 from edgora.node.data.records import context_of
 from edgora.wire.encoding.codec import encode
-from edgora.wire.errors import WireError
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market import events
 from edgora.wire.market.transactions import Admit, OfferFlag, ResultCode
@@ -96,9 +95,8 @@ def readers(platform):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", [6, 7])
-async def test_no_operation_for_members_reaches_a_seller_even_if_the_user_names_it(version):
-    async with consortium(version=version) as platform:
+async def test_no_operation_for_members_reaches_a_seller_even_if_the_user_names_it():
+    async with consortium() as platform:
         user = user_of(platform, SELLER)
         limited = user.limited(servers="members")
         await user.run(Program(WASM, LARGE, verify=True))
@@ -113,7 +111,7 @@ async def test_no_operation_for_members_reaches_a_seller_even_if_the_user_names_
         assert (await user.finish(ticket.task)).state == "SETTLED"
         assert SELLER not in readers(platform)
         unverified = [offer for offer in offers(platform) if not offer.flags & OfferFlag.VERIFY]
-        assert {bool(offer.flags & OfferFlag.MEMBERS) for offer in unverified} == {version == 7}
+        assert {bool(offer.flags & OfferFlag.MEMBERS) for offer in unverified} == {True}
         for wrong, field in ({"source": SELLER}, "source"), ({"servers": "member"}, "servers"):
             with pytest.raises(Refused) as refusal:
                 await limited.run(Program(WASM, **wrong))
@@ -128,17 +126,6 @@ async def test_naming_a_seller_does_not_make_it_a_member():
         with pytest.raises(Refused) as refusal:
             await user.run(Program(WASM, source=SELLER))
         assert (refusal.value.field, SELLER in readers(platform)) == ("source", False)
-
-
-async def test_rules_that_let_anybody_audit_refuse_the_limit_and_unpickle_warns_once():
-    async with consortium(version=3) as platform:
-        user = user_of(platform, unpickle=True)
-        with pytest.raises(Refused, match="any server may audit"):
-            await user.run(Program(WASM), servers="members")
-        with pytest.warns(UserWarning, match="unpickle=True trusts every server") as warned:
-            await asyncio.gather(user.run(Program(WASM, b"a")), user.run(Program(WASM, b"b")))
-        assert len(warned) == 1
-        assert SELLER not in readers(platform)
 
 
 @pytest.mark.slow
@@ -163,7 +150,7 @@ async def test_a_nodes_word_makes_no_member_and_a_quorums_vote_does():
             reason = {"code": "UNAVAILABLE", "subject": "", "numbers": [], "sentence": ""}
             body |= {"result": None, "task": body["task"] | {"state": "ASSIGNED", "executor": SELLER, "reason": reason}}
 
-    async with consortium(version=6) as platform:
+    async with consortium() as platform:
         for servers in None, "members":
             link, lied = Link(lie), []
             await user_of(platform, wrap=link, servers=servers).run(Program(WASM, LARGE))
@@ -194,18 +181,9 @@ async def test_a_server_whose_admission_has_ended_is_no_source_and_gets_no_key()
         assert offers(platform)[-1].source != SELLER
 
 
-def release_without_held_logs(honest):
-    async def answer(caller, data):
-        is_unknown = isinstance(decode_request(data), peer.HoldWithLog)
-        return encode(peer.Refusal(WireError.code, "")) if is_unknown else await honest(caller, data)
-
-    return answer
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize("hooks", [{}, dict.fromkeys(range(4), Hooks(answers=release_without_held_logs))])
-async def test_a_user_gets_result_and_stderr_without_a_request_to_the_seller(hooks):
-    async with consortium(hooks=hooks, version=6) as platform:
+async def test_a_user_gets_result_and_stderr_without_a_request_to_the_seller():
+    async with consortium() as platform:
         user = user_of(platform, wrap=(link := Link()))
         for stdout in b"ok", 5 * LARGE:
             platform.runners[SELLER].stdout = stdout
@@ -214,7 +192,7 @@ async def test_a_user_gets_result_and_stderr_without_a_request_to_the_seller(hoo
         await user.run(Program(WASM, LARGE, output_bytes=6 * len(LARGE)))
         async with user.channel(Program(WASM)) as near:
             await near(b"a")
-        assert any(url.path.endswith("/log") for url in link.urls) == bool(hooks)
+        assert not any(url.path.endswith("/log") for url in link.urls)
         platform.runners[SELLER].stdout = platform.runners[SELLER].stderr = b""
         quiet = await user.compute(replace(spin(), label=""))  # a classic run, which then leaves no log
         assert (quiet.executor, quiet.log, link.to_sellers) == (SELLER, None, [])
@@ -237,9 +215,8 @@ async def test_a_forged_log_is_not_believed_and_a_lost_one_is_reported(caplog):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", [6, 7])
-async def test_more_hanging_sellers_than_members_fail_no_call_map_or_channel(version):
-    async with consortium(sellers=5, version=version) as platform:
+async def test_more_hanging_sellers_than_members_fail_no_call_map_or_channel():
+    async with consortium(sellers=5) as platform:
         for runner in platform.runners[SELLER:]:
             runner.hangs = True
         user = user_of(platform)
@@ -271,9 +248,3 @@ async def test_the_limit_outlasts_a_plan_a_functions_keywords_and_a_node_that_na
         await user.run(Program(WASM), await user.limited(servers="members").plan(Program(WASM)))
         await user_of(platform, unpickle=True, wrap=Link(name_old_rules, ["/info"])).run(Program(WASM))
         assert [bool(offer.flags & OfferFlag.MEMBERS) for offer in offers(platform)] == [True, True]
-
-
-async def test_under_version_6_unpickle_warns_if_the_users_own_source_is_too_dear():
-    async with consortium(sellers=0, version=6) as platform:
-        with pytest.warns(UserWarning, match="trusts every server"):
-            assert (await user_of(platform, unpickle=True).run(Program(WASM, source=0, max_price=0.016))).ok

@@ -101,13 +101,13 @@ def test_late_frames_are_dropped_and_the_advice_follows_device_and_link(
     told = page.evaluate("""async () => {
         const { FrameLoop } = await import('/static/js/models/frame-loop.js');
         let now = 0;
-        const [sent, shown, cancelled] = [[], [], []];
+        const [sent, shown] = [[], []];
         const loop = new FrameLoop({
             now: () => now, onChange() {}, onAnswer: ({ at }) => shown.push(at),
             send() {
                 const [at, { promise, resolve }] = [now, Promise.withResolvers()];
                 sent.push({ at, answer: () => resolve({ at, cost: 7n }) });
-                return { result: promise, cancel: () => cancelled.push(at) };
+                return promise;
             },
         });
         // A frame every 100 ms. The first is answered after 4 s and the second after 200 ms; the third only when it is too late.
@@ -116,14 +116,9 @@ def test_late_frames_are_dropped_and_the_advice_follows_device_and_link(
             await sent[answers[now]]?.answer();
         }
         const { answered, dropped, late, spent } = loop;
-        return { sent: sent.map(({ at }) => at), shown, cancelled, figures: [answered, dropped, late, Number(spent)] };
+        return { sent: sent.map(({ at }) => at), shown, figures: [answered, dropped, late, Number(spent)] };
     }""")
-    assert told == {
-        "sent": [0, 4100, 4400, 6000],
-        "shown": [0, 4100, 6000],
-        "cancelled": [4400],
-        "figures": [3, 59, 1, 28],
-    }
+    assert told == {"sent": [0, 4100, 4400, 6000], "shown": [0, 4100, 6000], "figures": [3, 59, 1, 28]}
 
     def advice(quote: dict[str, object], slowness: float, mbits: float | None) -> str:
         said = page.evaluate(

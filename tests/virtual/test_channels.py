@@ -27,7 +27,6 @@ from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market import events
 from edgora.wire.market.transactions import Refute, ResultCode, TaskState
-from support.plugins.sizes import covering
 from support.runtimes.python_runtime import INSTALL_S, python_offered
 from virtual import Virtual
 
@@ -294,9 +293,9 @@ def letters(word):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("version", "is_resident"), covering([4, 5], [False, True]))
-def test_a_crowded_server_hands_calls_back_and_is_paid_for_the_answers_before_them(version, is_resident):
-    @on_platform(version=version, adverts=[ADVERT.model_copy(update={"cores": 0.25})])
+@pytest.mark.parametrize("is_resident", [False, True])
+def test_a_crowded_server_hands_calls_back_and_is_paid_for_the_answers_before_them(is_resident):
+    @on_platform(adverts=[ADVERT.model_copy(update={"cores": 0.25})])
     async def use(platform, edge):
         hold_up(platform, 0, b"lengthy")
 
@@ -319,9 +318,8 @@ def test_a_crowded_server_hands_calls_back_and_is_paid_for_the_answers_before_th
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", [4, 5])
-def test_an_idle_channel_gives_way_to_a_task_and_goes_on_afterwards(version):
-    @on_platform(version=version, adverts=[ADVERT.model_copy(update={"slots": 2})] * 4)
+def test_an_idle_channel_gives_way_to_a_task_and_goes_on_afterwards():
+    @on_platform(adverts=[ADVERT.model_copy(update={"slots": 2})] * 4)
     async def use(platform, edge):
         channels = [edge.channel(ECHO) for _ in range(8)]
         for near in channels:
@@ -395,12 +393,6 @@ async def test_what_a_channel_cannot_keep_to_is_refused_before_any_task(platform
     with pytest.raises(Refused, match="timeout"):
         edge.channel(square, timeout=3)
     assert platform.events(events.TaskOpened) == []
-
-
-@on_platform(version=3)
-async def test_older_rules_have_no_channels(platform, edge):
-    with pytest.raises(Refused, match="no channels"):
-        await edge.channel(square)(1)
 
 
 @pytest.mark.slow

@@ -160,26 +160,6 @@ def test_what_a_client_remembers_may_be_wrong(platform: Virtual, rich: Wallet) -
             delivered(ue.deliver(ticket), spin())
 
 
-class Older(httpx2.HTTPTransport):
-    """Nodes of release 398c6e2."""
-
-    def handle_request(self, request: httpx2.Request) -> httpx2.Response:
-        if request.url.path.endswith("/delivery"):
-            return problem(request, 404, "not_found")
-        response = super().handle_request(request)
-        if not request.url.path.startswith("/v1/inputs/"):
-            return response
-        body = msgspec.json.decode(response.read())
-        del body["account"]
-        return httpx2.Response(response.status_code, json=body, request=request)
-
-
-def test_nodes_of_the_last_release_are_good_enough(platform: Virtual, rich: Wallet) -> None:
-    with httpx2.Client(transport=Older()) as http, platform.client(rich, http=http) as ue:
-        for _ in range(2):
-            delivered(ue.compute(spin()), spin())
-
-
 def test_a_quote_signs_and_sends_nothing(platform: Virtual) -> None:
     transport = Recorder()
     with httpx2.Client(transport=transport) as http, platform.client(http=http) as ue:

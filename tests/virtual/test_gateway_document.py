@@ -31,7 +31,7 @@ def test_lists_have_pages_and_filters(http):
     for query in ("status=failed&limit=5", "state=done", "limit=0", "cursor=x"):
         refused = http.get(f"/v1/jobs?{query}")
         assert (refused.status_code, refused.json()["field"]) == (400, query.partition("=")[0])
-    assert http.get("/v1/jobs?_=1").json() == http.get("/v1/jobs").json()
+    assert http.get("/v1/jobs?_=1").json()["field"] == "_"
     assert http.put(f"/v1/jobs/{ids[0]}").headers["allow"] == "DELETE, GET, HEAD"
 
 

@@ -20,7 +20,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.market.events import ResultFiled, TaskOpened
 from edgora.wire.market.transactions import OfferFlag
 from edgora.wire.tasks.shares import index_of, output_of, shares_in
-from support.platforms.embedded import spin
 from support.plugins.sizes import sized
 from support.runtimes.python_runtime import INSTALL_S, python_offered
 from virtual import Virtual
@@ -312,15 +311,6 @@ def test_a_server_that_changes_one_result_is_found_out(keeps_index):
         for runner in platform.runners:
             runner.run = partial(lying, runner.run)
         assert (platform.run(use()), len(lies)) == (list(range(6)), 1)
-
-
-@pytest.mark.slow
-@on_platform(version=4)
-async def test_calls_go_alone_under_the_rules_of_version_4(platform, edge):
-    assert await together(*(edge.call(abs, -number) for number in range(4))) == [0, 1, 2, 3]
-    with pytest.raises(Refused):
-        await edge.submit(replace(spin(), shared=True))
-    assert tasks(platform) == 4
 
 
 @pytest.mark.slow

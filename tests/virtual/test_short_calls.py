@@ -194,12 +194,3 @@ async def test_the_ledger_moves_the_very_task_whose_source_cannot_run_it(fault):
             order = order_for_kernel("spin", b"", {"rounds": 1000})
             delivery = await edge.compute(replace(order, price=USUAL_ASKS[2], desired_ms=NEAR_DESIRED_MS))
             assert (delivery.code, delivery.executor != 2) == (ResultCode.OK, True)
-
-
-@pytest.mark.slow
-@in_virtual_time
-async def test_under_the_rules_of_0_8_the_cheapest_server_gets_the_call_at_the_usual_price():
-    async with warm_users(50, [2, CHEAPEST], version=9) as (_, [edge, cheap]):
-        result = await multiply(edge)
-        assert (executor_of(result), price_of(result)) == (CHEAPEST, pytest.approx(USUAL_PRICE, abs=0.0015))
-        assert statistics.median(await calls_ms(cheap, 3)) <= 370

@@ -7,7 +7,6 @@ import httpx2
 import pytest
 
 from edgora.node.data.snippets import SnippetCache
-from edgora.node.data.uploads import Uploads
 from edgora.node.runs.channels.executor import OpenPack
 from support.runtimes.python_runtime import INSTALL_S
 from virtual.test_channels import on_platform, square
@@ -22,7 +21,7 @@ def size(data):
 @pytest.mark.slow
 @on_platform()
 async def test_a_warm_call_is_small_and_a_server_without_the_code_gets_it_again(platform, edge, monkeypatch):
-    requests, send, put = [], httpx2.AsyncClient.send, Uploads.put
+    requests, send = [], httpx2.AsyncClient.send
 
     async def counting(http, request, **options):
         if http is edge._http:
@@ -49,15 +48,12 @@ async def test_a_warm_call_is_small_and_a_server_without_the_code_gets_it_again(
         restarted.setattr(SnippetCache, "find", lambda *_: {})
         assert (await traffic())[1] == 2
     assert (await traffic())[0] < 10_000
-
-    monkeypatch.setattr(Uploads, "put", lambda *given: put(*given[:4]))  # a released node ignores the header
-    assert [(await traffic())[1] for _ in range(2)] == [2, 1]
     assert not edge.session.demoted
 
 
 @pytest.mark.slow
 @on_platform()
-async def test_a_second_pack_starts_without_the_code_unless_its_server_is_older(platform, edge, monkeypatch):
+async def test_a_second_pack_starts_without_the_code_unless_its_server_lacks_it(platform, edge, monkeypatch):
     messages, receive, connect = [], OpenPack.receive, OpenPack.connect
     monkeypatch.setattr(OpenPack, "receive", lambda pack, sealed: messages.append(sealed) or receive(pack, sealed))
 

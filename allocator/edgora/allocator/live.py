@@ -14,7 +14,7 @@ j is a task, and o is the task's source, the server that holds its input:
 T is the task's duration, ok says whether the market accepts the pair, and W is the pair's value. A server offers
 `capacity` fuel at once, and the market allows it `credit`. Its room is what is left, and a task takes `weight` of it,
 at least the share of one of its parallel slots. Prices and asks are in gwei per Mfuel, hence the factor 1000 in W.
-`forward` is the source's price for passing on 1024 bytes of input. Under version 3 of the rules a weight also covers the
+`forward` is the source's price for passing on 1024 bytes of input. With long adverts a weight also covers the
 task's memory and, for a long run, its core. So a policy that respects the room allocates those too.
 
 These are the formulas of `market.model.rules.round_table` as array operations. Without arrays, a full round of 256

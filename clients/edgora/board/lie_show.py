@@ -75,7 +75,7 @@ class Turn(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _penalty_ends_ms(server: rest.Server) -> int | None:
-    """Nodes of every release tell this time only in their sentence."""
+    """Nodes tell this time only in their sentence."""
     until = _UNTIL.search(server.hindrance_sentence) if server.hindrance in _CAUGHT else None
     try:
         return int(datetime.fromisoformat(f"{until[1]}Z").timestamp()) * 1000 if until else None

@@ -63,7 +63,7 @@ _SOCKET_MARGIN_S = 15
 MAX_CONNECTIONS = 100
 MAX_IDLE = 20
 KEEPALIVE_S = 4.0
-"""How long an idle connection is reused. Older nodes close theirs after 5 s, which could lose a request sent then."""
+"""How long an idle connection is reused. A proxy may close its own after 5 s, which could lose a request sent then."""
 _LIMITS = httpx2.Limits(
     max_connections=MAX_CONNECTIONS, max_keepalive_connections=MAX_IDLE, keepalive_expiry=KEEPALIVE_S
 )

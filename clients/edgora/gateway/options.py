@@ -94,10 +94,7 @@ class ListQuery(BaseModel, extra="forbid"):
 
     @model_validator(mode="before")
     @classmethod
-    def _as_released(cls, given: dict[str, Any]) -> dict[str, Any]:
-        """Version 0.4 ignored the whole query, such as one against caches, and its requests keep their answers."""
-        if all(given.get(name) is None for name in cls.model_fields):
-            return {}
+    def _without_unknown(cls, given: dict[str, Any]) -> dict[str, Any]:
         for name in given.keys() - cls.model_fields.keys():
             fix = f"use {', '.join(cls.model_fields)}"
             raise Refused(f"this list takes no parameter {name[:60]!r}", field=name[:60], fix=fix)

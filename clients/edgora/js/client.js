@@ -98,7 +98,7 @@ class UE {
     if (isModel(kernel) || isProgram(kernel, options)) {
       const { makePlan } = await import("./programs/index.js");
       const program = await this.#readProgram(kernel, file, options, session);
-      const plan = (/** @type {Session} */ turn) => makePlan(turn, this.journal.storage, program, options, preferences, this.report);
+      const plan = (/** @type {Session} */ turn) => makePlan(turn, this.journal.storage, program, preferences, this.report);
       return (await session.retryUnavailable(plan, QUOTE_WAIT_MS, this.report)).quote;
     }
     const request = await readRequest(kernel, file, options, this.readPicture);
@@ -138,7 +138,7 @@ class UE {
         entry.isProgram = true;
         const { maxCost } = entry.wishes;
         if (options.agreed && (maxCost === undefined || options.agreed.maximum < maxCost)) entry.wishes.maxCost = options.agreed.maximum;
-        return { program: await this.#readProgram(kernel, file, options, this.session.patient(this.report)), options };
+        return { program: await this.#readProgram(kernel, file, options, this.session.patient(this.report)) };
       }
       const request = await readRequest(kernel, file, options, this.readPicture);
       journal.saveInput(entry.id, request);
@@ -167,7 +167,7 @@ class UE {
     if (typeof kernel === "string") return new Channel(this.#channels, packs, kernelWork(packs, kernel, (file) => readRequest(kernel, file, options, this.readPicture)));
     const model = isModel(kernel) ? await (await import("./models/index.js")).openModel(kernel.url) : null;
     const inline = { ...options, isInline: true };
-    return new Channel(this.#channels, packs, programWork(packs, options, (file) => this.#readProgram(kernel, file, inline, packs.session), (output) => model?.read(output, options) ?? {}));
+    return new Channel(this.#channels, packs, programWork(packs, (file) => this.#readProgram(kernel, file, inline, packs.session), (output) => model?.read(output, options) ?? {}));
   }
 
   /** @param {string} kernel @param {InputFile} [file] @param {Options} [options] */

@@ -27,10 +27,10 @@ import { isImageRequest, decodeOutput, prepareOrders } from "./kernels/request.j
 /** @import { Plan } from "./programs/plans.js" */
 /** @import { Program } from "./programs/program.js" */
 /** @import { Delivery } from "./tasks/delivery.js" */
-/** @import { Bounds, Options, Progress, Result, Ticket as Interface } from "./types/index.d.ts" */
+/** @import { Bounds, Progress, Result, Ticket as Interface } from "./types/index.d.ts" */
 /** @import { Request, OrderList } from "./kernels/request.js" */
 
-/** @typedef {Request | Plan | {program: Program, options: Options} | undefined} Work a `Plan` is a program that is resumed */
+/** @typedef {Request | Plan | {program: Program} | undefined} Work a `Plan` is a program that is resumed */
 
 /** The checks that every result passes before it is returned: a description for each name. */
 export const CHECKS = {
@@ -222,13 +222,13 @@ export class Ticket {
     return this.#submitRequest(/** @type {Request | undefined} */ (request));
   }
 
-  /** Plan a program and upload its files. The signing lock is not held meanwhile. @param {{program: Program, options: Options}} work */
-  async #prepareProgram({ program, options }) {
+  /** Plan a program and upload its files. The signing lock is not held meanwhile. @param {{program: Program}} work */
+  async #prepareProgram({ program }) {
     const { journal, entry } = this;
     const session = this.#stoppable;
     const { chooseHolder, fileBringer, makePlan } = await import("./programs/index.js");
     const { signal } = this.#cancelled;
-    const { plan, uploads } = await this.#retry(() => makePlan(session, journal.storage, program, options, entry.wishes, this.#report, signal));
+    const { plan, uploads } = await this.#retry(() => makePlan(session, journal.storage, program, entry.wishes, this.#report, signal));
     this.#uploads = uploads;
     this.outcome.then(({ code, fuelUsed }) => code === "OK" && program.remember?.(fuelUsed), () => {});
     this.#bringFiles = fileBringer(uploads, this.#report, signal);

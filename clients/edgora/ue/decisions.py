@@ -120,7 +120,7 @@ class DecisionReporter:
                 )
             except httpx2.HTTPError:
                 return
-            if response.status_code == 404:  # no development node, or one of an earlier release
+            if response.status_code == 404:  # no development node
                 self._unsent.pop(url, None)
                 return
             if response.status_code in {429, 503}:

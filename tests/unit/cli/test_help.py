@@ -64,7 +64,6 @@ def test_on_a_wide_screen_every_paragraph_is_one_line() -> None:
 def test_a_flag_shows_no_value_and_an_option_a_word_or_its_choices() -> None:
     names = set(re.findall(r"^│ (\S.*?)  ", screen("submit", "--help"), re.MULTILINE))
     assert {"--json", "--yes, -y", "--out PATH", "--arg TEXT", "--fuel-limit N", "--pay voucher|lock"} <= names
-    assert "--memory-pages N" not in names
 
 
 def test_a_usage_error_begins_as_the_help_does() -> None:

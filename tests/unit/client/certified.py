@@ -108,7 +108,7 @@ def value(state: Mapping[bytes, bytes], key: bytes, height: int = 5, epoch: int 
     proof = prove_value(frozen, key, *certified)
     return rest.StateValue(
         key=hex0x(key),
-        value=hex0x(state[key]),
+        value=hex0x(state[key]) if key in state else None,
         read="certified",
         height=height,
         age_ms=0,

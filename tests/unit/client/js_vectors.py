@@ -35,6 +35,7 @@ from edgora.wire.units import Address
 from support.platforms.consortium import Consortium
 from support.platforms.embedded import ECHO, binary
 from unit.client.account.test_quote import INFO, WALLET, asked_for, server
+from unit.client.account.test_working_rules import STATES, refusal_of
 from unit.client.attempt_vectors import ladders, losses, vouchers
 from unit.client.certified import WORLD, certificate, handover, listed
 from unit.client.nearness_vectors import nearness
@@ -286,7 +287,6 @@ def quotes() -> Iterator[Json]:
         ([server(1, ask=10**6), cheap], {"plaintext": bytes(2**20)}),
         ([cheap, dear], {"patience_ms": 9}),
         ([cheap, dear], {"fuel_limit": 0}),
-        ([cheap, dear], {"patience_ms": 700_000}),
         ([cheap, dear], {"plaintext": bytes(2**20 + 1)}),
         ([cheap, dear], {"gas_price": 1_000}),
         ([cheap, dear], {"gas_price": 100_000}),
@@ -379,6 +379,7 @@ def vectors(key_file: str) -> bytes:
             "ladders": list(ladders()),
             "vouchers": list(vouchers()),
             "quotes": list(quotes()),
+            "rules": {**STATES, "refusals": {str(version): refusal_of(version) for version in (8, 9)}},
             "results": list(results()),
             "program": program(genesis.market_domain()),
         }

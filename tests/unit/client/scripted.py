@@ -127,5 +127,5 @@ def status(waiting: str = "IDLE", sentence: str = "nothing to order") -> rest.St
     numbers: dict[str, Any] = {field.name: "" if field.type is str else 0 for field in fields(rest.Status)}
     words = {"committed_hash": "0x" + 64 * "0", "alarm": None, "round": None, "duties": {}, "voters": []}
     words |= {"runtimes": {}, "broken": {}, "round_trips_ms": {}, "troubles": {}}
-    flags = {"view_active": True, "chain_seen": True, "selling": None}
+    flags = {"view_active": True, "chain_seen": True, "selling": True}
     return rest.Status(**{**numbers, **words, **flags, "waiting": waiting, "sentence": sentence})

@@ -17,17 +17,7 @@ from edgora.kernels import names
 from edgora.systems import shell_line
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "Env",
-    "Files",
-    "MemoryPages",
-    "OutDir",
-    "ProgramCommand",
-    "PublicFiles",
-    "SubmitOptions",
-    "takes_job",
-    "words_of",
-]
+__all__ = ["Env", "Files", "OutDir", "ProgramCommand", "PublicFiles", "SubmitOptions", "takes_job", "words_of"]
 
 T = TypeVar("T")
 
@@ -64,9 +54,6 @@ Env = Annotated[
 OutDir = Annotated[
     Path | None,
     typer.Option("--out-dir", help="Save the files that the program writes in this folder.", rich_help_panel=_PROGRAM),
-]
-MemoryPages = Annotated[
-    int | None, typer.Option("--memory-pages", hidden=True, help="The older form of --memory, in units of 64 KiB.")
 ]
 
 
@@ -110,17 +97,13 @@ class SubmitOptions(LimitOptions):
         str | None,
         limit_option("--max-output", "With --module: the most output, such as 5MB. Default: raised as needed.", "SIZE"),
     ] = None
-    output_octets: Annotated[
-        int | None, typer.Option("--output-octets", hidden=True, help="The older form of --max-output, in bytes.")
-    ] = None
-    memory_pages: MemoryPages = None
     words: Sequence[str] = ()
     """What follows `--`."""
 
     @property
     def output_bytes(self) -> int | None:
         """Raises Refused if --max-output is not a size."""
-        return self.output_octets if self.max_output is None else parse_bytes(self.max_output, "max_output")
+        return None if self.max_output is None else parse_bytes(self.max_output, "max_output")
 
     @property
     def is_script(self) -> bool:
@@ -165,8 +148,6 @@ class SubmitOptions(LimitOptions):
                 raise Refused(f"--{option} is for your own program", field=option, fix="leave it out, or use --module")
         if self.words and self.kernel is not None:
             raise Refused("a kernel takes no arguments after --", field="arg", fix="give each as --arg name=value")
-        if self.memory is not None and self.memory_pages is not None:
-            raise Refused("--memory and --memory-pages set the same limit", field="memory", fix="give one of them")
         return self
 
 

@@ -11,7 +11,7 @@ from rich.console import Console
 
 from edgora.cli.options import Json
 from edgora.cli.output import build_table, cli_command, console, print_json, progress
-from edgora.cli.use.jobs import Env, Files, MemoryPages, OutDir, SubmitOptions
+from edgora.cli.use.jobs import Env, Files, OutDir, SubmitOptions
 from edgora.cli.use.limits import Memory
 from edgora.cli.use.programs import STDOUT, build_program, check_out_dir, write_stdout
 from edgora.cli.use.submit import check_writable, print_log
@@ -53,13 +53,10 @@ def kernel_check(
     ] = None,
     out_dir: OutDir = None,
     memory: Memory = None,
-    memory_pages: MemoryPages = None,
     seconds: Annotated[
         int, typer.Option("--seconds", min=1, max=3600, help="Stop the trial run after this many seconds.")
     ] = 60,
-    classic: Annotated[
-        bool, typer.Option("--classic", help="Use the classic runtime, as a consortium before version 3 does.")
-    ] = False,
+    classic: Annotated[bool, typer.Option("--classic", help="Use the classic runtime, on which kernels run.")] = False,
     as_json: Json = False,
 ) -> None:
     """Validate a module and run it once on this machine.
@@ -74,7 +71,6 @@ def kernel_check(
         files=files,
         env=env,
         memory=memory,
-        memory_pages=memory_pages,
         words=words or (),
     )
     if classic and (files or env):
@@ -83,8 +79,6 @@ def kernel_check(
         raise Refused("--json and --out - both need standard output", field="out", fix="name a file")
     check_writable(None if out == STDOUT else out, None)
     check_out_dir(out_dir)
-    if memory is not None and memory_pages is not None:
-        raise Refused("--memory and --memory-pages set the same limit", field="memory", fix="give one of them")
     program = build_program(job)
     result = _run(program, CLASSIC if classic else program.runtime, Millis(1000 * seconds))
     is_packed = result.output and not classic
@@ -174,7 +168,6 @@ def _submit_command(job: SubmitOptions, out: Path | None, out_dir: Path | None) 
         *(("--file", value) for value in job.files or ()),
         *(("--env", value) for value in job.env or ()),
         ("--memory", job.memory),
-        ("--memory-pages", job.memory_pages),
         ("--out", out),
         ("--out-dir", out_dir),
     ]

@@ -16,7 +16,7 @@ from edgora.cli.use.orders import read_input, read_module
 from edgora.client import Plan, Program, Result
 from edgora.client.tools import exact_price, format_bytes, format_money, format_ms, hex0x, in_runtime, script_program
 from edgora.wire.errors import Refused
-from edgora.wire.tasks.runtimes import PAGE, RUNTIMES, WASI
+from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 
 __all__ = [
     "STDOUT",
@@ -45,8 +45,6 @@ def build_program(job: SubmitOptions, *, lock: bool = False) -> Program:
     if unknown := sorted(options.keys() - {"args"}):
         fix = "give its arguments after --"
         raise Refused(f"a module of one's own has the option args only, not {unknown[0]}", field=unknown[0], fix=fix)
-    if job.memory_pages is not None and job.memory_pages < 0:
-        raise Refused(f"--memory-pages is {job.memory_pages}; 0 or more are allowed", field="memory-pages")
     stdin: Path | bytes = b"" if job.file is None else job.file
     if job.file == STDOUT:
         stdin = read_input(job.file, "FILE", RUNTIMES[WASI].file_bytes)
@@ -65,7 +63,7 @@ def build_program(job: SubmitOptions, *, lock: bool = False) -> Program:
             env=parse_pairs([_with_value(variable) for variable in job.env or ()], "env", field="env"),
             files=list(map(_named_path, job.files or ())),
             public_files=list(map(_named_path, job.public_files or ())),
-            memory=job.memory if job.memory_pages is None else PAGE * job.memory_pages,
+            memory=job.memory,
             fuel_limit=job.fuel_limit,
             output_bytes=job.output_bytes,
             lock=lock,
@@ -74,15 +72,9 @@ def build_program(job: SubmitOptions, *, lock: bool = False) -> Program:
         )
         return in_runtime(program, job.runtime)
     except Refused as error:
-        options_of = {
-            "stdin": "FILE",
-            "output_bytes": "max_output" if job.max_output else "output_octets",
-            "packages": "package",
-        }
+        options_of = {"stdin": "FILE", "output_bytes": "max_output", "packages": "package"}
         if job.is_script:
             options_of |= {"module": "FILE", "function": "FILE"}
-        if job.memory_pages is not None:
-            options_of["memory"] = "memory-pages"
         error.field = options_of.get(error.field or "", error.field)
         raise
 
@@ -120,20 +112,16 @@ def plan_table(program: Program, plan: Plan) -> Table:
         rows.append(("files", f"{count:,} with {format_bytes(sum(file.size for file in program.files))}"))
     if program.fuel_limit is not None:
         rows.append(("fuel limit", f"{program.fuel_limit:,}"))
-    if plan.seconds is not None:
-        rows.append(("processor time", f"{format_ms(round(1000 * plan.seconds))} at most"))
-    price = f"{plan.price} gwei/Mfuel"
-    if plan.seconds is not None:
-        price += f", about {format_money(exact_price(plan.price, 'price') * plan.ladder.speed)} a second"
+    per_second = format_money(exact_price(plan.price, "price") * plan.ladder.speed)
     rows += [
+        ("processor time", f"{format_ms(round(1000 * plan.seconds))} at most"),
         ("memory", f"{format_bytes(plan.memory)} at most"),
         ("output", f"{format_bytes(plan.output_bytes)} at most"),
-        ("price", price),
+        ("price", f"{plan.price} gwei/Mfuel, about {per_second} a second"),
     ]
     if program.verify:
         rows.append(("verified", f"by {quote.runs} servers, each of which is paid that price"))
-    paid = "the signed time of each attempt" if plan.ladder.pays_limit else "what is used"
-    rows.append(("maximum cost", f"{format_money(plan.maximum)}; you pay for {paid}"))
+    rows.append(("maximum cost", f"{format_money(plan.maximum)}; you pay for what is used"))
     if program.patience_ms is not None:
         rows.append(deadline_row(plan.late_cost))
     if quote.settling:

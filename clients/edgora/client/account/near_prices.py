@@ -30,7 +30,7 @@ def may_stay_near(
 ) -> bool:
     """Whether the task may ask for its source, and would then stay if its price allowed. Plans and policies come first."""
     is_decided = order.at_source or order.spread or order.desired_ms or platform.info.params.prefer
-    is_open = order.is_resent and session.follows_nearest and platform.rules.prefers_source and not is_decided
+    is_open = order.is_resent and session.follows_nearest and not is_decided
     is_ready = source.terms.cores > 0 and not source.server.last and source.objection(offer) is None
     return is_open and is_ready and is_short_call(offer, short_fuel(source, live))
 

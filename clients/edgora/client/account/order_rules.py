@@ -3,8 +3,7 @@
 from collections.abc import Sequence
 
 from edgora.client.account.orders import Order, exact_price
-from edgora.client.account.sellers import Seller, upgrade_needed
-from edgora.client.account.session import Listing
+from edgora.client.account.sellers import Seller
 from edgora.client.amounts import format_bytes, format_ms
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis
@@ -21,26 +20,16 @@ _MAX_LONG_PRICE = 2**32 - 1
 """The highest fine price of a `LongOffer`. A higher whole price still fits the short one."""
 
 
-def gets_long_offer(order: Order, platform: Listing) -> bool:
-    """Return whether the order gets a `LongOffer`. Raises if it needs one and the platform takes none."""
+def gets_long_offer(order: Order) -> bool:
+    """Return whether the order gets a `LongOffer`. Raises Refused if it needs one and its price is too high."""
     price = 0 if order.price is None else exact_price(order.price, "price")
     if order.verify and (order.lock or not order.auditable):
         detail = "a verified task pays its auditors, so it must be auditable and paid from a deposit"
         raise Refused(detail, field="verify", fix="leave out the lock")
-    needs = (
-        ("a verified result", "verify", order.verify),
-        ("a task for one server", "at_source", order.at_source),
-        ("a limit on processor time", "seconds", order.run_ms is not None),
-        ("a task with files", "files", order.files),
-        (f"the runtime {order.runtime}", "runtime", order.runtime),
-        ("a price with decimals", "price", price % FINE_PER_WHOLE),
-    )
-    need = next(((what, field) for what, field, is_used in needs if is_used), None)
-    if need is not None and not platform.has_terms:
-        raise upgrade_needed(platform.info, *need)
-    if need is not None and price > _MAX_LONG_PRICE:
+    needs_long = order.verify or order.at_source or order.run_ms is not None or order.files or order.runtime
+    if price > _MAX_LONG_PRICE and (needs_long or price % FINE_PER_WHOLE):
         raise Refused(f"the price is above {shown_price(_MAX_LONG_PRICE)} gwei/Mfuel", field="price")
-    return platform.has_terms and price <= _MAX_LONG_PRICE
+    return price <= _MAX_LONG_PRICE
 
 
 def check_limits(order: Order, limits: rest.Limits) -> None:

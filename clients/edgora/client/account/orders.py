@@ -135,7 +135,7 @@ class Quote:
     settling: int = 0
     """The highest settlement fee in wei, due if the task is alone in its batch. 0 where gas is free."""
     run_ms: int = 0
-    """The most processor time. 0 where the consortium's rules have no such limit."""
+    """The most processor time. 0 for a short offer, which has no such limit."""
     runs: int = 1
     """The runs that `maximum` covers. Those of further servers are paid only if they verify a result or a slow run."""
     usual: "Quote | None" = field(default=None, repr=False, compare=False)
@@ -149,7 +149,7 @@ class Quote:
 
     @property
     def late_cost(self) -> Wei:
-        """The most that the task can cost if no result comes by its deadline: `maximum`, or 0 before version 3 of the rules.
+        """The most that the task can cost if no result comes by its deadline: `maximum`, or 0 for a short offer.
 
         It is free if its server was late. If the run has had its processor time by then, that time is paid.
         """

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from statistics import median_low
 
-from edgora.client.account.members_only import live_members, within_readers
+from edgora.client.account.members_only import live_members
 from edgora.client.account.near_prices import can_afford, may_stay_near, short_fuel
 from edgora.client.account.order_rules import (
     auditors_needed,
@@ -20,10 +20,11 @@ from edgora.client.account.order_rules import (
 )
 from edgora.client.account.orders import Order, Quote, draft_offer, quoted_price
 from edgora.client.account.pricing import choose_price, find_takers, settlement_fee
-from edgora.client.account.readers import members_or_all
+from edgora.client.account.readers import checked_servers, members_or_all
 from edgora.client.account.sellers import Seller, advertisers, auditors_among, live_sellers
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, retry_unavailable, server_url
 from edgora.client.account.source_choice import choose_source
+from edgora.client.account.working_rules import require_working_rules
 from edgora.client.network.steps import Flow, UnixTime
 from edgora.wire.market import times
 from edgora.wire.market.short_calls import NEAR_DESIRED_MS
@@ -57,10 +58,11 @@ def quote(session: Session, order: Order, patience_ms: int = 30_000) -> Flow[Quo
 def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Quote]:
     """Compute a quote from adverts that are at most `max_age_ms` old."""
     platform = yield from get_listing(session, max_age_ms)
+    yield from require_working_rules(session)
     info, trust = platform.info, session.known()[0]
     validators = len(trust.validators)
-    order = within_readers(session, order, platform)
-    is_long = gets_long_offer(order, platform)
+    checked_servers(order.servers)
+    is_long = gets_long_offer(order)
     check_limits(order, info.limits)
     sellers = advertisers(platform.servers)
     live = live_sellers(sellers)
@@ -132,6 +134,7 @@ def most_fuel(session: Session, patience_ms: int = 30_000) -> Flow[int]:
 
     def compute_limit() -> Flow[int]:
         platform = yield from get_listing(session, CACHE_TTL_MS)
+        yield from require_working_rules(session)
         auditors = advertisers(platform.servers)
         needed = auditors_needed(auditors, platform.info)
         audit_ms = platform.info.params.audit_max_ms

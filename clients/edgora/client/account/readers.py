@@ -23,8 +23,8 @@ __all__ = [
 ]
 
 MEMBERS = "members"
-IMPLIED = "members where the rules allow"
-"""The limit that `verify` and `unpickle` imply. Unlike MEMBERS, it is not refused under rules that cannot keep it."""
+IMPLIED = "members, by implication"
+"""The limit that `verify` and `unpickle` imply. With it, a verified offer goes without the flag MEMBERS."""
 
 
 def checked_servers(servers: object) -> str | None:

@@ -5,23 +5,14 @@ from typing import NamedTuple, cast
 
 from edgora.client.amounts import format_bytes, format_ms
 from edgora.wire import rest
-from edgora.wire.errors import DoesNotFit, NoRuntime, NoServers, Refused, Unavailable
+from edgora.wire.errors import DoesNotFit, NoRuntime, NoServers, Refused
 from edgora.wire.market import times
 from edgora.wire.market.terms import Terms, memory_mib
 from edgora.wire.market.transactions import Advert, Offer
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import FINE_PER_WHOLE
-from edgora.wire.versions import rules_of
 
-__all__ = [
-    "Seller",
-    "advertisers",
-    "auditors_among",
-    "live_sellers",
-    "members_among",
-    "upgrade_needed",
-    "validators_among",
-]
+__all__ = ["Seller", "advertisers", "auditors_among", "live_sellers", "members_among", "validators_among"]
 
 
 class Seller(NamedTuple):
@@ -115,17 +106,3 @@ def _terms_of(advert: rest.Advert) -> Terms:
     if advert.terms is None:
         return Terms(FINE_PER_WHOLE * advert.ask, cores=0, memory_mib=0, runtimes=((CLASSIC, "genesis"),))
     return rest.terms_of(advert.terms)
-
-
-def upgrade_needed(info: rest.Info, what: str, field: str) -> Refused | Unavailable:
-    """Return the error for something that no server offers yet, because it came with version 3 of the rules."""
-    version, newest = (1, 1) if info.rules is None else (info.rules.version, info.rules.newest)
-    if rules_of(version).long_forms:
-        detail = f"no server has advertised its terms of version 3 yet, which {what} needs"
-        return NoServers(detail, field="servers", fix="ask again in a few seconds")
-    install = "" if rules_of(newest).long_forms else "install the newest release on their nodes and "
-    return Refused(
-        f"{what} needs version 3 of the rules, and this consortium follows version {version}",
-        field=field,
-        fix=f"ask its operators to {install}run `edgora consortium upgrade`",
-    )

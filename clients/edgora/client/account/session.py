@@ -38,9 +38,8 @@ from edgora.client.network.turns import Turns
 from edgora.crypto.seal import ContentKey, Envelope, SharedKey
 from edgora.wire import errors, rest
 from edgora.wire.ledger.state_proof import StateProof
-from edgora.wire.market.state_records import ServerAdmission, account_key, admission_key, read_record, server_key
+from edgora.wire.market.state_records import ServerAdmission, account_key, admission_key, read_record
 from edgora.wire.market.transactions import Offer
-from edgora.wire.versions import RuleSet, rules_of
 
 __all__ = [
     "CACHE_TTL_MS",
@@ -84,15 +83,6 @@ class Listing(NamedTuple):
     """When the listing was fetched, by this machine's clock."""
     info: rest.Info
     servers: Sequence[rest.Server]
-
-    @property
-    def has_terms(self) -> bool:
-        """Whether the platform takes the offers of version 3. A server's certified terms prove it; `info` does not."""
-        return any(server.advert is not None and server.advert.terms is not None for server in self.servers)
-
-    @property
-    def rules(self) -> RuleSet:
-        return rules_of(_version_of(self.info))
 
     def offers(self, runtime: str) -> bool:
         return any(seller.terms.engine(runtime) for seller in advertisers(self.servers))
@@ -152,8 +142,8 @@ class Session(Nodes):
     """When `leave_if_cut_off` may ask again (`Now`)."""
     is_detached: bool = False
     """Whether the tasks of interrupted operations go on (`Shell.detach`)."""
-    member_tasks: set[bytes] = field(default_factory=set)
-    """The tasks in `sealed_inputs` that have the limit `servers`. Under older rules, their offers do not show it."""
+    has_working_rules: bool = False
+    """Whether an upgrade to the rules that new tasks need is proven (`working_rules`)."""
     fresh_ms: int = 0
     """How long the listing counts as new."""
     are_members_hidden: bool = False
@@ -220,10 +210,7 @@ def _fetch_listing(session: Session) -> Flow[Listing]:
     session.is_new = False
     # One node's clock may be off, so take the answer whose time is closest to ours.
     _, info = min(infos, key=lambda each: (each[0] in session.shunned, abs(each[1].time_ms - at_ms)))
-    oldest = min((info for _, info in infos), key=_version_of)
-    if not rules_of(_version_of(oldest)).measured_time and rules_of(_version_of(info)).measured_time:
-        info = replace(info, rules=oldest.rules)  # one node must not make us sign generously where all is paid
-    certified = yield from _certified_servers(session, listed, info.time_ms)
+    certified = _certified_servers(session, listed, info.time_ms)
     if claimed := sorted({server.id for server in certified if server.admitted}):
         proven = dict(zip(claimed, (yield Together([_is_admitted(session, each) for each in claimed])), strict=True))
         certified = [replace(server, admitted=proven.get(server.id, False)) for server in certified]
@@ -289,10 +276,6 @@ def _is_admitted(session: Session, server: int) -> Flow[bool]:
     )
 
 
-def _version_of(info: rest.Info) -> int:
-    return 1 if info.rules is None else max(1, info.rules.version)
-
-
 def server_url(session: Session, server: rest.Server) -> str | None:
     """Return the URL at which this client reaches a server, or None if it has not published its URLs and keys."""
     url = published_url(session, server)
@@ -318,11 +301,11 @@ def source_url(session: Session, server: rest.Server) -> str | None:
 
 
 class _ListedServers(NamedTuple):
-    """One node's list of servers. A list that came without a proof has height 0."""
+    """One node's list of servers."""
 
     height: int
     servers: Sequence[rest.Server]
-    proofs: Sequence[StateProof] | None
+    proofs: Sequence[StateProof]
 
 
 def _fetch_servers(session: Session) -> Flow[_ListedServers]:
@@ -331,9 +314,7 @@ def _fetch_servers(session: Session) -> Flow[_ListedServers]:
 
     def check(reply: Reply) -> _ListedServers:
         listed = decode_reply(reply, rest.ServerList)
-        if listed.proof is None:
-            return _ListedServers(height=0, servers=listed.items, proofs=None)
-        proofs = list(trust.verify_states(listed.proof))
+        proofs = list(trust.verify_states(listed.proof or ""))
         trust.verify_servers(listed.items, proofs, now_ms=0)
         trust.add_terms(listed.items, proofs)
         return _ListedServers(listed.height, listed.items, proofs)
@@ -343,18 +324,14 @@ def _fetch_servers(session: Session) -> Flow[_ListedServers]:
     return max((answer for _, answer in replies), key=lambda answer: answer.height)
 
 
-def _certified_servers(session: Session, newest: _ListedServers, now_ms: int) -> Flow[Sequence[rest.Server]]:
+def _certified_servers(session: Session, newest: _ListedServers, now_ms: int) -> Sequence[rest.Server]:
     """Return the listed servers as a quorum certified them, and whether they are live at `now_ms`."""
     trust, _ = session.known()
-    if newest.proofs is not None:  # a node that left out the terms would have us pay asks that are rounded up
-        return [trust.with_terms(server) for server in trust.verify_servers(newest.servers, newest.proofs, now_ms)]
-    proofs: list[StateProof] = []  # old nodes (the first release) prove one value at a time
-    for server in trust.genesis.servers:
-        proofs += [(yield from fetch_state_proof(session, server_key(server.id)))]
-    return trust.verify_servers(newest.servers, proofs, now_ms)
+    # A node that left out the terms would have us pay asks that are rounded up, so they come from all answers.
+    return [trust.with_terms(server) for server in trust.verify_servers(newest.servers, newest.proofs, now_ms)]
 
 
-def fetch_state_proof(session: Session, key: bytes) -> Flow[StateProof]:
+def fetch_state_proof(session: Session, key: bytes, among: Sequence[str] | None = None) -> Flow[StateProof]:
     """Fetch and verify the value of `key` in the ledger's state. Return the newest proof from up to f + 1 nodes."""
 
     def check(reply: Reply) -> StateProof:
@@ -365,7 +342,7 @@ def fetch_state_proof(session: Session, key: bytes) -> Flow[StateProof]:
         return proof
 
     request = Http("GET", f"/v1/state/{hex0x(key)}?read=certified")
-    proofs = yield from ask_several(session, request, check, enough=weak_quorum_size(session))
+    proofs = yield from ask_several(session, request, check, among=among, enough=weak_quorum_size(session))
     return max((proof for _, proof in proofs), key=lambda proof: proof.height)
 
 
@@ -408,7 +385,7 @@ def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patien
     """Run `make_flow()`, retry with growing pauses while it raises Unavailable, and report the reason as progress.
 
     After `patience_ms`, raise the lack of a quorum if that is the cause, and otherwise the last error. If no node has
-    ever answered, raise at once.
+    ever answered, or the consortium's rules are too old, raise at once.
     """
     began_ms = yield TimeOnline()
     last_message, turns = "", Turns(session)
@@ -417,7 +394,7 @@ def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patien
             return (yield from turns.run(make_flow()))
         except errors.Unavailable as error:
             cause = error
-        if session.trust is None:  # `connect` has never succeeded
+        if session.trust is None or isinstance(cause, errors.OldRules):
             raise cause
         if isinstance(cause, errors.NoServers):  # the cached listing would say the same again
             session.listing = None

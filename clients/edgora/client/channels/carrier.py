@@ -39,7 +39,7 @@ class CallTrace:
     """Whether it had to wait for its pack's start."""
     server: int | None = None
     server_s: float = 0
-    """How long it ran, by the server's word. Nodes up to 0.5.0 do not say, so their time counts as the link's."""
+    """How long it ran, by the server's word."""
     output_bytes: int = 0
     cost: int = 0
 

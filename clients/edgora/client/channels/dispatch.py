@@ -8,7 +8,6 @@ from math import inf
 from typing import Any, Literal, cast
 
 from edgora.client.account.budget import BudgetHeld
-from edgora.client.account.session import CACHE_TTL_MS, get_listing
 from edgora.client.channels import audits
 from edgora.client.channels.carrier import CallTrace, PackCarrier, PendingCall
 from edgora.client.channels.checks import Checks
@@ -80,9 +79,6 @@ class Dispatcher:
         async with self._opening:
             if not self.is_open:
                 await run(self.work.open(session, first))
-                if not (await run(get_listing(session, CACHE_TTL_MS))).rules.channels:
-                    fix = "ask its operators to run `edgora consortium upgrade`, or use `call`"
-                    raise Refused("this consortium's rules have no channels", field="channel", fix=fix)
                 self.is_open = True
 
     async def call(

@@ -42,7 +42,7 @@ from edgora.wire.market.channels import (
 from edgora.wire.market.times import OPEN_MS
 from edgora.wire.market.transactions import STOPPED_CODES, ResultCode
 from edgora.wire.tasks.inputs import RunLog
-from edgora.wire.tasks.packs import START_FUEL, ChannelInput, MeasuredChannelInput
+from edgora.wire.tasks.packs import START_FUEL, ChannelInput
 from edgora.wire.tasks.snippets import leave_out
 
 __all__ = ["Pack", "PackTerms"]
@@ -214,11 +214,7 @@ class Pack:
         if output.received > arrived or not 0 < begun <= len(transcript.calls):
             raise other
         known, late = output.rest[: arrived - output.received], output.rest[arrived - output.received :]
-        fuel = (
-            self.ticket.offer.fuel_limit
-            if self.kind.is_paid_by_time and not isinstance(self.terms.given, MeasuredChannelInput)
-            else transcript.fuel + sum(each.fuel for each in late)
-        )
+        fuel = transcript.fuel + sum(each.fuel for each in late)
         is_charged_so = is_stopped or (delivery.code, delivery.fuel_used) == (ResultCode.OK, fuel)
         if (
             structs.replace(output, rest=known) != transcript.output(begun, output.received, output.unfinished)

@@ -124,7 +124,7 @@ class Sizing:
         wanted, first = self.wanted(unit), self._sizer.rung([unit])
         first = first if unit.limits else first._replace(output_bytes=0)
         if self._native is not None:
-            fuel = NATIVE_MS * FUEL_PER_MS * (1 if self._native.pays_limit else _NATIVE_CALLS)
+            fuel = NATIVE_MS * FUEL_PER_MS * _NATIVE_CALLS
             first = AttemptLimits(0, first.memory_pages, 0)
         roomy = AttemptLimits(fuel, 2 * first.memory_pages if unit.limits else 0, self._bytes)  # for a larger item
         rung = AttemptLimits(*map(min, _larger(wanted, _larger(first, roomy)), self._top))
@@ -160,7 +160,7 @@ class Sizing:
             quote, _ = await packs.quote(cheaper, form.draft.files)
         secret: bytes = await run(flow_of(Entropy(64)))
         signer, keys = SigningKey(secret[:32]), tuple(file.key for file in form.uploaded)
-        kind = ChannelInput if self._native is None or self._native.pays_limit else MeasuredChannelInput
+        kind = ChannelInput if self._native is None else MeasuredChannelInput
         given = kind(signer.address, secret[32:], isinstance(form, ResidentFunction), keys)
         drafted = form.draft.order(form.uploaded)
         snippet_ids = [each.id for each in find_snippets(drafted.plaintext)]

@@ -17,7 +17,7 @@ from edgora.client.files.transfer import in_thread
 from edgora.client.generation.requests import ChatRequest
 from edgora.client.generation.results import ChatReply, Phrase, Segment, ToolCall, Transcription
 from edgora.client.generation.speech import transcribe_window
-from edgora.client.generation.work import Exchange, Generated, GenerationWork, OldServers, OnCost, choose_model
+from edgora.client.generation.work import Exchange, Generated, GenerationWork, OnCost, choose_model
 from edgora.client.limits import Limits, refuse_unknown, require_runtime
 from edgora.client.maps.arguments import budget_of
 from edgora.client.network.steps import Flow
@@ -25,7 +25,7 @@ from edgora.client.programs.environments import NATIVE
 from edgora.client.raising import asynccontextmanager, fix_shown
 from edgora.wire.errors import EdgoraError, OverBudget, Refused
 from edgora.wire.extras import install_command
-from edgora.wire.tasks.generation import LongSpeechCall, Skill, SpeechCall
+from edgora.wire.tasks.generation import LongSpeechCall, Skill
 from edgora.wire.units import Wei
 
 __all__ = ["Generation"]
@@ -124,19 +124,11 @@ class Generation:
         )
 
     async def _hear(self, near: Any, call: LongSpeechCall) -> tuple[Generated, int]:
-        """Return the answer and its cost. Servers that refuse the long form get the short one, if that says the same."""
-        is_plain, exchange = not (call.prompt or call.temperature), Exchange(call, self.on_cost)
-        while exchange.answer is None:
-            if is_plain and near.work.has_old_servers:
-                exchange.call = SpeechCall(call.samples, call.language)
-            try:
-                async for _ in _pieces(near, exchange):
-                    pass
-                assert exchange.answer is not None
-            except OldServers:
-                near.work.has_old_servers = True
-                if not is_plain:
-                    raise
+        """Return the answer and its cost."""
+        exchange = Exchange(call, self.on_cost)
+        async for _ in _pieces(near, exchange):
+            pass
+        assert exchange.answer is not None
         return exchange.answer, exchange.cost
 
     @property

@@ -8,7 +8,7 @@ from msgspec import structs
 
 from edgora.client.generation.results import Phrase, Segment
 from edgora.client.generation.work import Generated
-from edgora.wire.tasks.generation import SAMPLE_RATE, WINDOW_SAMPLES, Hearing, LongSpeechCall, TimedText
+from edgora.wire.tasks.generation import SAMPLE_RATE, LongSpeechCall
 from edgora.wire.units import Wei
 
 if TYPE_CHECKING:
@@ -52,8 +52,7 @@ async def transcribe_window(
 
 
 def _is_loop(answer: Generated) -> bool:
-    takes_temperature = answer.ending.hearing is not None
-    return takes_temperature and answer.ending.reason == "length" and _compression_ratio(answer.text) > _LOOP_RATIO
+    return answer.ending.reason == "length" and _compression_ratio(answer.text) > _LOOP_RATIO
 
 
 def _compression_ratio(text: str) -> float:
@@ -61,9 +60,9 @@ def _compression_ratio(text: str) -> float:
 
 
 def _phrases(segment: Segment, answer: Generated, temperature: float) -> Iterator[Phrase]:
-    """The model can name a time after the end of the sound. Servers of version 0.3 name only that of the last word."""
-    whole = TimedText(0, answer.ending.heard_ms or 1000 * WINDOW_SAMPLES // SAMPLE_RATE, segment.text, ())
-    hearing, end = answer.ending.hearing or Hearing((whole,), 0, 0), segment.start
+    """The model can name a time after the end of the sound."""
+    hearing, end = answer.ending.hearing, segment.start
+    assert hearing is not None  # `work` refuses an answer without it
     ratio = _compression_ratio(segment.text)
     figures = temperature, hearing.mean_log_probability / 1e6, ratio, hearing.no_speech_probability / 1e6
     for phrase in hearing.phrases:

@@ -9,6 +9,7 @@ from msgspec import structs
 
 from edgora.client.account.sellers import advertisers, auditors_among
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.account.working_rules import require_working_rules
 from edgora.client.channels.forms import piece_spans
 from edgora.client.channels.sizing import StatedLimits
 from edgora.client.maps.sizing import Place, Sizer, Unit
@@ -34,12 +35,11 @@ from edgora.wire.tasks.generation import (
     LongEnding,
     LongSpeechCall,
     Skill,
-    SpeechCall,
 )
 from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.units import ceil_div
 
-__all__ = ["Exchange", "Generated", "GenerationWork", "OldServers", "OnCost", "choose_model", "generating_models"]
+__all__ = ["Exchange", "Generated", "GenerationWork", "OnCost", "choose_model", "generating_models"]
 
 OnCost = Callable[[bytes, int], object]
 
@@ -55,10 +55,6 @@ class ContextExceeded(TooLarge):
     status = 400
 
 
-class OldServers(Refused):
-    """The servers' version knows only the short forms of calls."""
-
-
 class Generated(NamedTuple):
     text: str
     ending: LongEnding
@@ -70,7 +66,7 @@ class Generated(NamedTuple):
 class Exchange:
     """A channel yields only the pieces of an answer, so its end is left here."""
 
-    call: ChatCall | SpeechCall
+    call: ChatCall | LongSpeechCall
     on_cost: OnCost | None
     answer: Generated | None = None
     cost: int = 0
@@ -97,6 +93,7 @@ def _listed_models(session: Session, max_age_ms: int) -> Flow[list[GeneratingCla
 
 def choose_model(session: Session, skill: Skill, name: str) -> Flow[GeneratingClass]:
     """Raises NoRuntime or NotFound."""
+    yield from require_working_rules(session)
     for max_age_ms in (CACHE_TTL_MS, 0):  # servers may have loaded it since
         able = [model for model in (yield from _listed_models(session, max_age_ms)) if model.skill == skill]
         for model in able:
@@ -125,7 +122,6 @@ class GenerationWork(ProgramWork):
         self.model, self.key = model, key
         """Requests with this key may use its channel. With None, no further one may."""
         self.users = 0
-        self.has_old_servers = False
         self._reads_tools = False
         """Until the model has read optional tools once, nothing is reserved for them. Some clients always send many."""
         self.name, self.fingerprint = model.name, model.runtime
@@ -194,21 +190,20 @@ class GenerationWork(ProgramWork):
         return only(outcomes)
 
 
-def _ending(call: ChatCall | SpeechCall, encoded: bytes) -> LongEnding:
+def _ending(call: ChatCall | LongSpeechCall, encoded: bytes) -> LongEnding:
     """Raises WireError."""
     if not isinstance(call, LongChatCall | LongSpeechCall):
         return LongEnding(**structs.asdict(decode(encoded, Ending)))
     ending = decode(encoded, LongEnding)
+    if isinstance(call, LongSpeechCall) and ending.hearing is None:
+        raise WireError("the server's answer lacks the times of its phrases", field="result")
     offered = {tool.name for tool in call.tools} if isinstance(call, LongChatCall) else set()
     for name in {one.name for one in ending.tool_calls} - offered:
         raise WireError(f"the server's answer calls {name!r:.60}, which is none of the tools", field="result")
     return ending
 
 
-def _refusal(call: ChatCall | SpeechCall, cause: str) -> Refused:
-    if cause.startswith(("ChatCall: ", "SpeechCall: ")) and isinstance(call, LongChatCall | LongSpeechCall):
-        what = "tools, schema or begun answer" if isinstance(call, ChatCall) else "prompt or temperature"
-        return OldServers(f"these servers take no {what}", field="model", fix="ask their operators to upgrade")
+def _refusal(call: ChatCall | LongSpeechCall, cause: str) -> Refused:
     if cause.startswith(BEYOND_CONTEXT):
         return ContextExceeded(cause, field="messages", fix="shorten them")
     for field in "schema", "tools":

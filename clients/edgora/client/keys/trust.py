@@ -136,7 +136,7 @@ class Trust:
         self.terms: dict[int, tuple[int, ServerTerms]] = {}
         """The newest proven terms of each server, with the block height of the proof."""
         self.long_terms: dict[int, tuple[int, Terms]] = {}
-        """The same for the terms that version 3 of the rules adds."""
+        """The same for the terms that a long advert adds."""
 
     @classmethod
     def from_document(cls, document: bytes, pinned: bytes | None) -> "Trust":
@@ -233,7 +233,7 @@ class Trust:
         return [_as_certified(server, newest_terms[server.id], now_ms) for server in listed]
 
     def add_terms(self, listed: Sequence[rest.Server], proofs: Iterable[StateProof]) -> None:
-        """Remember what verified `proofs` say about these servers' terms of version 3."""
+        """Remember what verified `proofs` say about the terms of these servers' long adverts."""
         numbers = {terms_key(server.id): server.id for server in listed}
         for proof in proofs:
             number = numbers.get(proof.key)
@@ -311,7 +311,7 @@ class Trust:
             return doubt
         return (
             f"{doubt}: server {' and '.join(strangers)} filed the same, but was neither a validator nor admitted, and "
-            "anybody can register such servers. Rules before version 4 count them all the same"
+            "anybody can register such servers"
         )
 
     def _confirmations(self, result: CertifiedResult, proofs: Sequence[StatedProof]) -> dict[int, bool]:

@@ -46,7 +46,7 @@ from edgora.client.network.steps import (
     WriteJournal,
 )
 from edgora.client.programs.history import believed, needs_fields
-from edgora.client.programs.ladder import AttemptLimits, Needs, native_margin
+from edgora.client.programs.ladder import NATIVE_MARGIN, AttemptLimits, Needs
 from edgora.client.programs.plans import affordable_fuel
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, needs_of, result_of
@@ -381,7 +381,7 @@ class Attempts:
     def _beside_check(self, attempt: Attempt, quote: Quote, allowance: int) -> int:
         """A pack's generous limit leaves money for a spot check, which has f + 1 runs and may need dearer servers."""
         part = allowance // (2 * max_faulty(len(self.session.known()[0].validators)) + 2)
-        is_ample = affordable_fuel(quote, part) >= native_margin(pays_limit=False) * (attempt.least_fuel or 0)
+        is_ample = affordable_fuel(quote, part) >= NATIVE_MARGIN * (attempt.least_fuel or 0)
         return part if is_ample and not attempt.span.is_raised else allowance
 
     def _may_spend(self, attempt: Attempt, wei: int) -> bool:
@@ -573,7 +573,7 @@ class Attempts:
             yield from spot_checks.compare_times(self.session, delivery, delivery, ticket.offer.cores)
         if self.work.form == "function" and (needs := ending.needs) and (count := len(ending.outcomes)):
             one = Needs(needs.fuel // count, needs.memory_bytes, needs.output_bytes // count, needs.run_ms // count)
-            one = believed(one, ticket.offer, native_margin(pays_limit=delivery.fuel_used == ticket.offer.fuel_limit))
+            one = believed(one, ticket.offer)
             yield WriteJournal(ticket.task, "delivered", needs_fields(one, ended=True))
 
     def _read(self, attempt: Attempt, ticket: Ticket, delivery: Delivery, ending: Ending) -> Ending:

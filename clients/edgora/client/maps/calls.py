@@ -14,7 +14,7 @@ from edgora.client.maps.sizing import Declared, Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed, only
 from edgora.client.network.steps import Flow, InThread
 from edgora.client.programs.environments import Wanted
-from edgora.client.programs.ladder import LONG_OUTPUT, AttemptLimits
+from edgora.client.programs.ladder import LONG_OUTPUT, NATIVE_MARGIN, AttemptLimits
 from edgora.client.programs.plans import plan_within
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, result_of
@@ -104,7 +104,7 @@ class CallWork:
 
     def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
         function, work = units[0].payload.function, self.planned_for(units[0])
-        share = work.plan.ladder.margin * (self._limits.get("cores") or 1) if work.plan.environment else 2
+        share = NATIVE_MARGIN * (self._limits.get("cores") or 1) if work.plan.environment else 2
         program = function.batch(
             [unit.payload.arguments for unit in units],
             stop_after_fuel=rung.fuel // share,

@@ -39,7 +39,7 @@ class ModuleWork(ProgramWork):
         program = self._given(item)
         plaintext = program.plaintext()
         digest = sha256(b"".join((plaintext, *(file.fingerprint for file in program.files)))).digest()
-        may_share = self.plan.seconds is not None and program.files == self.program.files
+        may_share = program.files == self.program.files
         yield Unit(Place(index), program, len(plaintext), digest, "" if may_share else None)
 
     def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:

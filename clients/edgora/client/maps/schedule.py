@@ -16,7 +16,7 @@ from statistics import median_low
 from typing import Any, Literal, NamedTuple
 
 from edgora.client.account.budget import Spending
-from edgora.client.maps.sizing import PACK_BYTES, Measured, Place, Sizer, Unit
+from edgora.client.maps.sizing import PACK_BYTES, Place, Sizer, Unit
 from edgora.client.programs.ladder import AttemptLimits, Limit, Needs
 from edgora.client.tasks.losses import Losses
 
@@ -485,10 +485,8 @@ class Schedule:
             return 0
         if len(units) > 1:
             parts = min(_SPLIT, len(units))
-            # Where a limit is paid in full, each part must not get more time than the whole had.
-            has_own = units[0].limits or (ending.met == "fuel" and isinstance(sizer, Measured) and sizer.pays_limit)
             for start, end in pairwise(span.start + len(units) * part // parts for part in range(parts + 1)):
-                own = sizer.rung(units[start - span.start : end - span.start]) if has_own else None
+                own = sizer.rung(units[start - span.start : end - span.start]) if units[0].limits else None
                 self._requeue(_Span(start, end, own or above or attempt.rung, avoid=ending.server))
             return 0
         if above:

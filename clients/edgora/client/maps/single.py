@@ -27,7 +27,7 @@ from edgora.client.maps.work import Draft, Form, ProgramWork, only
 from edgora.client.network.steps import Flow, ReadJournal, Tell, WriteJournal, flow_of
 from edgora.client.programs.fixes import out_of_money, raised_limit
 from edgora.client.programs.history import believed, needs_fields
-from edgora.client.programs.ladder import AttemptLimits, Limit, Needs
+from edgora.client.programs.ladder import NATIVE_MARGIN, AttemptLimits, Limit, Needs
 from edgora.client.programs.plans import Plan, plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, Result, result_of
@@ -75,8 +75,6 @@ class PlannedWork(ProgramWork):
     def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
         program = self.program
         remark = {"run": run, "name": program.name, "module": program.lineage, "job": self._job}
-        if self.plan.seconds is None:  # before version 3 of the rules, all input is in the order
-            return Draft(lambda _: self.plan.order(program, rung), (), remark)
         return Draft(partial(self.plan.order, program, rung), program.files, remark)
 
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Result]:
@@ -94,9 +92,9 @@ class _Planned:
 
     def __init__(self, agreed: Plan) -> None:
         self._plan = agreed
-        self._least_fuel = agreed.first.fuel if agreed.seconds is None else agreed.ladder.first().fuel
+        self._least_fuel = agreed.ladder.first().fuel
         if agreed.environment:  # its first limit is generous
-            self._least_fuel = agreed.known.needs.fuel if agreed.known else agreed.first.fuel // agreed.ladder.margin
+            self._least_fuel = agreed.known.needs.fuel if agreed.known else agreed.first.fuel // NATIVE_MARGIN
 
     def count(self, unit: Unit, *, is_plenty: bool) -> int:
         return 1
@@ -199,7 +197,7 @@ class RunDriver(Driver):
             needs = ending.needs._replace(too_little_bytes=self._too_little_bytes)
             has_ended = delivery.code in {ResultCode.OK, ResultCode.TRAP}
             if has_ended and self._work.plan.environment:
-                needs = believed(needs, ticket.offer, self._work.plan.ladder.margin)
+                needs = believed(needs, ticket.offer)
             yield WriteJournal(ticket.task, "delivered", needs_fields(needs, ended=has_ended))
 
     def _hand_over(self, schedule: Schedule) -> MapFlow[None]:

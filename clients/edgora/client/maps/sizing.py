@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple, Protocol
 
 from edgora.client.network.steps import Flow
-from edgora.client.programs.ladder import AttemptLimits, Ladder, Limit, Needs
+from edgora.client.programs.ladder import NATIVE_MARGIN, AttemptLimits, Ladder, Limit, Needs
 from edgora.wire.market.times import LONG_MS
 from edgora.wire.tasks.packs import MAX_RUNS, START_FUEL
 from edgora.wire.tasks.runtimes import PAGE
@@ -102,7 +102,7 @@ class Measured:
     def __init__(self, ladder: Ladder, surcharge: int = 0, first: AttemptLimits | None = None) -> None:
         """`surcharge` is the fuel that a unit costs in a pack beyond what it costs alone. `first` is a lone unit's."""
         self._ladder, self._surcharge, self.is_native = ladder, surcharge, ladder.is_native
-        self._first, self.pays_limit = first or ladder.first(), ladder.pays_limit
+        self._first = first or ladder.first()
         self._max_fuel = max(self._first.fuel, self._fuel_of(_NATIVE_PACK_MS))
         """For a native task. Only one that runs out of time raises it, and not the time that a server claims."""
         self._recent = deque[_Sample](maxlen=_SAMPLES)
@@ -120,7 +120,7 @@ class Measured:
         sample = _Sample(count, fuel + self._surcharge * (count == 1), needs.memory_bytes, needs.output_bytes)
         self._recent.append(sample)
         if is_cut_short:
-            self._max_fuel = max(self._max_fuel, self._ladder.margin * fuel)
+            self._max_fuel = max(self._max_fuel, NATIVE_MARGIN * fuel)
             return
         if count > 1:
             self._packs.append(sample)
@@ -163,13 +163,13 @@ class Measured:
         fuel, for_outlier = self._first.fuel, self._fuel_of(_NATIVE_PACK_MS)
         if self._recent:
             dearest = max(sample.fuel // sample.units for sample in self._recent)
-            fuel = ladder.margin * max(dearest, self._start() + count * self._per_unit())
+            fuel = NATIVE_MARGIN * max(dearest, self._start() + count * self._per_unit())
             for_outlier = min(for_outlier, _SPREAD * dearest)
-        if not (ladder.pays_limit or ladder.time_left or self.is_probing):
+        if not (ladder.time_left or self.is_probing):
             fuel = max(fuel, for_outlier)
         memory = max(self._least_memory, self._first.memory_pages * PAGE, *(s.memory_bytes for s in self._recent))
         output = count * self._output_per_unit() if self._recent else 0
-        return replace(ladder, told_ms=0).first(Needs(min(fuel, self._max_fuel) // ladder.margin, memory, output, 0))
+        return replace(ladder, told_ms=0).first(Needs(min(fuel, self._max_fuel) // NATIVE_MARGIN, memory, output, 0))
 
     def least_fuel(self, unit: Unit) -> int:
         return self._cheapest or 1

@@ -101,7 +101,7 @@ def judge(session: Session, first: Delivery, verified: Delivery) -> Flow[None]:
 
 def compare_times(session: Session, billed: Delivery, verified: Delivery, cores: int) -> Flow[None]:
     """Avoid a server that has billed far more time than any other needed for the same input."""
-    if session.listing is None or not session.listing.rules.measured_time or billed.executor in session.overstating:
+    if billed.executor in session.overstating:
         return
     trust, _ = session.known()
     others = trust.filed_times(verified.task, verified.proofs.confirmations)

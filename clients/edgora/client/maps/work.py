@@ -92,8 +92,6 @@ class ProgramWork:
         self.plan = yield from plan(session, program)
 
     def new_sizer(self) -> Sizer:
-        if self.plan.seconds is None:  # before version 3 of the rules, a task has the user's own limits
-            return Measured(replace(self.plan.ladder, fixed=frozenset(("fuel", "memory", "output"))))
         return Measured(self.plan.ladder, self.surcharge, self.plan.first)
 
     def order(self, program: Program, rung: AttemptLimits, uploaded: Sequence[Uploaded] | None) -> Order:
@@ -113,14 +111,13 @@ class ProgramWork:
             inputs = tuple(one.plaintext(keys, may_be_verified=self.plan.may_be_verified) for one in programs)
             return replace(first, plaintext=PackInput(inputs, enough_fuel, rung.output_bytes // 2).pack())
 
-        files = programs[0].files if self.plan.seconds is not None else ()
-        return Draft(order, files, {**remark, "packed": "yes"} if len(programs) > 1 else remark)
+        return Draft(order, programs[0].files, {**remark, "packed": "yes"} if len(programs) > 1 else remark)
 
     def checked(self, program: Program, ticket: Ticket, delivery: Delivery) -> None:
         """Raise TaskFailed if the task has met a limit."""
         if (met := limit_met(delivery)) is not None:
             result = at_limit(result_of(ticket, delivery), met, program, self.plan)
-            longest_ms = round(1000 * (self.plan.seconds or 0))
+            longest_ms = round(1000 * self.plan.seconds)
             is_out_of_time = delivery.code is ResultCode.SLOW and ticket.offer.run_ms >= longest_ms
             raise TaskFailed(ProgramFailed(result), None if is_out_of_time else met)
 

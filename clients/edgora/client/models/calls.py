@@ -9,6 +9,7 @@ from typing import Any
 from edgora.client.account.budget import require_budget
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
+from edgora.client.account.working_rules import require_working_rules
 from edgora.client.files import LocalFile
 from edgora.client.files.transfer import in_thread
 from edgora.client.keys.trust import Trust, hex0x
@@ -202,6 +203,7 @@ class Caller:
         if refusal and self.wanted == "native":
             raise refusal
         platform = yield from get_listing(session, CACHE_TTL_MS)
+        yield from require_working_rules(session)
         counted = [(runtime.name, runtime.engine) for runtime in platform.info.runtimes if is_class(runtime.name)]
         chosen = None
         if counted and self.wanted != "sandbox" and not refusal:

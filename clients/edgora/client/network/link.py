@@ -153,7 +153,7 @@ class Transfer:
     def confirm_sent(self, now_ms: int, count: int | None) -> None:
         """Note how many bytes of the body the server says it has.
 
-        None comes from an old node, or one behind a proxy that buffers. The body is then assumed to move at `MIN_RATE`.
+        None comes from a node behind a proxy that buffers. The body is then assumed to move at `MIN_RATE`.
         """
         if count is not None and not self._is_sent_known:
             self._is_sent_known, self._sent = True, 0

@@ -1,6 +1,6 @@
 """Probes, which tell a failed server from a failed link. There is no clock and no I/O here.
 
-A probe is the request `GET /v1/link`. Older nodes answer it with their own 404, which also shows that the link works.
+A probe is the request `GET /v1/link`.
 """
 
 from collections.abc import Sequence

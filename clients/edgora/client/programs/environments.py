@@ -73,7 +73,7 @@ def choose_class(
     sellers = [s for s in auditors_among(advertisers(platform.servers), validators) if s.server.live and s.terms.cores]
     needed = 2 * max_faulty(len(validators)) + 1 if verify or session.spot_checks else 1
     if cores > 1:
-        sellers = _with_cores([s for s in sellers if any(_classes(each, [s]) for each in fitting)], cores, platform)
+        sellers = _with_cores([s for s in sellers if any(_classes(each, [s]) for each in fitting)], cores)
     classes = [(each, name, count) for each in fitting for name, count in _classes(each, sellers) if name in engines]
     environment, runtime, count = min(
         classes,
@@ -104,10 +104,7 @@ def tell_class(session: Session, environment: Environment, runtime: str, wanted:
         warnings.warn(f"results may differ: {environment.name} has {'; '.join(differences)}", stacklevel=1)
 
 
-def _with_cores(sellers: Sequence[Seller], cores: int, platform: Listing) -> list[Seller]:
-    if not platform.rules.several_cores:
-        fix = "ask the operators to run `edgora consortium upgrade`, or leave cores= out"
-        raise Refused(f"cores={cores} needs version 5 of the rules", field="cores", fix=fix)
+def _with_cores(sellers: Sequence[Seller], cores: int) -> list[Seller]:
     large = [seller for seller in sellers if seller.terms.has_cores(cores)]
     if sellers and not large:
         most = max(seller.terms.cores for seller in sellers) / WHOLE_CORE

@@ -23,7 +23,7 @@ def at_limit(result: Result, met: Limit, program: Program, agreed: Plan) -> Resu
         return replace(result, fix=_LATER_DEADLINE)
     if met != "fuel":
         return replace(result, fix=_size_fix(met, program, agreed))
-    is_own_time = program.run_ms is not None and program.run_ms <= 1000 * (agreed.seconds or 0) + 1
+    is_own_time = program.run_ms is not None and program.run_ms <= 1000 * agreed.seconds + 1
     if is_own_time and (result.code is ResultCode.SLOW or agreed.environment):
         return replace(result, fix=_MORE_SECONDS)
     if program.max_cost is not None and agreed.affordable_fuel(program.max_cost) <= agreed.ladder.top.fuel:
@@ -50,14 +50,14 @@ def raised_limit(last: Result, rung: AttemptLimits, agreed: Plan) -> str:
         return f"{format_bytes(PAGE * rung.memory_pages)} of memory"
     if last.code is ResultCode.OUTPUT:
         return f"{format_bytes(rung.output_bytes)} of output"
-    run_ms = min(1000 * rung.fuel // agreed.ladder.speed, round(1000 * (agreed.seconds or 0)))
+    run_ms = min(1000 * rung.fuel // agreed.ladder.speed, round(1000 * agreed.seconds))
     return f"fuel for about {format_ms(run_ms)}"
 
 
 def _size_fix(met: Limit, program: Program, agreed: Plan) -> str:
-    if met == "memory" and (program.memory_pages is not None or agreed.seconds is None):
+    if met == "memory" and program.memory_pages is not None:
         return "allow more with --memory (memory=)"
-    if met == "output" and (program.output_bytes is not None or agreed.seconds is None):
+    if met == "output" and program.output_bytes is not None:
         return "allow more with --max-output (output_bytes=)"
     most = agreed.memory if met == "memory" else agreed.output_bytes
     return f"the servers allow {format_bytes(most)} of {met}: give the program less to do at once"
@@ -65,7 +65,7 @@ def _size_fix(met: Limit, program: Program, agreed: Plan) -> str:
 
 def _fuel_fix(program: Program, agreed: Plan) -> str:
     if program.fuel_limit is not None:
-        return "allow more with --fuel-limit (fuel_limit=)" + (", or leave it out" if agreed.seconds else "")
+        return "allow more with --fuel-limit (fuel_limit=), or leave it out"
     if agreed.ladder.ends_at_deadline:
         return _LATER_DEADLINE
     if program.run_ms is not None:

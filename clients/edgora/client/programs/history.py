@@ -5,7 +5,7 @@ A run is one call of `run`, and each of its attempts is a task. An attempt's ent
     module, job    `Program.lineage`, which for WASM is the module's digest, and `Program.fingerprint`
     run, total     the run's id, and the wei that it may cost
     needs, ended   once it is delivered: the first four of its `Needs`, and whether the program came to its own end
-    certified      the next two. Released clients that share the journal take no more than four in `needs`
+    certified      the next two
 
 A task of a native function's map has `module`, and the `needs` of one call.
 A task of a model's map has a `module` of its own, and `needs` only if its output was large: that of one item.
@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from itertools import islice
 from typing import Any, NamedTuple
 
-from edgora.client.programs.ladder import Needs
+from edgora.client.programs.ladder import NATIVE_MARGIN, Needs
 from edgora.client.tasks.records import Entries, Record, newest_with
 from edgora.wire.market.transactions import Offer
 
@@ -36,9 +36,9 @@ def needs_fields(needs: Needs, *, ended: bool) -> Mapping[str, Any]:
     return {"needs": list(needs[:4]), "certified": list(needs[4:6]), "ended": ended}
 
 
-def believed(needs: Needs, offer: Offer, margin: int) -> Needs:
-    """The next native limit is `margin` times the use, and a server's word must not raise it."""
-    return needs._replace(fuel=min(needs.fuel, offer.fuel_limit // margin))
+def believed(needs: Needs, offer: Offer) -> Needs:
+    """The next native limit is NATIVE_MARGIN times the use, and a server's word must not raise it."""
+    return needs._replace(fuel=min(needs.fuel, offer.fuel_limit // NATIVE_MARGIN))
 
 
 def known_needs(entries: Entries, module: str, job: str) -> Known | None:

@@ -15,13 +15,13 @@ from edgora.wire.tasks.runtimes import PAGE
 __all__ = [
     "FASTEST_CODE",
     "LONG_OUTPUT",
+    "NATIVE_MARGIN",
     "NATIVE_MS",
     "AttemptLimits",
     "Ladder",
     "Limit",
     "Needs",
     "TimeLeft",
-    "native_margin",
 ]
 
 _MIB = 2**20
@@ -45,17 +45,14 @@ _WAITING_SHARE, _MOST_WAITING_MS = 10, 5_000
 """One part in so many of a deadline is left for waiting for a server."""
 _SENDING_SHARE = 8
 """Up to one part in so many of the rest is for sending the output."""
+NATIVE_MARGIN = 8
+"""Native work first gets so many times its last use. With no bound, a server could sit on it and bill that."""
 NATIVE_MS = 2_000
 """The least first attempt of native work. With more, it would wait for a core of its own."""
 _INPUT_BYTES_PER_MS, _INPUT_COPIES = 100_000, 8
 """What it takes to give a native function its arguments, and to take back as much. The sandbox has half the copies."""
 
 Limit = Literal["fuel", "memory", "output"]
-
-
-def native_margin(*, pays_limit: bool) -> int:
-    """Native work first gets so many times its last use. With no bound, a server could sit on it and bill that."""
-    return 2 if pays_limit else 8
 
 
 class AttemptLimits(NamedTuple):
@@ -121,16 +118,10 @@ class Ladder:
     held_bytes: int = 0
     """The input that a run has in its memory. A module may read its files piece by piece."""
     is_native: bool = False
-    pays_limit: bool = False
-    """Whether an attempt costs all its fuel, as a native one does before version 6. The steps are then short."""
     told_ms: int = 0
     """How long the user has said that a native run takes."""
     ample_output: int = LONG_OUTPUT
     """What every server allows. An attempt that would be dear to repeat gets all of it."""
-
-    @property
-    def margin(self) -> int:
-        return native_margin(pays_limit=self.pays_limit)
 
     def within(self, deadline_ms: int, run_ms: int, uplink: int, *, is_paced: bool) -> tuple["Ladder", int]:
         """Return the ladder whose every attempt a server can finish in this time, and its most processor time.
@@ -161,8 +152,8 @@ class Ladder:
         if self.is_native:
             needs = known or Needs(0, 0, 0, 0)
             used = self._fuel_of(self.told_ms) or needs.fuel
-            least = fuel if self.pays_limit and used else self._fuel_of(NATIVE_MS)
-            fuel = max(least, self.margin * used, self._fuel_of(self.margin * self.input_bytes // _INPUT_BYTES_PER_MS))
+            input_fuel = self._fuel_of(NATIVE_MARGIN * self.input_bytes // _INPUT_BYTES_PER_MS)
+            fuel = max(self._fuel_of(NATIVE_MS), NATIVE_MARGIN * used, input_fuel)
             return self._rung(fuel, max(needs.memory_bytes, needs.least_memory_bytes), 2 * needs.output_bytes)
         if known is None:
             return self._rung(fuel)
@@ -234,13 +225,13 @@ class Ladder:
 
     def _more_fuel(self, fuel: int) -> int:
         if self.is_native:
-            return _LEAST_STEP * fuel if self.pays_limit else self.top.fuel
+            return self.top.fuel
         long_fuel = self._fuel_of(_LONG_MS)
         return long_fuel if _LEAST_STEP * fuel <= long_fuel <= self.top.fuel // _LEAST_STEP else self.top.fuel
 
     def _rung(self, fuel: int, memory: int = 0, output: int = 0, *, exact: bool = False) -> AttemptLimits:
         """Return an attempt with at least these limits, as far as the top allows."""
-        exact |= self.is_native and (self.pays_limit or fuel > self._fuel_of(NATIVE_MS))
+        exact |= self.is_native and fuel > self._fuel_of(NATIVE_MS)
         is_near_top = fuel > self.top.fuel // (1 if exact else _LEAST_STEP)  # not worth a step
         fuel = self.top.fuel if "fuel" in self.fixed or is_near_top else fuel
         is_long = self.is_native or (fuel > _LEAST_STEP * self._fuel_of(_SHORT_MS) and not exact)

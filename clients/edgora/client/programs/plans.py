@@ -5,14 +5,13 @@ from copy import copy
 from dataclasses import dataclass, field, replace
 
 from edgora.client.account.budget import require_budget
-from edgora.client.account.members_only import within_readers
 from edgora.client.account.near_prices import is_notable
 from edgora.client.account.orders import LOWEST, Order, Quote, draft_offer, exact_price
 from edgora.client.account.quoting import LEDGER_MS, compute_quote
 from edgora.client.account.readers import IMPLIED, may_read, sources_among
-from edgora.client.account.sellers import Seller, advertisers, live_sellers, upgrade_needed
+from edgora.client.account.sellers import Seller, advertisers, live_sellers
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable, source_url
-from edgora.client.amounts import format_bytes
+from edgora.client.account.working_rules import require_working_rules
 from edgora.client.files import Uploaded
 from edgora.client.network.nodes import is_reachable
 from edgora.client.network.steps import Flow, ReadJournal, UnixTime
@@ -24,21 +23,17 @@ from edgora.client.programs.program import Program
 from edgora.client.programs.tops import Bounds
 from edgora.client.tasks.holders import choose_holder
 from edgora.client.tasks.losses import may_repeat
-from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused
+from edgora.wire.errors import NoLiveRuntime, NoRuntime, NoServers, Refused
 from edgora.wire.market import times
 from edgora.wire.market.transactions import FileRef
 from edgora.wire.tasks.environments import FUEL_PER_MS, signed_ms
-from edgora.wire.tasks.inputs import TaskInput
-from edgora.wire.tasks.module import inspect
-from edgora.wire.tasks.runtimes import CLASSIC, PAGE, WASI
+from edgora.wire.tasks.runtimes import PAGE, WASI
 from edgora.wire.units import FINE_PER_WHOLE, Wei, ceil_div, fine_cost
 
 __all__ = ["Plan", "affordable_fuel", "plan", "plan_within"]
 
 _FORWARDED_BYTES = 2**20
 """A smaller input goes to the nearest server, even if that has to forward it."""
-_CLASSIC_OUTPUT_BYTES, _CLASSIC_GROWTH_PAGES = 2**20, 256
-"""Before version 3 of the rules there is one attempt. These are its limits unless the user gives others."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,8 +48,8 @@ class Plan:
     """What the module's last run would cost now. None if the journal has no run that came to its end."""
     expected_ms: int | None
     """The time of such a run, or else of `fuel_limit` fuel, without uploading files."""
-    seconds: float | None
-    """The most processor time of an attempt. None where the consortium's rules have no such limit."""
+    seconds: float
+    """The most processor time of an attempt."""
     memory: int
     """The most memory, in bytes."""
     output_bytes: int
@@ -90,7 +85,7 @@ class Plan:
 
     def order(self, program: Program, rung: AttemptLimits, uploaded: Sequence[Uploaded] | None = None) -> Order:
         """Return the order of an attempt. Without `uploaded` it is only good for a quote."""
-        run_ms = None if self.seconds is None else round(1000 * self.seconds)
+        run_ms = round(1000 * self.seconds)
         order = _order(self.placed(program), self.ladder, rung, run_ms, uploaded, may_be_verified=self.may_be_verified)
         usual_price = None if self.quote.usual is None else self.quote.usual.price
         return replace(order, price=self.price, usual_price=usual_price, runtime=self.environment or order.runtime)
@@ -116,11 +111,11 @@ def plan_within(session: Session, program: Program, budget: int | None, patience
     """Like `plan`, for work whose tasks together may cost `budget`. That only decides where it runs."""
 
     def make_plan() -> Flow[Plan]:
-        is_recent = session.is_cache_fresh((yield UnixTime())) and session.listing and session.listing.has_terms
-        platform = yield from get_listing(session, CACHE_TTL_MS if is_recent else 0)
-        if platform.has_terms and (platform.offers(WASI) or program.fuel_limit is None or program.runtime != WASI):
-            return (yield from _placed_plan(session, program, platform, budget))
-        return (yield from _classic_plan(session, program, platform))
+        platform = yield from get_listing(session, CACHE_TTL_MS if session.is_cache_fresh((yield UnixTime())) else 0)
+        yield from require_working_rules(session)
+        if not (platform.offers(WASI) or platform.offers(program.runtime)):  # as before their first adverts
+            raise NoServers("no server takes programs yet", field="servers", fix="ask again in a few seconds")
+        return (yield from _placed_plan(session, program, platform, budget))
 
     return (yield from retry_unavailable(session, make_plan, patience_ms))
 
@@ -173,8 +168,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     source = program.source
     order = replace(order, is_resent=may_repeat(program.patience_ms) and source is None)
     sources = [seller for seller in sources_among(session, sellers, for_members=for_members) if not seller.server.last]
-    # A source that must run the task is chosen by its price, and not by its files.
-    if source is None and program.files and not within_readers(session, order, platform).at_source:
+    if source is None and program.files:
         source = yield from choose_holder(session, program.files, sources, for_members=for_members)
     quote = yield from compute_quote(session, replace(order, source=source), CACHE_TTL_MS)
     if quote.usual is not None and is_notable(quote.maximum - quote.usual.maximum, program.max_cost):
@@ -198,7 +192,6 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     if known is not None and known.ended:
         expected_ms = _expected_ms(program, known.needs, takers or sellers, ladder.speed)
         expected_cost = Wei(_expected_cost(program, known, quote, ladder.speed))
-        expected_cost = Wei(reserves[0] - quote.settling) if ladder.pays_limit else expected_cost
     elif program.fuel_limit is not None:
         needs = Needs(program.fuel_limit, memory_bytes=0, output_bytes=0, run_ms=0)
         expected_ms = _expected_ms(program, needs, takers or sellers, ladder.speed)
@@ -262,18 +255,15 @@ def _order(
     program: Program,
     ladder: Ladder,
     rung: AttemptLimits,
-    run_ms: int | None,
+    run_ms: int,
     uploaded: Sequence[Uploaded] | None = None,
     *,
     may_be_verified: bool = False,
 ) -> Order:
-    """`run_ms` is the top of the ladder, and None for the classic runtime."""
+    """`run_ms` is the top of the ladder."""
     program.require_room(PAGE * ladder.top.memory_pages)
-    if run_ms is None:
-        plaintext = TaskInput(b"\0".join(map(str.encode, program.args)), program.stdin_bytes()).pack()
-    else:
-        keys = None if uploaded is None else [file.key for file in uploaded]
-        plaintext = program.plaintext(keys, may_be_verified=may_be_verified)
+    keys = None if uploaded is None else [file.key for file in uploaded]
+    plaintext = program.plaintext(keys, may_be_verified=may_be_verified)
     ids = [bytes(32)] * len(program.files) if uploaded is None else [file.id for file in uploaded]
     # The ledger reads the cores off the fuel for each millisecond. In a very short run, a remainder would add one.
     remainder = rung.fuel % (FUEL_PER_MS * program.cores) if program.cores > 1 else 0
@@ -291,12 +281,11 @@ def _order(
         verify=program.verify,
         servers=program.servers or (IMPLIED if program.verify else None),
         cores=program.cores,
-        run_ms=run_ms
-        and (
+        run_ms=(
             signed_ms(rung.fuel, program.cores) if program.wanted else times.budget_ms(rung.fuel, run_ms, ladder.speed)
         ),
-        runtime=program.runtime if run_ms else CLASSIC,
-        files=tuple(FileRef(id_, file.size) for id_, file in zip(ids, program.files, strict=True)) if run_ms else (),
+        runtime=program.runtime,
+        files=tuple(FileRef(id_, file.size) for id_, file in zip(ids, program.files, strict=True)),
     )
 
 
@@ -309,58 +298,3 @@ def affordable_fuel(quote: Quote, wei: int) -> int:
     if quote.usual is not None and (fuel := affordable_fuel(quote.usual, wei)) > quote.short_fuel:
         return fuel
     return FINE_PER_WHOLE * (max(0, wei - quote.settling) // (_reserve(quote, 1) - quote.settling))
-
-
-def _classic_plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
-    """Return the plan of a single attempt with the user's own limits, for a consortium before version 3."""
-    limits = platform.info.limits
-    for what, name, is_used in (
-        (f"the runtime {program.runtime}", "runtime", program.runtime != WASI),
-        ("a task with files", "files", program.has_files),
-        ("an environment", "env", program.env),
-        ("a limit on processor time", "seconds", program.run_ms),
-        ("a verified result", "verify", program.verify),
-        (f"an input above {limits.input_octets:,} bytes", "input", program.input_bytes > limits.input_octets),
-        (f"a module above {limits.module_octets:,} bytes", "module", len(program.module) > limits.module_octets),
-        (
-            f"memory above {format_bytes(PAGE * limits.memory_pages)}",
-            "memory",
-            (program.memory_pages or 0) > limits.memory_pages,
-        ),
-    ):
-        if is_used:
-            raise upgrade_needed(platform.info, what, name)
-    try:
-        inspect(program.module)
-    except Refused as error:
-        raise upgrade_needed(platform.info, f"this module ({error.detail})", "module") from None
-    if program.fuel_limit is None:
-        refusal = upgrade_needed(platform.info, "a module without a fuel limit", "fuel-limit")
-        if isinstance(refusal, Refused):
-            refusal.fix = f"give --fuel-limit, which `edgora kernel check` finds, or {refusal.fix}"
-        raise refusal
-    start_pages = program.info.memory_pages
-    default_pages = min(start_pages + _CLASSIC_GROWTH_PAGES, limits.memory_pages)
-    top = AttemptLimits(
-        program.fuel_limit,
-        default_pages if program.memory_pages is None else program.memory_pages,
-        _CLASSIC_OUTPUT_BYTES if program.output_bytes is None else program.output_bytes,
-    )
-    ladder = Ladder(top=top, speed=1, start_pages=start_pages, input_bytes=0)
-    quote = yield from compute_quote(session, _order(program, ladder, top, None), CACHE_TTL_MS)
-    require_budget(program.max_cost, quote.maximum, "the task")
-    return Plan(
-        maximum=quote.maximum,
-        price=quote.price,
-        has_lowest_price=program.price is None and program.max_price == LOWEST,
-        readers=program.servers,
-        expected_cost=None,
-        expected_ms=quote.expected_ms,
-        seconds=None,
-        memory=PAGE * top.memory_pages,
-        output_bytes=top.output_bytes,
-        servers=quote.servers,
-        quote=quote,
-        first=top,
-        ladder=ladder,
-    )

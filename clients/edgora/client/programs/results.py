@@ -187,7 +187,7 @@ def needs_of_run(
     elif met == "output":
         output = max(log.output_wanted, offer.output_octets)
     too_little = limit if met == "memory" else 0
-    if offer.runtime_kind.is_paid_by_time:  # older rules file the limit, and its server does not measure memory
+    if offer.runtime_kind.is_paid_by_time:  # its server does not measure memory
         used_ms = offer.run_ms if met == "fuel" else min(log.cpu_ms or offer.run_ms // 2, offer.run_ms)
         return Needs(used_ms * offer.cores * FUEL_PER_MS, memory, output, used_ms, 0, too_little)
     return Needs(fuel, memory, output, log.cpu_ms, spent, too_little)

@@ -48,7 +48,7 @@ class Bounds:
     def __init__(self, program: Program, known: Known | None, platform: Listing, trust: Trust) -> None:
         self._program, self._params, self._validators = program, trust.genesis.market, trust.validators
         self._needs = known.needs if known is not None and known.same_input and known.ended else None
-        self._listed, self._rules = advertisers(platform.servers), platform.rules
+        self._listed = advertisers(platform.servers)
         self._auditors = [s for s in auditors_among(self._listed, trust.validators) if s.terms.engine(program.runtime)]
 
     def ladder(self, sellers: Sequence[Seller], source: int | None = None) -> tuple[Ladder, int]:
@@ -124,7 +124,6 @@ class Bounds:
             start_fuel=program.start_fuel,
             held_bytes=program.input_bytes if program.wanted or program.runtime == PYTHON else 0,
             is_native=bool(program.wanted),
-            pays_limit=bool(program.wanted) and not self._rules.measured_time,
             told_ms=program.expected_ms,
             ample_output=max(LONG_OUTPUT, min(map(output_on, sellers))),
             fixed=frozenset(limit for limit, value in given if value is not None),

@@ -153,8 +153,7 @@ class Sharer:
             speed = median_low([server.advert.speed for server in platform.servers if server.advert] or [0])
             is_small = 1000 * order.fuel_limit <= _MOST_MS * speed and len(order.plaintext) <= PACK_BYTES // 2
             has_time = order.patience_ms is None and (order.run_ms or _LEAST_RUN_MS) >= _LEAST_RUN_MS
-            is_allowed = platform.rules.shared_tasks
-            if not (is_small and has_time and is_allowed and kind_of(order.runtime).is_sandboxed) or order.lock:
+            if not (is_small and has_time and kind_of(order.runtime).is_sandboxed) or order.lock:
                 return
             source = self.attempts.source if order.source is None else order.source
             with_start = replace(order, fuel_limit=order.fuel_limit + SHARE_FUEL, source=source)

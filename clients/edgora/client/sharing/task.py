@@ -82,8 +82,6 @@ class _SharedWork:
     """A `Computation` whose one unit is all the calls. Without requests, it only takes up an earlier task."""
 
     requests: Sequence[Request]
-    first_is_slow: bool
-    """Whether servers let no call but the first make the task slow."""
     form: Form = "module"
     name = fingerprint = _FINGERPRINT
     reads_files = False
@@ -122,7 +120,7 @@ class _SharedWork:
             memory_pages=limits.memory_pages,
             output_octets=limits.output_bytes,
             # So no call gets more time than its own, and the task waits for no seat of a long run.
-            run_ms=min(LONG_MS, *(order.run_ms or LONG_MS for order in orders[: 1 if self.first_is_slow else None])),
+            run_ms=min(LONG_MS, orders[0].run_ms or LONG_MS),
             price=self._price,
             usual_price=self.requests[0].order.usual_price,
             label="",
@@ -169,8 +167,7 @@ class SharedTask(Driver):
         budget = sum(request.quote.maximum for request in requests) or None
         source = requests[0].quote.source if requests else None
         settings = Settings(total=1, is_single=True, budget=budget, source=source)
-        self._first_is_slow = session.listing is not None and session.listing.rules.measured_time
-        super().__init__(session, _SharedWork(requests, self._first_is_slow), settings, None)
+        super().__init__(session, _SharedWork(requests), settings, None)
         self._on_accepted, self._on_end, self._earlier = on_accepted, on_end, earlier
         self._claims += [earlier] if earlier else []
         self._post: Callable[[Any], None] | None = None
@@ -244,9 +241,7 @@ class SharedTask(Driver):
                 self._on_accepted(attempts.signed[attempt])
             case Ended(attempt, _, ending, Ticket() as ticket, delivery):
                 self._last_task = ticket.task
-                self.parts = _parts(
-                    ticket, delivery, schedule.spending.cost, schedule.spending.committed, self._first_is_slow
-                )
+                self.parts = _parts(ticket, delivery, schedule.spending.cost, schedule.spending.committed)
                 if isinstance(ending.failure, NoResult) and ending.most and not ending.is_lost:
                     self.failure = ending.failure
                 elif self._earlier is None and attempt.is_wanted and _was_cancelled(delivery, ending.failure):
@@ -259,14 +254,14 @@ def _was_cancelled(delivery: Delivery | None, failure: Exception | None) -> bool
     return isinstance(failure, NoResult) and failure.reason == "CANCELLED"
 
 
-def _parts(ticket: Ticket, delivery: Delivery | None, cost: int, most: int, first_is_slow: bool) -> list[Part]:
+def _parts(ticket: Ticket, delivery: Delivery | None, cost: int, most: int) -> list[Part]:
     """Each call pays for its own fuel. What else the task has cost is divided by what each has reserved beyond that.
 
-    With `first_is_slow`, servers let no later call make a task slow. So the first pays for that, as it would alone.
+    Servers let no later call make a task slow. So the first pays for that, as it would alone.
     """
     offer, limits = ticket.offer, [own for _, own in listed_shares(ticket.fields["shares"])]
     shares = shares_in(delivery.output)[: len(limits)] if delivery is not None else ()
-    is_slow = first_is_slow and delivery is not None and delivery.was_slow
+    is_slow = delivery is not None and delivery.was_slow
     copies = min(offer.runs, 1 + len(delivery.confirmed_by)) if delivery is not None else 1
     fuel = [min(share.fuel, own.fuel) + SHARE_FUEL for share, own in zip(shares, limits, strict=False)]
     fuel += [0] * (len(limits) - len(shares))

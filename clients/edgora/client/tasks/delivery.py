@@ -28,7 +28,7 @@ from edgora.client.files import download_result
 from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
 from edgora.client.network.link import LARGE_REPLY_BYTES
 from edgora.client.network.nearness import is_clearly_nearer
-from edgora.client.network.nodes import ask_several, decode_reply, demote_node, get, learn_epochs, weak_quorum_size
+from edgora.client.network.nodes import ask_several, decode_reply, demote_node, learn_epochs, weak_quorum_size
 from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, TimeOnline, UnixTime, WriteJournal
 from edgora.client.network.turns import Turns
 from edgora.client.tasks.agreement import validators_agree
@@ -41,7 +41,6 @@ from edgora.client.tasks.watch import (
     PAST_ASSIGNED,
     EndReports,
     has_ended_empty,
-    has_result,
     retry_not_found,
     timeout_error,
     watch,
@@ -49,7 +48,7 @@ from edgora.client.tasks.watch import (
 from edgora.crypto.results import is_reference, open_result, result_key
 from edgora.crypto.seal import Envelope, SealError
 from edgora.wire import rest
-from edgora.wire.errors import EdgoraError, NoRoute, NotFound, Refused, RuleRefused, WireError
+from edgora.wire.errors import EdgoraError, NotFound, Refused, RuleRefused, WireError
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.times import audit_max_ms, charged_fuel, is_slow
 from edgora.wire.market.transactions import PAID_CODES, Dispute, Offer, ResultCode, needs_confirming
@@ -358,24 +357,8 @@ def _poll_delivery(
         long_poll_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
     request = Http("GET", f"{path}/delivery?attested=true&timeout_ms={long_poll_ms}")
     accept = partial(decode_reply, kind=rest.TaskDelivery)
-    try:
-        answers = yield from ask_several(session, request, accept, long_poll_ms=long_poll_ms)
-    except NoRoute:
-        return (yield from _fetch_in_parts(session, path))
-    _node, delivery = answers[0]
+    ((_, delivery),) = yield from ask_several(session, request, accept, long_poll_ms=long_poll_ms)
     return delivery
-
-
-def _fetch_in_parts(session: Session, path: str) -> Flow[rest.TaskDelivery]:
-    """Fetch the same data in separate requests, for old nodes (the first release) without the `/delivery` route."""
-    state = yield from get(session, path, rest.Task)
-    proofs = yield from get(session, f"{path}/proof", rest.TaskProofs)
-    result = None
-    if has_result(state) and state.state not in NO_RESULT_STATES and any(p.name == "RESULT_HASH" for p in proofs.items):
-        result = yield from get(session, f"{path}/result", rest.SealedResult)
-    else:
-        yield Pause(150)  # these requests are not long polls, so pace them here
-    return rest.TaskDelivery(task=state, proofs=proofs, result=result)
 
 
 def _verify_and_open(
@@ -397,8 +380,7 @@ def _verify_and_open(
             few.certified = certified
             raise few
         if doubt := trust.doubt_of(certified, proofs.confirmations, offer.runs):
-            fix = "ask the consortium's operators to run `edgora consortium upgrade`"
-            raise Untrusted(f"the result is not verified: {doubt}", field="verify", fix=fix)
+            raise Untrusted(f"the result is not verified: {doubt}", field="verify", fix="submit the task again")
     context, sealing_key = context_of(session, offer), session.wallet.sealing
     try:
         if offer.runtime and ticket.secret is not None and is_reference(envelope):

@@ -175,7 +175,7 @@ def _submit(
             return (yield from submit_again(earlier, is_retry=source_failed))
         _, quote, offer, key, stored, known = prepared
         unsigned = Unsigned(offer, quote.source_url, stored, key.result_salt, result_secret(key), quote.settling)
-        funds = yield from ensure_funds(session, order, quote, known or (yield from account(session)), patience_ms)
+        funds = yield from ensure_funds(session, order, quote, known, patience_ms)
     yield from hold_money(session, unsigned.offer)
     retry_until_ms = (yield TimeOnline()) + patience_ms
     if order.lock:  # paid from money locked on the chain for this task, not by a voucher on the deposit
@@ -379,7 +379,7 @@ def resend(session: Session, task: bytes, body: bytes, patience_ms: int = 120_00
 def cancel(session: Session, task: bytes, lane: int = 1) -> Flow[rest.Task]:
     """Cancel a task, and return its new state. A waiting task costs nothing, and a running one what it has used.
 
-    Raises RuleRefused if the task has ended, or if it runs and the consortium's rules are older than version 3.
+    Raises RuleRefused if the task has ended.
     """
     if session.trust is None:
         yield from connect(session)

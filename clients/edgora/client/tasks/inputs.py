@@ -113,9 +113,6 @@ def cache_input(
         session.task_files[offer.digest(trust.market)] = files
     for task in session.task_files.keys() - session.sealed_inputs.keys():
         session.task_files.pop(task, None)
-    if order is not None and order.servers is not None:
-        session.member_tasks.add(offer.digest(trust.market))
-    session.member_tasks.intersection_update(list(session.sealed_inputs))
     if order is not None:
         _cache_module(session, offer.module_digest, order)
 
@@ -141,14 +138,14 @@ def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
     if cached is None or executor is None or not input_missing or (state.id, executor) in session.direct_uploads:
         return
     offer, envelope, key = cached
-    has_limit = unhex(state.id) in session.member_tasks
+    for_members = bool(offer.flags & (OfferFlag.MEMBERS | OfferFlag.VERIFY))
     try:
         trust, _ = session.known()
         platform = yield from get_listing(session, CACHE_TTL_MS)
         server = next((server for server in platform.servers if server.id == executor), None)
         if server is None or (url := server_url(session, server)) is None:
             return
-        if not may_read(session, server, for_members=has_limit or bool(offer.flags & OfferFlag.VERIFY)):
+        if not may_read(session, server, for_members=for_members):
             return  # that it is the executor is one node's word
         timeout_ms = _RETRY_UPLOAD_TIMEOUT_MS
         if is_unnamed_stranger(session, platform, executor):  # the result may come from a member meanwhile
@@ -161,7 +158,7 @@ def upload_to_executor(session: Session, state: rest.Task) -> Flow[None]:
         if not files or executor != offer.source:
             yield from upload_input(session, offer, sealed, url, timeout_ms=timeout_ms, once=True)
         session.files.confirmed.clear()
-        yield from upload_files(session, files, url, for_members=has_limit)
+        yield from upload_files(session, files, url, for_members=for_members)
         if order := session.task_modules.get(offer.module_digest):
             session.stored_modules.discard((url, module_name(order)))
             yield from upload_module_to(session, order, url, is_retry=True)

@@ -69,7 +69,7 @@ def log_of_member(session: Session, ticket: Ticket, executor: int) -> Flow[RunLo
 def _ask_around(
     session: Session, ticket: Ticket, sealed: rest.SealedResult, executor: int, *, is_expected: bool
 ) -> Flow[RunLog | None]:
-    """Ask the user's node to fetch the log, then the holders, and last the executor, as nodes up to 0.5 need."""
+    """Ask the user's node to fetch the log, then the holders, and last the executor, whose own copy is sealed in another way."""
     status, log = yield from _ask(session, ticket, session.first_node, _RELAY_MS, "?relay=true")
     if log is not None or (status == HTTPStatus.NO_CONTENT and not is_expected):
         return log or RunLog()

@@ -14,11 +14,11 @@ from typing import NamedTuple
 from msgspec import structs
 
 from edgora.client.account.funding import deposit
-from edgora.client.account.members_only import has_members_flag, no_member_error, within_readers
+from edgora.client.account.members_only import no_member_error
 from edgora.client.account.orders import Order, Quote, draft_offer, exact_price, module_digest
 from edgora.client.account.pricing import settlement_fee
 from edgora.client.account.quoting import compute_quote, quote
-from edgora.client.account.readers import may_read
+from edgora.client.account.readers import checked_servers, may_read
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import (
     CACHE_TTL_MS,
@@ -29,6 +29,7 @@ from edgora.client.account.session import (
     require_quorum,
     retry_unavailable,
 )
+from edgora.client.account.working_rules import require_working_rules
 from edgora.client.files import LocalFile, upload_files
 from edgora.client.keys.trust import unhex
 from edgora.client.network.nodes import demote_node, is_reachable
@@ -67,8 +68,8 @@ class PreparedOffer(NamedTuple):
     """The key that sealed the input."""
     source_signature: bytes
     """The source's signature that it keeps the input."""
-    funds: rest.Account | None
-    """The UE's account, if a node reported it along the way."""
+    funds: rest.Account
+    """The UE's account, in the newest state that a node reported along the way."""
 
 
 def prepare_offer(
@@ -89,7 +90,9 @@ def prepare_offer(
     `files` are the contents of `order.files`. They are sent only if the source is not the one that got them before.
     """
     funds: rest.Account | None = None
-    if not use_cache:
+    checked_servers(order.servers)
+    if not use_cache:  # an accepted task has shown the rules and a quorum
+        yield from retry_unavailable(session, lambda: require_working_rules(session), patience_ms)
         session.stored_modules.clear()
         yield from retry_unavailable(session, lambda: require_quorum(session), patience_ms)
     if agreed is not None and not is_retry and sum(file.size for file in files) > CHUNK_BYTES:
@@ -115,10 +118,10 @@ def prepare_offer(
         if session.link.outages == outages:  # otherwise it may rightly refuse an offer that has aged
             yield from demote_node(session, bid.source_url)
         raise SourceFailed(error.detail) from error
-    if stored.account is not None and (funds is None or stored.account.height >= funds.height):
+    if funds is None or stored.account.height >= funds.height:
         funds = stored.account
     session.distant_servers[bid.source] = stored.distant_servers
-    session.free_wei = None if funds is None else int(funds.free)
+    session.free_wei = int(funds.free)
     cache_input(session, offer, envelope, key, files, order)
     return PreparedOffer(order, bid, offer, key, unhex(stored.stored), funds)
 
@@ -155,7 +158,7 @@ def _suits_readers(session: Session, order: Order, agreed: Quote, listing: Listi
     if source is None or not may_read(session, source.server, for_members=True):
         return False
     takes_price = source.terms.fine_ask <= exact_price(agreed.price, "price")
-    return takes_price or not within_readers(session, order, listing).at_source
+    return takes_price or not order.at_source
 
 
 def upload_module(session: Session, order: Order, bid: Quote, *, is_retry: bool) -> Flow[None]:
@@ -195,13 +198,12 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
     module = module_digest(order)
     context = Context(trust.genesis.chain_id, trust.id, session.wallet.address, nonce, module)
     envelope, content_key = seal(order.plaintext, [source_key], context, entropy.read)
-    if platform.has_terms and session.last_accepted_ms:  # a client with many tasks spares its source the RSA of each
+    if session.last_accepted_ms:  # a client with many tasks spares its source the RSA of each
         fresh = BytesIO((yield Entropy(32 + 12))).read
         if source_key.digest not in session.shared_keys:
             session.shared_keys[source_key.digest] = SharedKey(source_key, fresh)
         envelope = session.shared_keys[source_key.digest].reseal(envelope, content_key, fresh)
     run_ms = bid.run_ms and (order.run_ms or bid.run_ms)
-    order = within_readers(session, order, platform)
     offer = structs.replace(
         draft_offer(order, exact_price(bid.price, "price"), run_ms, len(trust.validators)),
         ue=session.wallet.address,
@@ -216,7 +218,7 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
     )
     # VERIFY alone keeps a task from strangers, and deployed contracts refuse a flag that they do not know.
     needs_flag = order.servers == "members" if order.verify else order.is_for_members
-    if needs_flag and has_members_flag(session, platform):
+    if needs_flag:
         offer = structs.replace(offer, flags=offer.flags | OfferFlag.MEMBERS)
     # The quote decides, not today's cost of gas: the user has agreed to its maximum.
     if bid.settling > max_settlement_fee(trust.genesis.market, len(trust.genesis.validators)):

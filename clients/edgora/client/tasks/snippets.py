@@ -17,8 +17,6 @@ __all__ = ["find_snippets", "register_snippet", "upload_without_snippets"]
 _MAX_SEARCHED_BYTES = 512 * 1024
 """A larger input would shrink by a few percent, and be sent twice if the server has lost its snippets."""
 _PREFIX_BYTES = 32
-_INCOMPLETE_FIELDS = (HEADER, "offer.input_octets")
-"""What a server objects to if it has lost a snippet, and if it has gone back to a release that knows none."""
 _registered: dict[bytes, bytes] = {}
 """Contents by their ids."""
 
@@ -69,7 +67,7 @@ def upload_without_snippets(
     try:
         stored = yield from send(snippets)
     except EdgoraError as error:
-        if error.field not in _INCOMPLETE_FIELDS or not any(each.is_left_out for each in snippets):
+        if error.field != HEADER or not any(each.is_left_out for each in snippets):
             raise
         held.clear()
         stored = yield from send(find_snippets(plaintext))

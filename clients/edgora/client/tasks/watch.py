@@ -23,7 +23,6 @@ __all__ = [
     "EndReports",
     "finish",
     "has_ended_empty",
-    "has_result",
     "retry_not_found",
     "timeout_error",
     "wait_until_final",

@@ -33,7 +33,7 @@ from edgora.gateway.problems import (
 from edgora.gateway.settings import GatewaySettings
 from edgora.gateway.spool import Folder
 from edgora.timeouts import within
-from edgora.wire.errors import EdgoraError, NoAnswer, NoQuorum, NoSpace, TooMany, Unavailable
+from edgora.wire.errors import EdgoraError, NoAnswer, NoQuorum, NoSpace, OldRules, TooMany, Unavailable
 from edgora.wire.rest import Problem
 
 __all__ = ["JobPlan", "Jobs"]
@@ -259,7 +259,8 @@ class Jobs:
     async def _through_outages(self, job: GatewayJob, work: Callable[[], Awaitable[None]]) -> None:
         """Repeat work that finds no node before it has paid. The SDK's calls wait by themselves, but its queries fail.
 
-        Work that finds no quorum is repeated in any case: the journal gives it the tasks that it has signed.
+        Work that finds no quorum is repeated in any case: the journal gives it the tasks that it has signed. So is
+        resumed work that finds old rules, which pass once the nodes are upgraded.
         """
         clock = asyncio.get_running_loop().time
         until_s, earlier_tasks = clock() + _MAX_OFFLINE_S, set(job.bill.costs)
@@ -268,6 +269,10 @@ class Jobs:
         while True:
             try:
                 return await work()
+            except OldRules as error:
+                if not job.is_resumed or clock() >= until_s:
+                    raise
+                job.tell("waiting", error.detail)
             except (NoAnswer, NoQuorum) as error:
                 has_signed = isinstance(error, NoAnswer) and job.bill.costs.keys() - earlier_tasks
                 if has_signed or job.output.in_channel.has_begun or not self._is_connected or clock() >= until_s:

@@ -3,7 +3,7 @@
 // Which servers are distant is the source's own word. A false one earns it no more than its ask, within the user's
 // ceiling, and only from its own users. Mirrors edgora.client.account.near_prices.
 
-import { median, rulesOf } from "./sellers.js";
+import { median } from "./sellers.js";
 
 /** @import { Order, Preferences } from "./orders.js" */
 /** @import { Seller } from "./sellers.js" */
@@ -30,7 +30,7 @@ export function isWorthStaying(session, info, order, preferences, source, takers
   const distant = session.distantServers.get(source.id);
   const isReady = source.terms.cores > 0 && !source.server.last && !source.objection(order);
   const mayGoFar = Array.isArray(distant) && takers.some(({ id }) => distant.includes(id));
-  return mayGoFar && isReady && rulesOf(info).prefersSource && !info.params.prefer && !preferences.deadlineMs;
+  return mayGoFar && isReady && !info.params.prefer && !preferences.deadlineMs;
 }
 
 /**

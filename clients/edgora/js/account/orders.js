@@ -9,10 +9,11 @@ import { formatBytes, formatCount, formatMoney, formatMs, PAGE_BYTES } from "../
 import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
 import { costWei, FINE_PER_WHOLE, gasFlags, maxCost, minTaskPay, maxSettlementFee } from "../wire/prices.js";
 import { allowedMs, auditMaxMs, budgetMs, ceilDiv, MAX_RUN_MS, payableAfterMs, transferMs } from "../wire/times.js";
-import { isForMembers, isMember, isUnnamedStranger, mayRead, membersOrAll, mustRunAtSource, preferably } from "./readers.js";
-import { advertisers, fileBytes, haveTerms, liveSellers, median, rulesOf, upgradeNeeded } from "./sellers.js";
+import { isForMembers, isMember, isUnnamedStranger, mayRead, membersOrAll, preferably } from "./readers.js";
+import { advertisers, fileBytes, liveSellers, median } from "./sellers.js";
 import { canAfford, isShortCall, isWorthStaying, NEAR_DESIRED_MS, shortFuelOf } from "./near-prices.js";
 import { CACHE_TTL_MS } from "./session.js";
+import { requireWorkingRules } from "./working-rules.js";
 
 /** @import { LongFields } from "../wire/structures.js" */
 /** @import { Seller } from "./sellers.js" */
@@ -58,11 +59,10 @@ import { CACHE_TTL_MS } from "./session.js";
  * @property {number} desiredMs the time against which the server's reputation is measured
  * @property {number} timeToDeadlineMs the time from submission to the deadline
  * @property {number} fuelLimit
- * @property {boolean} atSource whether only the source may compute it
  * @property {boolean} membersOnly whether the offer has the flag MEMBERS
  * @property {number} servers how many servers would take the task
  * @property {string[]} refusals why each other live server would not
- * @property {{price: number, long?: LongFields}} terms the offer's price in whole gwei per Mfuel, and its part of version 3
+ * @property {{price: number, long?: LongFields}} terms the offer's price in whole gwei per Mfuel, and what a long offer adds
  */
 
 const MAX_PRICE_FACTOR = 2; // the default maximum price, as a multiple of the median ask plus forwarding cost
@@ -91,13 +91,13 @@ export const finePrice = (price) => Math.floor(price * FINE_PER_WHOLE + 1e-4); /
  * @returns {Promise<OrderQuote[]>}
  */
 export async function quoteOrders(session, orders, preferences, maxAgeMs, limitWei = preferences.maxCost) {
+  await requireWorkingRules(session);
   const { info, servers } = await session.getListing(maxAgeMs);
   for (const order of orders) checkLimits(order, info.limits);
-  const atSource = mustRunAtSource(session, preferences, info, servers);
   const live = liveSellers(servers).filter(({ server }) => mayRead(session, server, preferences));
   if (!live.length) throw unavailable("the task is for members only, and no validator or admitted server is live", { field: "servers", fix: "ask again in a few seconds" });
   // A pack that its source does not take may go to a stranger, whom the user would have to reach.
-  const shouldRun = atSource || (orders[0].isChannel && membersOrAll(session, live).length < live.length);
+  const shouldRun = orders[0].isChannel && membersOrAll(session, live).length < live.length;
   const source = await chooseSource(session, live, orders[0].source, shouldRun ? ableToRun(session, live, orders[0], preferences) : undefined);
   const shortFuel = shortFuelOf(source, live);
   return Promise.all(orders.map(async (order) => {
@@ -145,6 +145,7 @@ export const isAuditor = (session, server) => server.audits !== false || isMembe
  * @param {Session} session
  */
 export async function mostFuel(session) {
+  await requireWorkingRules(session);
   const { info, servers } = await session.getListing(CACHE_TTL_MS);
   const { sellers, needed } = auditors(servers, info);
   const auditable = sellers.map(({ advert, terms }) => Math.floor((advert.speed * (terms.cores ? MAX_RUN_MS : info.params.audit_max_ms)) / 1000));
@@ -161,19 +162,17 @@ export async function mostFuel(session) {
  * @returns {OrderQuote}
  */
 function computeQuote(session, wanted, preferences, info, listed, source) {
-  const atSource = mustRunAtSource(session, preferences, info, listed);
-  const live = atSource ? [source] : liveSellers(listed).filter(({ server }) => mayRead(session, server, preferences));
-  if (preferences.verify && !haveTerms(listed)) throw upgradeNeeded(info, "a verified result", "verify", "leave it out");
+  const live = liveSellers(listed).filter(({ server }) => mayRead(session, server, preferences));
   const runs = maxFaulty(session.trust.validators.length) + 1;
-  const order = { ...wanted, runMs: haveTerms(listed) ? (wanted.runMs ?? defaultRunMs(wanted, live, membersOrAll(session, live))) : 0 };
+  const order = { ...wanted, runMs: wanted.runMs ?? defaultRunMs(wanted, live, membersOrAll(session, live)) };
   const { fuelLimit, runMs, module, runtime = "", files = [] } = order;
   const inTime = live.filter((seller) => seller.expectedMs(order, source) + info.params.slack_ms <= (preferences.deadlineMs ?? Infinity));
   // Anybody can register servers, so strangers have a say in the price only if no other server can take the order.
   const counted = live.filter(({ server }) => isMember(session, server));
   const voters = counted.some((seller) => inTime.includes(seller) && !seller.objection(order)) ? counted : live;
   const { fine, maxFine } = choosePrice(order, preferences, voters, inTime.filter((seller) => voters.includes(seller)), source, runs);
-  const isLong = runMs > 0 && fine <= MAX_FINE_PRICE;
-  if (!isLong && (runtime || preferences.verify || atSource)) throw refused(`the price is above ${MAX_FINE_PRICE / FINE_PER_WHOLE} gwei/Mfuel`, { field: "price" });
+  const isLong = fine <= MAX_FINE_PRICE;
+  if (!isLong && (runtime || preferences.verify)) throw refused(`the price is above ${MAX_FINE_PRICE / FINE_PER_WHOLE} gwei/Mfuel`, { field: "price" });
   const terms = {
     price: ceilDiv(fine, FINE_PER_WHOLE), ...(isLong ? { long: { finePrice: fine, runMs, runs, moduleBytes: module.length, runtime, files } } : {}),
   };
@@ -202,9 +201,9 @@ function computeQuote(session, wanted, preferences, info, listed, source) {
   checkDeadline(timeToDeadlineMs, quickestMs, latestMs);
   return {
     source: source.id, sourceUrl: /** @type {string} */ (session.serverUrl(source.server)), price, maxPrice: maxFine / FINE_PER_WHOLE,
-    maximum, settling, expectedMs, desiredMs, timeToDeadlineMs, fuelLimit, servers: takers.length, refusals, terms, atSource,
+    maximum, settling, expectedMs, desiredMs, timeToDeadlineMs, fuelLimit, servers: takers.length, refusals, terms,
     // VERIFY alone keeps a task from strangers, and deployed contracts refuse a flag that they do not know.
-    membersOnly: (preferences.verify ? Boolean(preferences.servers) : isForMembers(preferences)) && rulesOf(info).membersOnly,
+    membersOnly: preferences.verify ? Boolean(preferences.servers) : isForMembers(preferences),
   };
 }
 
@@ -253,16 +252,15 @@ function checkDeadline(ms, quickestMs, latestMs) {
  * @param {number} minTakers one more than may be dishonest
  */
 function choosePrice(order, { price, maxPrice }, live, inTime, source, minTakers) {
-  const step = order.runMs ? 1 : FINE_PER_WHOLE; // the short offer has whole prices
   const limit = price ?? maxPrice;
   // The ask plus the cost of forwarding the input.
   const totalPrice = (/** @type {number} */ ask, /** @type {number} */ forward) =>
-    step * ceilDiv(ask + ceilDiv(forward * ceilDiv(order.plaintext.length + fileBytes(order), 1024), order.fuelLimit), step);
+    ask + ceilDiv(forward * ceilDiv(order.plaintext.length + fileBytes(order), 1024), order.fuelLimit);
   const candidates = inTime.filter((seller) => !seller.objection(order));
   const costs = candidates.map(({ id, terms }) => totalPrice(terms.fineAsk, id === source.id ? 0 : Number(source.advert.forward)));
   const maxFine = limit === undefined || limit === "lowest"
     ? MAX_PRICE_FACTOR * totalPrice(median(live.map(({ terms }) => terms.fineAsk)), median(live.map(({ advert }) => Number(advert.forward))))
-    : step * Math.floor(finePrice(limit) / step);
+    : finePrice(limit);
   if (price !== undefined) return { fine: maxFine, maxFine };
   if (limit === "lowest") return { fine: Math.min(maxFine, ...costs), maxFine: Math.min(maxFine, ...costs) };
   // Who comes last is a node's word, but `maxFine` bounds what a lie can cost.

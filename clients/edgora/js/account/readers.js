@@ -3,8 +3,6 @@
 // A member is a validator or an admitted server. Any other server is a stranger: anybody with a stake may run many.
 
 import { hex0x } from "../wire/bytes.js";
-import { refused } from "../wire/errors.js";
-import { haveTerms, rulesOf } from "./sellers.js";
 
 /** @import { Preferences } from "./orders.js" */
 /** @import { Seller } from "./sellers.js" */
@@ -30,19 +28,3 @@ export const preferably = (all, test) => (all.some(test) ? all.filter(test) : al
 
 /** The servers whose adverts may shape a task's limits. Strangers could outnumber the members. @param {Session} session @param {Seller[]} sellers */
 export const membersOrAll = (session, sellers) => preferably(sellers, ({ server }) => isMember(session, server));
-
-/**
- * Whether a task must run at its source, because the rules could give it to a stranger. Throws if even that cannot keep the limit.
- * @param {Session} session @param {Preferences} preferences @param {any} info @param {any[]} listed
- */
-export function mustRunAtSource(session, preferences, info, listed) {
-  const { membersOnly, admission } = rulesOf(info);
-  if (!isForMembers(preferences) || membersOnly) return false;
-  if (admission) return !preferences.verify;
-  if (preferences.servers) {
-    throw refused('servers is "members", but under this consortium\'s rules any server may audit a task, and so read it', {
-      field: "servers", fix: "ask its operators to run `edgora consortium upgrade`",
-    });
-  }
-  return haveTerms(listed) && listed.some((server) => server.live && !isMember(session, server));
-}

@@ -1,10 +1,10 @@
 // Servers as a buyer sees them: what each asks, whether it would take an order, and how long it would need.
 //
 // Fuel is the unit of computing. A server's advert states its `speed` (fuel per second), `uplink` (bytes per second) and
-// `forward` (wei per KiB forwarded). Version 3 of the rules adds `terms`.
+// `forward` (wei per KiB forwarded). A long advert adds `terms`.
 
 import { formatBytes, formatMs, PAGE_BYTES } from "../wire/amounts.js";
-import { refused, unavailable } from "../wire/errors.js";
+import { unavailable } from "../wire/errors.js";
 import { FINE_PER_WHOLE } from "../wire/prices.js";
 import { ceilDiv, promisedMs, transferMs } from "../wire/times.js";
 
@@ -80,29 +80,6 @@ export function liveSellers(listed) {
   const live = advertisers(listed).filter(({ server, advert }) => server.live && advert.capacity);
   if (!live.length) throw unavailable("no server has a live advert now", { field: "servers", fix: "ask again in a few seconds" });
   return live;
-}
-
-/** Whether the platform takes the offers of version 3. A server's certified terms prove it; `info` does not. @param {any[]} listed */
-export const haveTerms = (listed) => listed.some(({ terms }) => terms);
-
-/** What this client needs of the record in edgora.wire.versions. @param {any} info */
-export function rulesOf(info) {
-  const version = info.rules?.version ?? 1;
-  return { version, longForms: version >= 3, admission: version >= 4, channels: version >= 4, membersOnly: version >= 7, prefersSource: version >= 10 };
-}
-
-/**
- * The error for something that came with version 3 of the rules, where no server offers it yet.
- * @param {any} info @param {string} what @param {string} field @param {string} instead what works without an upgrade
- */
-export function upgradeNeeded(info, what, field, instead) {
-  const { version, longForms } = rulesOf(info);
-  if (longForms) {
-    return unavailable(`no server has advertised its terms of version 3 yet, which ${what} needs`, { field: "servers", fix: "ask again in a few seconds" });
-  }
-  return refused(`${what} needs version 3 of the rules, and this consortium follows version ${version}`, {
-    field, fix: `${instead}, or ask its operators to run \`edgora consortium upgrade\``,
-  });
 }
 
 /** The lower median. @param {number[]} values */

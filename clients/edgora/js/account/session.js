@@ -12,7 +12,6 @@ import { SILENCE_MESSAGE } from "../network/outages.js";
 import { EventFeed } from "../network/transport.js";
 import { Turns } from "../network/turns.js";
 import { monotonicMs, pause } from "../network/waits.js";
-import { serverStateKey } from "../keys/trust.js";
 import { unpack } from "../wire/msgpack.js";
 import { Upload } from "../wire/structures.js";
 
@@ -30,7 +29,7 @@ import { Upload } from "../wire/structures.js";
  *   by a quorum
  */
 
-/** @typedef {{height: number, items: any[], proofs: ProvenValue[] | null}} ListedServers */
+/** @typedef {{height: number, items: any[], proofs: ProvenValue[]}} ListedServers */
 /** @typedef {{offer: OfferFields, envelope: Jwe, contentKey: Octets, bringFiles?: import("./orders.js").BringFiles, preferences?: import("./orders.js").Preferences}} SealedInput */
 
 const ACCOUNT_KEY_PREFIX = utf8("m/a/"); // followed by an address, an account's key in the ledger's state
@@ -77,6 +76,7 @@ export class Session extends Nodes {
   sealedInputs = new Map();
   /** @type {Set<string>} "task executor" pairs: this executor has had the task's input directly from us */
   directUploads = new Set();
+  hasWorkingRules = false; // whether an upgrade to the rules that new tasks need is proven (working-rules.js)
   reportsProgress = false; // whether the user has set `onEvent`, and so wants the ledger's events
 
   /**
@@ -130,7 +130,7 @@ export class Session extends Nodes {
     // A node may lie about the time, so take the answer closest to our own clock.
     const sound = answers.filter(([base]) => !this.shunned.has(base));
     const info = (sound.length ? sound : answers).map(([, answer]) => answer).reduce((a, b) => (clockSkew(a) <= clockSkew(b) ? a : b));
-    const servers = await this._certifiedServers(listed ?? await this._fetchServers(), info.time_ms);
+    const servers = this._certifiedServers(listed ?? await this._fetchServers(), info.time_ms);
     await Promise.all(servers.map(async (server) => { server.admitted &&= await this._isAdmitted(server.id); }));
     const urls = new Map(servers.map((server) => [server.signer, this.serverUrl(server)]));
     const memberUrls = this.trust.validators.flatMap((address) => urls.get(hex0x(address)) ?? []);
@@ -165,20 +165,15 @@ export class Session extends Nodes {
   async _fetchServers() {
     const answers = await this.askSeveral("GET", "/v1/servers?read=certified", (text) => {
       const { items, height, proof } = JSON.parse(text);
-      if (!proof) return { height: 0, items, proofs: null };
-      const proofs = this.trust.verifyStates(proof, { multiKey: true });
+      const proofs = this.trust.verifyStates(proof ?? "", { multiKey: true });
       this.trust.verifyServers(items, proofs, 0);
       return { height, items, proofs };
     }, { enough: this.weakQuorumSize });
     return answers.map(([, answer]) => /** @type {ListedServers} */ (answer)).reduce(newer);
   }
 
-  /** Return the servers as a quorum certified them, and whether they are live at `nowMs`. @param {ListedServers} listed @param {number} nowMs @returns {Promise<any[]>} */
-  async _certifiedServers({ items, proofs }, nowMs) {
-    if (proofs === null) { // older nodes (the first release) prove only one value per request
-      proofs = [];
-      for (const { id } of this.trust.genesis.servers) proofs.push(await this.fetchStateProof(serverStateKey(id)));
-    }
+  /** Return the servers as a quorum certified them, and whether they are live at `nowMs`. @param {ListedServers} listed @param {number} nowMs @returns {any[]} */
+  _certifiedServers({ items, proofs }, nowMs) {
     // One node that left out the terms would have us pay asks that are rounded up, so they come from all answers.
     return this.trust.verifyServers(items, proofs, nowMs).map((server) => this.trust.withTerms(server));
   }
@@ -190,14 +185,15 @@ export class Session extends Nodes {
   /**
    * Read one key of the ledger's state, with a verified proof.
    * @param {string} key in 0x-hex
+   * @param {string[]} [among] the nodes to ask, instead of the known ones
    * @returns {Promise<ProvenValue>}
    */
-  async fetchStateProof(key) {
+  async fetchStateProof(key, among) {
     const answers = await this.askSeveral("GET", `/v1/state/${key}?read=certified`, (text) => {
       const [proven] = this.trust.verifyStates(JSON.parse(text).proof ?? "", { multiKey: false });
       if (proven.key !== key) throw untrusted(`the node proves another value than ${key}`, { field: "proof" });
       return proven;
-    }, { enough: this.weakQuorumSize });
+    }, { among, enough: this.weakQuorumSize });
     return answers.map(([, answer]) => answer).reduce(newer);
   }
 

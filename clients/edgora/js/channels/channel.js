@@ -1,6 +1,6 @@
 // Gives each call of a channel to a pack, and orders the next pack before it is needed.
 
-import { EdgoraError, refused, tooLarge, unavailable } from "../wire/errors.js";
+import { refused, tooLarge, unavailable } from "../wire/errors.js";
 import { pack as packed } from "../wire/msgpack.js";
 import { RESULT_CODES } from "../wire/structures.js";
 import { newSigner } from "../keys/wallet.js";
@@ -8,8 +8,9 @@ import { awaitNearest } from "../network/surveys.js";
 import { bounded, onlyBounds } from "../network/waits.js";
 import { tooDear } from "../account/orders.js";
 import { membersOrAll } from "../account/readers.js";
-import { advertisers, median, rulesOf } from "../account/sellers.js";
+import { advertisers, median } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
+import { requireWorkingRules } from "../account/working-rules.js";
 import { REPEATS } from "../tasks/losses.js";
 import { MAX_CALL_BYTES, OPEN_MS, START_FUEL } from "./pack.js";
 
@@ -138,8 +139,8 @@ export class Channel {
     const packs = this.#packs;
     await awaitNearest(packs.session);
     this.#nearestNode = packs.session.nearestNode;
-    const { info, servers } = await packs.session.getListing(CACHE_TTL_MS);
-    if (!rulesOf(info).channels) throw new EdgoraError("no_channels", "this consortium's rules have no channels", { field: "channel", fix: "ask its operators to run `edgora consortium upgrade`" });
+    await requireWorkingRules(packs.session);
+    const { servers } = await packs.session.getListing(CACHE_TTL_MS);
     const sellers = membersOrAll(packs.session, advertisers(servers));
     const roomy = median(sellers.map(({ advert, room }) => Math.floor(Math.min((CORE_MS * advert.speed) / 1000, room / SHARE_OF_SERVER))));
     if (GENERATING.test(wanted.runtime ?? "")) this.#seatFuel = median(sellers.map(({ advert }) => (OPEN_MS * advert.speed) / 1000));

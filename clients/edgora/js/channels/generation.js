@@ -2,6 +2,7 @@
 
 import { isAuditor } from "../account/orders.js";
 import { advertisers } from "../account/sellers.js";
+import { requireWorkingRules } from "../account/working-rules.js";
 import { maxFaulty } from "../keys/certificates.js";
 import { PAGE_BYTES } from "../wire/amounts.js";
 import { refused, tooLarge } from "../wire/errors.js";
@@ -20,9 +21,10 @@ const MAX_SEED = 2 ** 31 - 1;
 
 /** Return the largest model with this skill that enough validators list. @param {import("../account/session.js").Session} session @param {string} skill */
 async function chooseModel(session, skill) {
+  await requireWorkingRules(session);
   const { info, servers } = await session.getListing(0);
   const listed = advertisers(servers).filter(({ server }) => isAuditor(session, server)).map(({ terms }) => new Map(/** @type {[string, string][]} */ (terms.runtimes)));
-  const [model] = /** @type {any[]} */ (info.runtimes ?? []).flatMap(({ name: runtime, engine }) => {
+  const [model] = /** @type {any[]} */ (info.runtimes).flatMap(({ name: runtime, engine }) => {
     const terms = runtime.startsWith("native/") && runtime.endsWith(`/${skill}`) && ENGINE.exec(engine);
     if (!terms || listed.filter((engines) => engines.get(runtime) === engine).length <= maxFaulty(session.trust.validators.length)) return [];
     const [context, window, prompt, token, pair, memory, cache] = terms.slice(2).map(Number);

@@ -38,17 +38,16 @@ export function kernelWork({ session }, kernel, read) {
 
 /**
  * @param {import("./packs.js").Packs} packs
- * @param {any} options
  * @param {(file: Input) => Promise<any>} read
  * @param {(output: any) => object} decode
  * @returns {Work}
  */
-export function programWork({ session, journal, wishes }, options, read, decode) {
+export function programWork({ session, journal, wishes }, read, decode) {
   /** @type {Map<string, ReturnType<typeof makePlan>>} a model may change between native and sandbox */
   const plans = new Map();
   return async (file, send) => {
     const program = await read(file);
-    const planning = plans.get(program.runtime) ?? makePlan(session, journal.storage, program, options, wishes, session.report);
+    const planning = plans.get(program.runtime) ?? makePlan(session, journal.storage, program, wishes, session.report);
     plans.set(program.runtime, planning);
     planning.catch(() => plans.delete(program.runtime));
     const { plan, uploads } = await planning;

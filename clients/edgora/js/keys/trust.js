@@ -67,16 +67,16 @@ export const newestEpoch = (proofs) =>
     .reduce((a, b) => (a > b ? a : b), 0n);
 
 /** The key of a server's terms in the ledger's state, in 0x-hex. @param {number} server */
-export const serverStateKey = (server) => hex0x(concat(utf8("m/s/"), bigEndian(server, 2)));
+const serverStateKey = (server) => hex0x(concat(utf8("m/s/"), bigEndian(server, 2)));
 
-/** The key of the terms that version 3 of the rules adds. @param {number} server */
+/** The key of the terms that a long advert adds. @param {number} server */
 const longTermsKey = (server) => hex0x(concat(utf8("m/o/"), bigEndian(server, 2)));
 
 /** What the client has verified about one consortium: its genesis document, validators and servers. */
 export class Trust {
   /** @type {Map<number, {height: bigint, terms: ServerTermsFields}>} the newest proven terms of each server */
   #terms = new Map();
-  /** @type {Map<number, {height: bigint, terms: TermsFields | null}>} the same for the terms of version 3 */
+  /** @type {Map<number, {height: bigint, terms: TermsFields | null}>} the same for the terms of long adverts */
   #longTerms = new Map();
   /** @type {HandoverFields[]} the verified handovers; entry i ended epoch i */
   #decodedHandovers = [];
@@ -214,7 +214,7 @@ export class Trust {
   }
 
   /**
-   * Set `terms` of a server from `verifyServers` to its newest proven terms of version 3. They are null if it has none,
+   * Set `terms` of a server from `verifyServers` to its newest proven terms. They are null if it has none,
    * or if they belong to another advert.
    * @param {any} server
    */
@@ -294,7 +294,7 @@ export class Trust {
     const doubt = `${servers.size - strangers.length} of ${needed} servers are shown to have computed it`;
     if (!strangers.length) return doubt;
     return `${doubt}: server ${strangers.join(" and ")} filed the same, but was neither a validator nor admitted, and ` +
-      "anybody can register such servers. Rules before version 4 count them all the same";
+      "anybody can register such servers";
   }
 
   /**

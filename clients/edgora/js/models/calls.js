@@ -2,6 +2,7 @@
 
 import { liveSellers } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
+import { requireWorkingRules } from "../account/working-rules.js";
 import { maxFaulty } from "../keys/certificates.js";
 import { pause } from "../network/waits.js";
 import { PAGE_BYTES } from "../wire/amounts.js";
@@ -42,7 +43,7 @@ async function installRuntime(session, report) {
     told = step;
     await pause(INSTALL_POLL_MS);
     const { info, servers } = await session.getListing(0);
-    const counts = /** @type {any[]} */ (info.runtimes ?? []).some(({ name, engine }) => name === ONNX && engine);
+    const counts = /** @type {any[]} */ (info.runtimes).some(({ name, engine }) => name === ONNX && engine);
     if (counts && liveSellers(servers).some((seller) => seller.has(ONNX))) return true;
   }
   return false;
@@ -50,11 +51,12 @@ async function installRuntime(session, report) {
 
 /** @param {Session} session @param {Model} model @param {Tensors} tensors @param {Options} options @param {(stage: string, sentence: string) => void} report @returns {Promise<Program>} */
 export async function modelProgram(session, model, tensors, options, report) {
+  await requireWorkingRules(session);
   const { info, servers } = await session.getListing(session.isCacheFresh ? CACHE_TTL_MS : 0);
   const sellers = liveSellers(servers);
   const count = (/** @type {string} */ runtime) => sellers.filter((seller) => seller.has(runtime)).length;
   // `info` is one node's word. But a class's name holds the model's digest, and the servers' terms are certified.
-  const [native] = /** @type {any[]} */ (options.runtime === "sandbox" ? [] : info.runtimes ?? [])
+  const [native] = /** @type {any[]} */ (options.runtime === "sandbox" ? [] : info.runtimes)
     .filter(({ name, model: tariff }) => tariff && name.startsWith(`native/${model.digest.slice(2)}/`) && count(name) > maxFaulty(session.trust.validators.length))
     .sort((a, b) => count(b.name) - count(a.name));
   if (!native && (options.runtime === "native" || !(count(ONNX) || await installRuntime(session, report)))) {

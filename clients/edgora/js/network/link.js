@@ -143,7 +143,7 @@ export class Transfer {
     return 1 + [...this.link.transfers].filter((other) => other !== this && (this.replyBeganMs === null ? other.isUploading : other.received)).length;
   }
 
-  /** Note how much of the body the server has. If it has never said, as an old node, assume MIN_RATE. @param {number | null} count */
+  /** Note how much of the body the server has. If it has never said, as behind a proxy that buffers, assume MIN_RATE. @param {number | null} count */
   confirmSent(count) {
     if (count !== null && !this.#isSentKnown) [this.#isSentKnown, this.#sent] = [true, 0];
     const total = this.#isSentKnown ? count ?? 0 : this.#sent + ((monotonicMs() - this.movedMs) * MIN_RATE) / this.#sharers;

@@ -6,7 +6,7 @@
 // the user did not list stand by, and are enlisted only once all listed nodes have failed.
 
 import { maxFaulty } from "../keys/certificates.js";
-import { EdgoraError, isRefusal, NoAnswer, NoRoute, refused, unavailable } from "../wire/errors.js";
+import { EdgoraError, isRefusal, NoAnswer, refused, unavailable } from "../wire/errors.js";
 import { checkupIfDue, SLOW_MS } from "./checkups.js";
 import { race } from "./hedging.js";
 import { Link } from "./link.js";
@@ -78,12 +78,10 @@ function errorFromReply({ status, text }, request) {
   if (!problem?.code) {
     const fix = PROXY_FIXES[status];
     if (fix && text) return new EdgoraError(status === 413 ? "too_large" : status < 500 ? "bad_request" : "unavailable", `${request}: HTTP ${status} from a proxy in front of the node`, { field: "proxy", fix });
-    if (status === 404) return new NoRoute("not_found", `${request}: HTTP 404`);
+    if (status === 404) return new EdgoraError("not_found", `${request}: HTTP 404`);
     return new EdgoraError(status < 500 ? "bad_request" : "unavailable", `${request}: HTTP ${status}`);
   }
-  // Released nodes tell a missing resource from a missing route only by naming it.
-  const Kind = problem.code === "not_found" && !problem.field ? NoRoute : EdgoraError;
-  return new Kind(problem.code, problem.detail, { ...problem, retryAfterS: problem.retry_after_s ?? null });
+  return new EdgoraError(problem.code, problem.detail, { ...problem, retryAfterS: problem.retry_after_s ?? null });
 }
 
 /** Private members begin with `_`, because a `view` could not reach those with `#`. */

@@ -1,4 +1,4 @@
-// Probes, which tell a failed server from a failed link. An old node answers one with its 404, which also counts.
+// Probes, which tell a failed server from a failed link.
 
 import { Transfer } from "./link.js";
 import { isFromNode, send } from "./transport.js";

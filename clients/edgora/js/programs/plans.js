@@ -6,11 +6,11 @@
 
 import { finePrice, isAuditor, LEDGER_MS, quoteOrders, SIGNING_MS, tooDear } from "../account/orders.js";
 import { isForMembers, membersOrAll } from "../account/readers.js";
-import { haveTerms, liveSellers, median, overheadBytes, upgradeNeeded } from "../account/sellers.js";
+import { liveSellers, median, overheadBytes } from "../account/sellers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
+import { requireWorkingRules } from "../account/working-rules.js";
 import { fileSources, winningHolder } from "../files/holders.js";
 import { Upload } from "../files/upload.js";
-import { PROGRAM_OPTIONS } from "../kernels/request.js";
 import { maxFaulty } from "../keys/certificates.js";
 import { sha256 } from "../keys/wallet.js";
 import { formatMs, PAGE_BYTES } from "../wire/amounts.js";
@@ -25,7 +25,7 @@ import { WASI } from "./program.js";
 /** @import { Order, Preferences } from "../account/orders.js" */
 /** @import { Seller } from "../account/sellers.js" */
 /** @import { Report, Session } from "../account/session.js" */
-/** @import { Options, Quote, Storage } from "../types/index.d.ts" */
+/** @import { Quote, Storage } from "../types/index.d.ts" */
 /** @import { Octets } from "../wire/bytes.js" */
 /** @import { Ladder, Needs, AttemptLimits } from "./ladder.js" */
 /** @import { Program } from "./program.js" */
@@ -81,23 +81,20 @@ export function affordableFuel({ price, usualPrice = price, shortFuel = 0, runs,
  * @param {Session} session
  * @param {Storage} storage
  * @param {Program} program
- * @param {Options} options
  * @param {Preferences} preferences
  * @param {Report} report
  * @param {AbortSignal} [signal]
  * @returns {Promise<{plan: Plan, quote: Quote, uploads: Upload[]}>}
  */
-export async function makePlan(session, storage, program, options, preferences, report, signal) {
+export async function makePlan(session, storage, program, preferences, report, signal) {
+  await requireWorkingRules(session);
   const { info, servers } = await session.getListing(session.isCacheFresh ? CACHE_TTL_MS : 0);
-  if (!haveTerms(servers)) {
-    session.clearCache(); // the consortium may be upgraded by the next call
-    const option = PROGRAM_OPTIONS.find((name) => options[name] !== undefined);
-    throw option ? upgradeNeeded(info, `the option ${option}`, option, "leave it out and give fuelLimit")
-      : upgradeNeeded(info, "a module without fuelLimit", "fuel-limit", "give what `edgora kernel check MODULE --input FILE` finds");
-  }
   const { runtime, module } = program;
   const sellers = liveSellers(servers).filter((seller) => seller.has(runtime));
-  if (!sellers.length) throw unavailable(`no live server has the runtime ${runtime}`, { field: "runtime", fix: "ask again in a few seconds" });
+  if (!sellers.length) {
+    session.clearCache(); // the cached listing would say the same again
+    throw unavailable(`no live server has the runtime ${runtime}`, { field: "runtime", fix: "ask again in a few seconds" });
+  }
   const runs = maxFaulty(session.trust.validators.length) + 1;
   const auditors = sellers.filter(({ server }) => isAuditor(session, server));
   const { deadlineMs } = preferences;

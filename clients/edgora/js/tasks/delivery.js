@@ -5,7 +5,7 @@
 // If too few nodes know the task, the client sends the task to more nodes.
 
 import { hex0x, bytesEqual, unhex } from "../wire/bytes.js";
-import { EdgoraError, isRefusal, NoRoute, untrusted } from "../wire/errors.js";
+import { EdgoraError, isRefusal, untrusted } from "../wire/errors.js";
 import { uploadToExecutor } from "./inputs.js";
 import { runCost } from "../wire/prices.js";
 import { sealContext, openResult, decodeEnvelope, isReference, resultKeyAndIv, saltedDigest } from "../keys/sealing.js";
@@ -16,7 +16,7 @@ import { isClearlyNearer } from "../network/nearness.js";
 import { Turns } from "../network/turns.js";
 import { monotonicMs, pause } from "../network/waits.js";
 import { newestEpoch, offerOf } from "../keys/trust.js";
-import { retryNotFound, PAST_ASSIGNED, hasEndedEmpty, hasResult, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
+import { retryNotFound, PAST_ASSIGNED, hasEndedEmpty, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
 import { isUnnamedStranger } from "../account/readers.js";
 import { VERIFY, CHANNEL } from "../wire/structures.js";
 import { isSlow } from "../wire/times.js";
@@ -163,29 +163,8 @@ async function pollDelivery(session, task, polls, isLook) {
   const firstMs = (session.responsive.has(session.firstNode) ? FIRST_POLL_MS : FIRST_POLL_MS / 2) + extraMs;
   const aloneMs = session.standby.length ? STANDBY_POLL_MS : MAX_POLL_MS;
   const longPollMs = isLook ? 1 : session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_POLL_MS) : aloneMs;
-  try {
-    const [[, answer]] = await session.askSeveral("GET", `/v1/tasks/${task}/delivery?attested=true&timeout_ms=${longPollMs}`, JSON.parse, { longPollMs });
-    return answer;
-  } catch (error) {
-    if (!(error instanceof NoRoute)) throw error;
-    return fetchInParts(session, task);
-  }
-}
-
-/**
- * Like `pollDelivery`, in separate requests. Nodes of the first release have no delivery route and no long polling.
- * @param {Session} session
- * @param {string} task
- */
-async function fetchInParts(session, task) {
-  const state = await session.get(`/v1/tasks/${task}`);
-  const proofs = await session.get(`/v1/tasks/${task}/proof`);
-  const filed = proofs.items.some((/** @type {any} */ { name }) => name === "RESULT_HASH");
-  if (filed && hasResult(state) && !NO_RESULT_STATES.includes(state.state)) {
-    return { task: state, proofs, result: await session.get(`/v1/tasks/${task}/result`) };
-  }
-  await pause(150);
-  return { task: state, proofs, result: null };
+  const [[, answer]] = await session.askSeveral("GET", `/v1/tasks/${task}/delivery?attested=true&timeout_ms=${longPollMs}`, JSON.parse, { longPollMs });
+  return answer;
 }
 
 /**
@@ -211,7 +190,7 @@ async function verifyAndOpen(session, { task, salt, secret, submission }, { enve
     throw new Unconfirmed("untrusted", `${1 + confirmedBy.length} of ${mustAgree} servers have filed the result`, { field: "result" });
   }
   const doubt = mustAgree > 1 && trust.doubtOf(task, certified, confirmations, mustAgree);
-  if (doubt) throw untrusted(`the result is not verified: ${doubt}`, { field: "verify", fix: "ask the consortium's operators to run `edgora consortium upgrade`" });
+  if (doubt) throw untrusted(`the result is not verified: ${doubt}`, { field: "verify", fix: "submit the task again" });
   const open = async () => {
     if (!offer.long?.runtime || !secret || !isReference(parts)) return openResult(envelope, wallet, sealContext(trust, offer), resultDigest, task, secret);
     const { downloadResult } = await import("../files/download.js"); // few pages need it

@@ -97,7 +97,7 @@ export async function submit(session, order, preferences, save, report, maxWaitM
     return retryUncached(earlier, Boolean(uploading.source));
   }
   const { quote, offer, secrets, sourceSignature } = prepared;
-  const account = await ensureFunds(session, quote.maximum, prepared.account ?? (await session.account()), maxWaitMs, report);
+  const account = await ensureFunds(session, quote.maximum, prepared.account, maxWaitMs, report);
   let record = await signSubmission(session, offer, sourceSignature, { ...secrets, earlier, caps: earlier?.caps }, account);
   const saveLatest = async (/** @type {TaskRecord} */ newest) => {
     record = newest;

@@ -32,7 +32,7 @@ export async function logOfResult(session, { task, secret = "", offer }, { execu
   const fromHolders = async () => Promise.any((await listed())
     .filter((server) => holders.includes(server.id) && !isUnnamedStranger(session, server))
     .map(async (server) => relayed(JSON.parse(await ask(session.serverUrl(server), RELAY_MS)))));
-  const fromExecutor = async () => { // nodes up to 0.5 neither hold nor relay a log
+  const fromExecutor = async () => { // its own copy is sealed in another way
     const server = (await listed()).find(({ id }) => id === executor);
     const [node, isStranger] = [session.serverUrl(server), isUnnamedStranger(session, server)];
     if (isStranger && session.isDemoted(node)) throw new Error("it has just failed to answer");

@@ -11,8 +11,9 @@ import { mayRead } from "../account/readers.js";
 import { DEAR_GAS, maxSettlementFee } from "../wire/prices.js";
 import { sealContext, seal } from "../keys/sealing.js";
 import { CACHE_TTL_MS } from "../account/session.js";
+import { requireWorkingRules } from "../account/working-rules.js";
 import { decode, encode } from "../wire/shapes.js";
-import { AT_SOURCE, AUDITABLE, CHANNEL, MEMBERS, Offer, VERIFY } from "../wire/structures.js";
+import { AUDITABLE, CHANNEL, MEMBERS, Offer, VERIFY } from "../wire/structures.js";
 
 /** @import { Order, OrderQuote, Preferences } from "../account/orders.js" */
 /** @import { Session, Report } from "../account/session.js" */
@@ -37,7 +38,8 @@ const MODULE_CHECK_MS = 5_000; // for a node to check a program's module
  * @param {{source: string}} uploading holds the source's URL during an upload, so that the caller knows which server failed
  */
 export async function prepareOffer(session, order, preferences, report, maxWaitMs, useCache, sourceFailed, uploading) {
-  if (!useCache) {
+  if (!useCache) { // an accepted task has shown the rules and a quorum
+    await session.retryUnavailable(requireWorkingRules, maxWaitMs, report);
     session.storedModules.clear();
     await session.retryUnavailable((turn) => turn.requireQuorum(), maxWaitMs, report);
   }
@@ -53,7 +55,7 @@ export async function prepareOffer(session, order, preferences, report, maxWaitM
   // Upload the module before any deposit is made, because the source refuses invalid modules.
   await uploadModule(session, order, quote.sourceUrl, uploadOptions);
   uploading.source = "";
-  // With `useCache`, the caller checks the funds later, mostly with the account from the source's answer.
+  // With `useCache`, the caller checks the funds later, with the account from the source's answer.
   const fundedAccount = useCache ? null : await ensureFunds(session, quote.maximum, await session.account(), maxWaitMs, report);
   const { offer, envelope, contentKey, secrets } = await sealOffer(session, order, quote, preferences);
   uploading.source = quote.sourceUrl;
@@ -62,15 +64,15 @@ export async function prepareOffer(session, order, preferences, report, maxWaitM
     const answer = JSON.parse(text);
     const signature = unhex(answer.stored);
     session.trust.checkStored(offer, signature);
+    if (!answer.account) throw new TypeError("it lacks the account");
     return { reply: answer, sourceSignature: signature };
   }, { node: quote.sourceUrl, ...uploadOptions });
   uploading.source = "";
   cacheInput(session, { offer, envelope, contentKey, bringFiles: order.bringFiles, preferences });
   report("stored", `server ${offer.source} keeps the sealed input, ${formatBytes(offer.inputOctets)}`);
-  // The source's answer may include the account. Take the newer of that and `fundedAccount`; null if neither is known.
-  const account = reply.account && reply.account.height >= (fundedAccount?.height ?? 0) ? reply.account : fundedAccount;
+  const account = fundedAccount?.height > reply.account.height ? fundedAccount : reply.account;
   session.distantServers.set(offer.source, reply.distant_servers);
-  session.freeWei = account && /^\d+$/.test(account.free) ? BigInt(account.free) : null;
+  session.freeWei = /^\d+$/.test(account.free) ? BigInt(account.free) : null;
   return { quote, offer, secrets, sourceSignature, account };
 }
 
@@ -126,7 +128,7 @@ async function sealOffer(session, order, quote, preferences) {
     ...binding, inputDigest: digest, inputOctets: octets, outputOctets: order.outputOctets, memoryPages: order.memoryPages,
     fuelLimit: order.fuelLimit, ...quote.terms, desiredMs: quote.desiredMs, deadlineMs: (await session.nodeTimeMs()) + quote.timeToDeadlineMs,
     resultKey: wallet.rsaKeyId, keyCommit: commit, source: quote.source,
-    flags: AUDITABLE | (preferences.verify ? VERIFY : 0) | (quote.atSource ? AT_SOURCE : 0) | (order.isChannel ? CHANNEL : 0)
+    flags: AUDITABLE | (preferences.verify ? VERIFY : 0) | (order.isChannel ? CHANNEL : 0)
       | (quote.settling > maxSettlementFee(trust) ? DEAR_GAS : 0) | (quote.membersOnly ? MEMBERS : 0),
   };
   // Encoding and decoding checks the offer's fields against their wire types.

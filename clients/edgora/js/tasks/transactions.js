@@ -46,7 +46,7 @@ export async function signNextTx(session, kind, lane, payload, account, seq) {
   return { lane, seq: number, valid_until_height: Number(validUntil), signature: hex0x(signature) };
 }
 
-/** Cancel a task that waits, or under version 3 of the rules one that runs. @param {Session} session @param {string} task */
+/** Cancel a task that waits or runs. @param {Session} session @param {string} task */
 export const cancel = (session, task) =>
   postTaskAction(session, task, "cancel", KIND.CANCEL, CANCEL_LANE, encode(Cancel, { offerId: unhex(task) }));
 

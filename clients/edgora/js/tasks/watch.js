@@ -16,7 +16,7 @@ const FINISHED_STATES = ["SETTLED", "REFUNDED"];
 const FINISH_QUIET_MS = 5_000; // how long `finish` waits for an event before it asks another node
 
 /** @param {any} state the task, as the REST API reports it */
-export const hasResult = (state) => Boolean(state.result?.cipher_digest);
+const hasResult = (state) => Boolean(state.result?.cipher_digest);
 
 /** @param {any} state */
 export const hasEndedEmpty = (state) => NO_RESULT_STATES.includes(state.state) || (PAST_ASSIGNED.includes(state.state) && !hasResult(state));

@@ -159,7 +159,7 @@ export interface Options extends Bounds {
   runtime?: "native" | "sandbox";
   /**
    * The most fuel to pay for. By default it is raised as needed. With it, and without env, files, seconds and memory,
-   * your own module is one task on the classic runtime: the only way where the rules are older than version 3.
+   * your own module is one task on the classic runtime.
    */
   fuelLimit?: number;
   outputOctets?: number;
@@ -257,7 +257,7 @@ export interface Ticket {
   result(): Promise<Result>;
   /**
    * Stop: nothing more is uploaded or signed. A running task costs what it has used, and its result has the code
-   * CANCELLED. Before that, nothing is paid and `result` rejects. Rules older than version 3 refuse to stop a run.
+   * CANCELLED. Before that, nothing is paid and `result` rejects.
    */
   cancel(): Promise<void>;
   /** Wait until the servers are paid, or the money is refunded. The deposit has lost `amount`, and `settling` for gas. */

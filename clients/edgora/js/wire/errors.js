@@ -42,8 +42,19 @@ export class NoAnswer extends EdgoraError {
   }
 }
 
-/** The path itself is unknown, as a newer one is to an old node. */
-export class NoRoute extends EdgoraError {}
+/** The consortium's rules are too old for new tasks. Only its operators can change that, so the client does not wait. */
+export class OldRules extends EdgoraError {
+  /** @param {number} version @param {number} needed */
+  constructor(version, needed) {
+    super("unavailable", `this consortium follows version ${version} of the rules, and new tasks need version ${needed}`, {
+      field: "rules", fix: "try again once its operators have upgraded their nodes",
+    });
+  }
+
+  get passing() {
+    return false;
+  }
+}
 
 /** Too few validators answer each other. */
 export class NoQuorum extends EdgoraError {

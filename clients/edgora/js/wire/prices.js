@@ -33,8 +33,8 @@ export const maxCost = (offer) => BigInt(offer.long?.runs ?? 1) * runCost(offer,
 const taskGas = (tasks, { genesis }) =>
   Math.ceil((BATCH_GAS + VALIDATOR_GAS * Math.max(0, genesis.validators.length - MIN_VALIDATORS)) / tasks) + TASK_GAS;
 
-/** The flags with which an offer covers its gas. @param {number} cost `gas_cost` of /v1/info, which earlier releases lack */
-export const gasFlags = (cost = 0) => (cost > DEAR_COST ? DEAR_GAS : 0);
+/** The flags with which an offer covers its gas. @param {number} cost `gas_cost` of /v1/info */
+export const gasFlags = (cost) => (cost > DEAR_COST ? DEAR_GAS : 0);
 
 /** The highest settlement cost of a task, in wei, which covers a batch that holds it alone. @param {GasTerms} trust @param {number} flags */
 export const maxSettlementFee = (trust, flags = 0) => costWei(taskGas(1, trust) * (flags & DEAR_GAS ? 2 : 1), trust.gasPrice);

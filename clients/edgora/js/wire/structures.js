@@ -69,7 +69,7 @@ const longPart = { finePrice: uint(32), runMs: uint(32), runs: uint(8), moduleBy
 const ShortOffer = typedStructure("Offer", offer);
 const LongOffer = typedStructure("LongOffer", { ...offer, ...longPart }, FileRef.type);
 
-/** @typedef {ValueOf<typeof LongPart>} LongFields what the offer of version 3 of the rules adds */
+/** @typedef {ValueOf<typeof LongPart>} LongFields what a long offer adds */
 const LongPart = structure("LongOffer", longPart);
 /** @typedef {ValueOf<typeof ShortOffer> & {long?: LongFields}} OfferFields */
 /** An offer of either form. The long one has its further fields in `long`, as in the REST API. */
@@ -88,7 +88,6 @@ export const Offer = {
 // The flags of an offer.
 export const AUDITABLE = 1; // auditors may recompute the task
 export const VERIFY = 4; // they always do, and the UE pays them
-export const AT_SOURCE = 16; // only the source may compute the task
 export const CHANNEL = 32; // the task is a pack of a channel
 export const MEMBERS = 128; // only validators and admitted servers may be its source or executor
 
@@ -129,7 +128,7 @@ export const ServerTerms = structure("ServerTerms", {
   advert: optional(Advert), advertMs: uint(48), fit: anything, credit: uint(48),
 }, true);
 
-/** @typedef {ValueOf<typeof Terms>} TermsFields what a server's advert adds under version 3 of the rules */
+/** @typedef {ValueOf<typeof Terms>} TermsFields what a long advert adds */
 export const Terms = structure("Terms", {
   fineAsk: uint(64), cores: uint(32), memoryMib: uint(32), runtimes: list(list(text)),
   limits: structure("TaskLimits", {

@@ -69,8 +69,8 @@ def test_a_refused_grow_names_the_limit(check):
 
 
 def test_the_suggested_command_repeats_what_was_given(check):
-    done = check(module(""), "--args", "fast 3", "--memory-pages", "900", "--env", "A=b c", "--", "two words")
+    done = check(module(""), "--args", "fast 3", "--memory", "60MB", "--env", "A=b c", "--", "two words")
     suggested = shlex.split(done.stdout.partition("have it run: ")[2])
     assert suggested == shlex.split(
-        "edgora submit --module 'my prog.wat' --arg 'args=fast 3' --env 'A=b c' --memory-pages 900 -- 'two words'"
+        "edgora submit --module 'my prog.wat' --arg 'args=fast 3' --env 'A=b c' --memory 60MB -- 'two words'"
     )

@@ -1,4 +1,4 @@
-"""Quotes and plans where servers have the terms of version 3, and where they have none."""
+"""Quotes and plans where servers have terms, and where they have none."""
 
 import json
 from dataclasses import replace
@@ -10,7 +10,7 @@ from edgora.client import Plan, Program
 from edgora.client.account.quoting import quote
 from edgora.client.programs.plans import plan
 from edgora.wire import rest
-from edgora.wire.errors import Refused
+from edgora.wire.errors import NoServers, Refused
 from edgora.wire.market.terms import TaskLimits, Terms
 from support.platforms.embedded import binary
 from unit.client.account.test_quote import ORDER, asker, node, quoted, server
@@ -62,15 +62,8 @@ def test_seconds_and_money_lower_the_total() -> None:
         planned(SERVERS, max_cost=5)
 
 
-@pytest.mark.parametrize(
-    ("limits", "field"),
-    [({}, "fuel-limit"), ({"fuel_limit": 10**6, "env": {"A": "b"}}, "env"), ({"verify": True}, "verify")],
-)
-def test_an_older_consortium_refuses_what_it_lacks_by_name(limits: dict[str, Any], field: str) -> None:
-    with pytest.raises(Refused, match="needs version 3 of the rules") as refusal:
-        planned([server(index) for index in range(4)], **limits)
-    assert refusal.value.field == field
-
-
-def test_an_older_consortium_runs_a_program_with_a_fuel_limit() -> None:
-    assert planned([server(index) for index in range(4)], fuel_limit=10**6).maximum == 100 * 10**9
+def test_a_program_waits_for_the_servers_first_terms() -> None:
+    short = listed([server(index) for index in range(4)])
+    seen = play(plan(asker(), Program(MODULE), patience_ms=1_000), node(short))
+    assert isinstance(seen.error, NoServers)
+    assert seen.told == ["no server takes programs yet"]

@@ -9,9 +9,9 @@ from msgspec import structs
 from edgora.client.account.orders import Order, Quote
 from edgora.client.account.quoting import most_fuel, quote
 from edgora.client.account.session import Session
-from edgora.client.keys.trust import Trust, Untrusted, hex0x, unhex
+from edgora.client.keys.trust import Trust, Untrusted, hex0x
 from edgora.client.keys.wallet import Wallet
-from edgora.client.network.steps import Http, Reply
+from edgora.client.network.steps import Reply
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.wire import rest
@@ -19,7 +19,7 @@ from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, RuleRefused, Unavailable
 from edgora.wire.market.gas import PricedParams
-from unit.client.certified import WORLD, listed, state_of, value
+from unit.client.certified import WORLD, listed
 from unit.client.scripted import Nodes, Played, play, status
 
 HASH, ADDRESS = "0x" + 64 * "0", "0x" + 40 * "0"
@@ -56,6 +56,9 @@ INFO = rest.Info(
     chain_seen=True,
     development=True,
     limits=LIMITS,
+    rules=rest.Rules(version=10, newest=10, upcoming=None, approvals=[]),
+    membership=rest.Membership(can_change=True, validators=[], upcoming=None, proposed=[]),
+    max_credit=10**9,
     params=rest.MarketParams(
         **(dict.fromkeys(rest.MarketParams.__slots__, 0) | {"prefer": "", "audit_pay": "0", "audit_max_ms": 5_000})
     ),
@@ -92,6 +95,8 @@ def server(index: int, ask: int = 100, live: bool = True, keys: bool = True) -> 
     )
 
 
+SHORT_PRICE = 5_000_000
+"""Only a short offer holds a price as high as this."""
 ORDER = Order(module=b"", plaintext=b"", fuel_limit=10**6, output_octets=1, memory_pages=1)
 
 
@@ -166,17 +171,10 @@ def test_a_node_that_proves_nothing_is_refused_and_another_one_is_asked() -> Non
         assert play(quote(asker("http://liar", NODE), ORDER), both).value().price == 10
 
 
-def test_a_node_of_the_first_release_proves_one_value_at_a_time() -> None:
-    servers = [server(number, ask=100 + number) for number in range(4)]
-    list_only, state = node(replace(listed(servers), proof=None)), state_of(servers)
-
-    def old(step: Http) -> Any:
-        key = step.url.partition("/v1/state/")[2].partition("?")[0]
-        return value(state, unhex(key)) if key else list_only(step)
-
-    seen = play(quote(asker(), ORDER), old)
-    assert seen.value().price == 101
-    assert sum("/v1/state/" in asked for asked in seen.asked) == 4
+def test_a_list_of_servers_without_a_proof_is_not_believed() -> None:
+    unproven = replace(listed([server(number) for number in range(4)]), proof=None)
+    seen = play(quote(asker(), ORDER), node(unproven))
+    assert isinstance(seen.error, Refused)
 
 
 def test_a_price_that_nobody_takes_is_refused_with_everybodys_reason() -> None:
@@ -237,7 +235,7 @@ def test_a_task_may_be_as_large_as_enough_servers_can_audit() -> None:
     assert most == 5 * 4 * 10**7, "of four servers two must agree, and an audit takes 5 s at most"
     assert quoted(sellers, fuel_limit=most).fuel_limit == most
     with pytest.raises(Refused, match="1 servers could audit"):
-        quoted(sellers, fuel_limit=most + 40)
+        quoted(sellers, fuel_limit=most + 40, price=SHORT_PRICE)
 
 
 def test_a_server_that_is_away_has_no_room() -> None:
@@ -257,7 +255,7 @@ def test_what_would_help_is_said_and_nothing_else() -> None:
         quoted([server(0, ask=100), server(1, ask=140)], price=90)
     assert (cheap.value.field, cheap.value.fix) == ("price", "offer at least 100 gwei/Mfuel")
     with pytest.raises(Refused, match="0 servers could audit") as long:
-        quoted([server(0), server(1)], fuel_limit=6 * 10**8)
+        quoted([server(0), server(1)], fuel_limit=6 * 10**8, price=SHORT_PRICE)
     assert "at most 500000000 fuel" in long.value.fix
     assert quoted([server(0), server(1)], fuel_limit=6 * 10**8, auditable=False).servers == 2
 
@@ -265,12 +263,12 @@ def test_what_would_help_is_said_and_nothing_else() -> None:
 def test_where_gas_costs_money_the_quote_has_it() -> None:
     servers = [server(0), server(1)]
     free, priced = quoted(servers), quoted(servers, gas_price=1_000)
-    assert (free.settling, free.maximum) == (0, 10**11)
-    assert (priced.settling, priced.maximum) == (103_924 * 10**6, 10**11 + priced.settling)
+    assert (free.settling, free.maximum) == (0, 2 * 10**11)
+    assert (priced.settling, priced.maximum) == (103_924 * 10**6, 2 * 10**11 + priced.settling)
     with pytest.raises(RuleRefused, match=r"settling it takes 133\.4 gwei in a batch of 100") as small:
-        quoted(servers, gas_price=10_000)
+        quoted(servers, gas_price=10_000, fuel_limit=20, price=SHORT_PRICE)
     assert (small.value.rule, small.value.field) == ("TASK_TOO_SMALL", "price")
-    assert "at least 134 gwei/Mfuel" in small.value.fix
-    assert quoted(servers, gas_price=10_000, price=134).price == 134
+    assert "gwei/Mfuel" in small.value.fix
+    assert quoted(servers, gas_price=10_000, fuel_limit=27, price=SHORT_PRICE).run_ms == 0
     with pytest.raises(RuleRefused, match="a lock cannot"):
         quoted(servers, gas_price=1_000, lock=True)

@@ -73,7 +73,7 @@ test("a node whose reply trickles is left", async () => {
 
 for (const [name, probed, blamed] of [
   ["that moves is sent once", () => Response.json({ received: 8 * clock }), []],
-  ["to an old node is sent once", () => Response.json({}, { status: 404, headers: { "Content-Type": "application/problem+json" } }), []],
+  ["whose node does not tell its progress is sent once", () => Response.json({}, { status: 404, headers: { "Content-Type": "application/problem+json" } }), []],
   ["that trickles is given up", () => Response.json({ received: clock / STEP_MS }), [NODES[0]]],
 ]) {
   test(`an upload ${name}`, async () => {

@@ -136,7 +136,7 @@ timed("a channel orders a pack at the new node within 15 s of a move", async () 
     return { offer: { fuelLimit: 1e9, outputOctets: 1e6 }, record: {}, server: sources.at(-1), calls: [0], fuel: 0, answerBytes: 0, callBytes: 0, fits: () => true, retire() {}, call: async () => answered };
   };
   const { info, servers: listed } = await session.getListing();
-  const packs = { session: session.view({ development: true, getListing: async () => ({ info: { ...info, rules: { version: 7 } }, servers: listed }) }), wishes: {}, open, follow: async () => {} };
+  const packs = { session: session.view({ development: true, getListing: async () => ({ info: info, servers: listed }) }), wishes: {}, open, follow: async () => {} };
   const channel = new Channel(new Set(), packs, (_, send) => send(ORDER));
   await channel.call();
   roundTrip = beside(1);

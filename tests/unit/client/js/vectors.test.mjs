@@ -18,9 +18,10 @@ const { prepareOffer } = await load("tasks/offers.js");
 const { proofDocument } = await load("tasks/proofs.js");
 const { sealContext, openSealed, openResult, decodeEnvelope, saltedDigest, seal } = await load("keys/sealing.js");
 const { Session } = await load("account/session.js");
+const { requireWorkingRules } = await load("account/working-rules.js");
 const { decode, encode } = await load("wire/shapes.js");
 const { Trust, offerBody, offerOf } = await load("keys/trust.js");
-const { AT_SOURCE, MEMBERS, Offer, TaskPayload, Tx, Voucher } = await load("wire/structures.js");
+const { MEMBERS, Offer, TaskPayload, Tx, Voucher } = await load("wire/structures.js");
 const { readRequest, prepareOrders } = await load("kernels/request.js");
 const { fileCipher, packManifest } = await load("files/chunks.js");
 const { rungAbove } = await load("programs/ladder.js");
@@ -170,12 +171,38 @@ test("long offers, files and programs are the same bytes", async () => {
   assert.equal(hex0x(await saltedDigest(new Uint8Array(32), 1, new Uint8Array(2 ** 24 + 1))), large);
 });
 
-test("before version 3 a program is refused, with what works instead", async () => {
-  const session = { clearCache() {}, getListing: async () => ({ info: { rules: { version: 2 } }, servers: vectors.quotes[0].servers }) };
-  for (const [options, field] of [[{}, "fuel-limit"], [{ env: {}, fuelLimit: 9 }, "env"]]) {
-    const program = await readProgram(unhex(vectors.modules[0].wasm), "", options);
-    await assert.rejects(makePlan(session, new Map(), program, options, {}, () => {}), { field, passing: false, detail: /follows version 2$/ });
+test("only a proof of the working rules lets a task begin, and one node's stale proof does not block it", async () => {
+  const order = { module: new Uint8Array(), plaintext: new Uint8Array(1), fuelLimit: 1e6, outputOctets: 1, memoryPages: 1 };
+  const sessionOf = (states, given = Object.keys(states)) => {
+    const session = new Session(given, wallet, null, {});
+    session._trust = new Trust(trust.document, null);
+    session._trust.genesis = { ...trust.genesis, version: 8 };
+    return Object.assign(session, {
+      asked: 0,
+      getListing: async () => { session.standby = Object.keys(states).filter((url) => !given.includes(url)); },
+      askSeveral: async (method, path, accept, { among = given }) => among.map((url) => {
+        session.asked += 1;
+        const state = states[url].length > 1 ? states[url].shift() : states[url][0];
+        return [url, accept(JSON.stringify(vectors.rules[state]))];
+      }),
+    });
+  };
+  const refusal = (version) => ({ ...vectors.rules.refusals[version], code: "unavailable", passing: false });
+  const program = await readProgram(unhex(vectors.modules[0].wasm), "", {});
+  for (const [state, version] of [["founded", 8], ["old", 9]]) {
+    const session = sessionOf({ a: [state] });
+    for (const begin of [
+      () => quoteOrders(session, [order], {}), () => mostFuel(session), () => makePlan(session, new Map(), program, {}, () => {}),
+      () => prepareOffer(session, order, {}, () => {}, 60_000, false, false, {}),
+    ]) await assert.rejects(begin(), refusal(version));
+    assert.equal(session.asked, 4, "none is repeated");
   }
+  for (const session of [sessionOf({ a: ["old"], b: ["working"] }), sessionOf({ a: ["founded"], b: ["working"] }, ["a"]), sessionOf({ a: ["decided", "working"] })]) {
+    await requireWorkingRules(session);
+    await requireWorkingRules(session);
+    assert.equal(session.asked, 2);
+  }
+  await assert.rejects(requireWorkingRules(sessionOf({ a: ["forged"] })), { code: "untrusted" });
 });
 
 test("results are read as the command line writes them", () => {
@@ -224,25 +251,25 @@ test("the same servers make the same price, time and refusals", async () => {
 });
 
 // Four validators, and a cheaper stranger that is the nearest server.
-function sessionWithStranger(version, isStrangerLive = true) {
+function sessionWithStranger() {
   const limits = { fuel: 1e13, runMs: 600_000, memoryPages: 32_768, outputBytes: 2 ** 28, moduleBytes: 2 ** 20, fileBytes: 0 };
   const servers = [...trust.validators.map((address) => hex0x(address)), "0x00"].map((signer, id) => ({
-    id, signer, live: id < 4 || isStrangerLive, audits: id < 4 || version < 4, credit: 1e13, tasks: 0,
+    id, signer, live: true, audits: id < 4, credit: 1e13, tasks: 0,
     advert: { speed: 1e9, capacity: 1e13, uplink: 12_500_000, forward: "0", slots: 4 },
     terms: { fineAsk: 20 - id, cores: 2_000, memoryMib: 4_096, runtimes: [["", ""], ["wasi", ""]], limits },
   }));
   return {
     wallet, trust: Object.create(trust, { serverKey: { value: () => wallet.rsaSpki } }),
     nodes: ["node4"], byNearness: ["node4"], distantServers: new Map(), responsive: new Set(servers.map(({ id }) => `node${id}`)), sealedInputs: new Map(), latencyMs: 0,
-    getListing: async () => ({ info: { ...vectors.info, rules: { version } }, servers }), serverUrl: ({ id }) => `node${id}`,
-    isDemoted: () => false, nodeTimeMs: async () => 0, uploadQuery: async () => "", askSeveral: async () => [["", { reply: {} }]],
+    getListing: async () => ({ info: vectors.info, servers }), serverUrl: ({ id }) => `node${id}`,
+    isDemoted: () => false, nodeTimeMs: async () => 0, uploadQuery: async () => "", askSeveral: async () => [["", { reply: { account: { height: 1, free: "0" } } }]],
   };
 }
 
 test("only a short call among distant servers offers its source's ask, and only within its limits", async () => {
   const short = { module: new Uint8Array(), plaintext: new Uint8Array(1), fuelLimit: 1e6, outputOctets: 1, memoryPages: 1, source: 0 };
-  const priceOf = async (wishes, order = short, { version = 10, distant = [3], free = 10n ** 18n } = {}) => {
-    const session = { ...sessionWithStranger(version), nodes: ["node0"], distantServers: new Map([[0, distant]]), account: async () => ({ free }) };
+  const priceOf = async (wishes, order = short, { distant = [3], free = 10n ** 18n } = {}) => {
+    const session = { ...sessionWithStranger(), nodes: ["node0"], distantServers: new Map([[0, distant]]), account: async () => ({ free }) };
     const { getListing } = session;
     session.getListing = async () => getListing().then(({ info, servers }) => ({ info: { ...info, params: { ...info.params, prefer: "" } }, servers }));
     const [{ price, usualPrice, desiredMs }] = await quoteOrders(session, [order], wishes);
@@ -252,7 +279,7 @@ test("only a short call among distant servers offers its source's ask, and only 
   assert.deepEqual(await priceOf({}), [0.02, 0.018]);
   const usual = [
     priceOf({ maxPrice: 0.019 }), priceOf({ verify: true }), priceOf({ deadlineMs: 30_000 }), priceOf({ maxCost: 10n ** 8n }), priceOf({}, { ...short, fuelLimit: 1e9 + 1 }),
-    priceOf({}, { ...short, plaintext: new Uint8Array(2 ** 16 + 1) }), priceOf({}, short, { version: 9 }), priceOf({}, short, { distant: [1] }),
+    priceOf({}, { ...short, plaintext: new Uint8Array(2 ** 16 + 1) }), priceOf({}, short, { distant: [1] }),
     priceOf({}, short, { distant: "all" }), priceOf({}, short, { free: 79_999_999n }), priceOf({ price: 0.02, usualPrice: 0.018 }, { ...short, fuelLimit: 2e9 }),
   ];
   assert.deepEqual(await Promise.all(usual), usual.map(() => [0.018, undefined]));
@@ -261,37 +288,23 @@ test("only a short call among distant servers offers its source's ask, and only 
   assert.deepEqual([20_000_000_007n, 72_000_000_007n].map((wei) => affordableFuel(pricing, wei)), [5e8, 2e9]);
 });
 
-test("a verified task is bound to a validator where the rules could give it to a stranger", async () => {
-  const order = { module: new Uint8Array(), plaintext: new Uint8Array(1), fuelLimit: 1e6, outputOctets: 1, memoryPages: 1 };
-  const placed = async (session, verify) => {
-    const { offer: { source, flags, long } } = await prepareOffer(session, order, { verify }, () => {}, 0, true, false, {});
-    return [source, Boolean(flags & AT_SOURCE), long.finePrice];
-  };
-  assert.deepEqual(await placed(sessionWithStranger(3), true), [0, true, 20]);
-  assert.deepEqual(await placed(sessionWithStranger(3), false), [4, false, 18]);
-  assert.deepEqual(await placed(sessionWithStranger(3, false), true), [0, false, 18]);
-  assert.deepEqual(await placed(sessionWithStranger(4), true), [0, false, 18]);
-});
-
 test("a stranger gets no task for members, no repeat of its own failure, and unless it is named no input", async () => {
   const order = { module: new Uint8Array(), plaintext: new Uint8Array(1), fuelLimit: 1e6, outputOctets: 1, memoryPages: 1 };
   const placed = async (session, wishes) => {
     const { offer: { source, flags } } = await prepareOffer(session, order, wishes, () => {}, 0, true, false, {});
-    return [source, flags & (AT_SOURCE | MEMBERS)];
+    return [source, flags & MEMBERS];
   };
-  const session = sessionWithStranger(7);
+  const session = sessionWithStranger();
   assert.deepEqual(await placed(session, { servers: "members" }), [0, MEMBERS]);
   assert.deepEqual(await placed(session, { verify: true }), [0, 0]);
-  assert.deepEqual(await placed(sessionWithStranger(6), { servers: "members", maxPrice: 0.018 }), [2, AT_SOURCE]);
-  await assert.rejects(placed(sessionWithStranger(3), { servers: "members" }), { field: "servers" });
   assert.deepEqual(await placed(session, await afterFailureOf(session, order, {}, 4)), [0, MEMBERS]);
   for (const server of (await session.getListing()).servers.slice(0, 4)) Object.assign(server, { tasks: 9, last: server.id === 0 });
   assert.deepEqual(await placed({ ...session, nodes: ["proxy"], byNearness: ["proxy"] }, {}), [1, 0]);
 });
 
 test("a plan's second attempt fits into its deadline", async () => {
-  const [session, wishes] = [sessionWithStranger(4), { deadlineMs: 30_000 }];
-  const { plan } = await makePlan(session, new Map(), await readProgram(unhex(vectors.modules[0].wasm), "", {}), {}, wishes, () => {});
+  const [session, wishes] = [sessionWithStranger(), { deadlineMs: 30_000 }];
+  const { plan } = await makePlan(session, new Map(), await readProgram(unhex(vectors.modules[0].wasm), "", {}), wishes, () => {});
   const [{ expectedMs }] = await quoteOrders(session, [orderOf(plan, rungAbove(plan.ladder, plan.first, "fuel", {}))], wishes);
   assert.ok(expectedMs > 24_000);
 });

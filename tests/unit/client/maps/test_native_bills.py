@@ -10,7 +10,7 @@ import pytest
 from edgora.client.functions.guest import packs as guest
 from edgora.client.maps.schedule import Ending, Schedule, Seen
 from edgora.client.maps.sizing import Declared, Measured, Place, Unit
-from edgora.client.programs.ladder import AttemptLimits, Ladder, Needs
+from edgora.client.programs.ladder import NATIVE_MARGIN, AttemptLimits, Ladder, Needs
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.runtimes import PAGE
 from support.plugins.sizes import sampled, sized
@@ -59,10 +59,10 @@ def run_map(items, *, dawdles=False, ladder=LADDER):
             schedule.accepted(actions[0].attempt, now_ms, 0, actions[0].attempt.rung)
         elif not schedule.take():
             attempt = schedule.live[0]
-            begun = run_pack(attempt.units, attempt.rung.fuel // ladder.margin)
+            begun = run_pack(attempt.units, attempt.rung.fuel // NATIVE_MARGIN)
             used, done = SECOND // 50 + sum(unit.payload for unit in begun), len(begun)
             starts.update(unit.place for unit in begun)
-            bills.append(attempt.rung.fuel if dawdles or ladder.pays_limit else min(used, attempt.rung.fuel))
+            bills.append(attempt.rung.fuel if dawdles else min(used, attempt.rung.fuel))
             ending = Ending([None] * done) if used <= attempt.rung.fuel else Ending(failure=TimeoutError(), met="fuel")
             told = bills[-1] if dawdles else min(used, attempt.rung.fuel)
             schedule.ended(attempt, now_ms, ending._replace(needs=Needs(told, 0, done, 0, 0)))
@@ -83,12 +83,6 @@ def test_new_items_that_differ_a_hundredfold_cost_little_more_than_they_use(kind
 def test_no_item_starts_a_third_time():
     _, starts = run_map([SECOND // 100] * 50 + [500 * SECOND] + [SECOND // 100] * 50)
     assert max(starts.values()) == 2
-
-
-def test_where_limits_are_paid_a_dear_item_does_not_make_its_whole_pack_dear():
-    items = [SECOND // 100] * 50 + [5 * SECOND // 2] + [SECOND // 100] * 50
-    bills, _ = run_map(items, ladder=replace(LADDER, pays_limit=True))
-    assert sum(bill > SECOND * 2 for bill in bills) <= 2
 
 
 def test_a_server_that_bills_every_limit_does_not_raise_the_next():

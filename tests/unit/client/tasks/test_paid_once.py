@@ -34,10 +34,13 @@ class Ledger(Platform):
     def __call__(self, step: Http) -> Any:
         answer = super().__call__(step)
         if isinstance(answer, rest.Account):
-            return replace(answer, lanes=[rest.Lane(lane=0, next_seq=len(self.executed))])
+            return replace(answer, lanes=self._lanes())
         if isinstance(answer, rest.StoredInput):
-            return replace(answer, account=None)
+            return replace(answer, account=replace(answer.account, lanes=self._lanes()))
         return self._order(step, answer) if step.method == "POST" else answer
+
+    def _lanes(self) -> list[rest.Lane]:
+        return [rest.Lane(lane=0, next_seq=len(self.executed))]
 
     def _order(self, step: Http, accepted: Any) -> Any:
         sent = msgspec.json.decode(step.body or b"", type=rest.TaskSubmission)

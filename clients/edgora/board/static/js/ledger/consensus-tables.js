@@ -59,7 +59,7 @@ export class EvidenceTable {
     const heldEvidence = new Map();
     for (const { index, value } of lists) {
       for (const item of value.held) {
-        const key = `${item.server ?? item.accused} ${item.offence}`;
+        const key = `${item.server} ${item.offence}`;
         if (!heldEvidence.has(key)) heldEvidence.set(key, { item, holders: [] });
         heldEvidence.get(key).holders.push(index);
       }
@@ -75,7 +75,7 @@ export class EvidenceTable {
     setChildren(this.element,
       heldEvidence.size ? table("Held by the nodes: two signed items that no correct validator signs both; each proves itself",
         ["Accused", "Offence", "In words", "Held by", "Proof"],
-        [...heldEvidence.values()].map(({ item, holders }) => [nodeLink(item.server ?? item.accused), item.offence,
+        [...heldEvidence.values()].map(({ item, holders }) => [nodeLink(item.server), item.offence,
           item.sentence, `nodes ${holders.join(", ")}`, copyableHex(item.proof, "proof")])) : null,
       onLedger.length ? table("On the ledger", [{ text: "Height", class: "num" }, "Kind", "Accused", "Payload"],
         onLedger.map((item) => [link(`#/block/${item.height}`, String(item.height)), item.kind,

@@ -14,7 +14,7 @@ const [NARROWEST, WIDEST, EXECUTE_WIDTH] = [78, 240, 60]; // of a column
 const MAX_DRAWN_FANS = 7; // with more validators, the arrows that nobody has recorded would hide the others
 
 export const fetchPhases = (platform, height, signal) => platform.get(`/v1/blocks/${height}/phases`, { signal }).catch((error) => {
-  if (error.status !== 404) throw error; // a node of an earlier release has no such route
+  if (error.status !== 404) throw error; // this node does not have the block
   return null;
 });
 

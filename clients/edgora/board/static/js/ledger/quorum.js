@@ -47,9 +47,7 @@ export class QuorumTracker {
 // A judgement that we lack, or that the silence of validators has outdated, does not count as good.
 function ledgerState(judgement, isQuorumHeard) {
   if (!judgement) return "UNKNOWN";
-  const ofEarlierRelease = judgement.spare < 0 ? "STANDS_STILL" : judgement.unconfirmed.length ? "UNKNOWN" : "RUNS";
-  const state = judgement.ledger ?? ofEarlierRelease;
-  return state === "RUNS" && !isQuorumHeard ? "UNKNOWN" : state;
+  return judgement.ledger === "RUNS" && !isQuorumHeard ? "UNKNOWN" : judgement.ledger;
 }
 
 function assessNode(index, address, pollState, witnesses, now) {
@@ -85,7 +83,7 @@ export function describeQuorum(consensus) {
 }
 
 function haltText({ index, status }) {
-  const { cause, fix } = status.troubles?.alarm ?? { cause: status.alarm };
+  const { cause, fix } = status.troubles.alarm;
   return `Node ${index} has stopped voting for good: ${cause}.${fix ? ` ${capitalize(fix)}.` : ""}`;
 }
 

@@ -49,7 +49,7 @@ export class SpendingPlots {
     const tasks = this.#tasks.size
       ? (await this.platform.get(`/v1/tasks?limit=${REFRESH_TASKS}`, { signal })).items
       : await this.platform.list("/v1/tasks", { maxItems: INITIAL_TASKS, signal });
-    // A node lacks the batches that it missed, and one of an earlier release knows only its own gas. So query every node.
+    // A node lacks the batches that it missed, so query every node.
     const lists = await getFromAllNodes(this.platform, `/v1/batches?limit=${this.#batches.size ? REFRESH_BATCHES : INITIAL_BATCHES}`, signal);
     // Store the data only after both requests are done, so that the CSV is never newer than the plot.
     for (const task of tasks) this.#tasks.set(task.id, task);

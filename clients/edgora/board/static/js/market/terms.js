@@ -1,5 +1,5 @@
-// Prices and sizes of offers and servers, whichever version of the rules they follow. Version 3 adds `long` to an
-// offer, `terms` to an advert, and their fields to the tasks and servers of a round's instance.
+// Prices and sizes of offers and servers, short or long. A long offer has `long`, and a long advert `terms`. The tasks
+// and servers of a round's instance then have their fields too.
 
 const FINE_PER_WHOLE = 1000n; // a fine price is in wei per fuel, a thousandth of a gwei per Mfuel
 

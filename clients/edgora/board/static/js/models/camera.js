@@ -15,7 +15,6 @@ const CAMERA_PROBLEMS = {
 export class CameraPanel {
   #stream = null;
   #loop = null;
-  #frames = 0;
   #timer = 0;
   #isClosed = false;
   #paysGas = false;
@@ -74,10 +73,7 @@ export class CameraPanel {
     this.#timer = setTimeout(() => this.close(), MAX_OPEN_MS);
     this.#loop = new FrameLoop({
       now: () => performance.now(),
-      send: () => {
-        const id = `${this.#timer} ${this.#frames += 1}`;
-        return { result: this.client.call("sendFrame", id, this.#grab()), cancel: () => this.client.call("cancelFrame", id).catch(() => {}) };
-      },
+      send: () => this.client.call("sendFrame", this.#grab()),
       onAnswer: (result) => {
         this.last = result;
         setChildren(this.boxes, boxElements(result.boxes));

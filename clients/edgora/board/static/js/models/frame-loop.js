@@ -6,7 +6,7 @@
 
 const RECENT = 9; // the delay is the median of so many frames
 const LATE_FACTOR = 3;
-const LEAST_LATE_MS = 1_500; // giving up takes a transaction too, so it does not pay for less
+const LEAST_LATE_MS = 1_500;
 
 const median = (values) => [...values].sort((a, b) => a - b)[values.length >> 1];
 
@@ -16,11 +16,11 @@ export class FrameLoop {
   late = 0; // sent, and given up
   spent = 0n; // wei
   #delays = [];
-  #current = null; // {takenMs, job}: the frame that is under way
+  #current = null; // {takenMs, result}: the frame that is under way
   #stopped = false;
 
-  // `send()` sends the camera's picture of this instant, and returns {result, cancel}. `result` resolves to something
-  // with a `cost`. `onAnswer` gets each result that is in time, and `onChange` is called when a figure changes.
+  // `send()` sends the camera's picture of this instant, and resolves to something with a `cost`.
+  // `onAnswer` gets each result that is in time, and `onChange` is called when a figure changes.
   constructor({ send, now, onAnswer, onChange, onError }) {
     Object.assign(this, { send, now, onAnswer, onChange, onError });
   }
@@ -41,23 +41,21 @@ export class FrameLoop {
       }
       this.late += 1;
       this.#noteDelay(ageMs); // if all frames have become slow, the limit follows
-      this.#current.job.cancel();
       this.onChange();
     }
-    this.#current = { takenMs: this.now(), job: this.send() };
+    this.#current = { takenMs: this.now(), result: this.send() };
     this.#follow(this.#current);
   }
 
   stop() {
     this.#stopped = true;
-    this.#current?.job.cancel();
     this.#current = null;
   }
 
   async #follow(frame) {
     let result;
     try {
-      result = await frame.job.result;
+      result = await frame.result;
     } catch (error) {
       if (frame !== this.#current) return; // it was given up before it cost anything
       this.stop();

@@ -29,8 +29,8 @@ function consensusTrouble(quorum, status, now) {
 function brokenParts(statuses) {
   const parts = new Map();
   for (const [index, { status }] of statuses) {
-    for (const [part, sentence] of Object.entries(status?.broken ?? {})) {
-      const cause = status.troubles?.[part]?.cause ?? sentence;
+    for (const part of Object.keys(status?.broken ?? {})) {
+      const { cause } = status.troubles[part];
       if (!parts.has(part)) parts.set(part, { part, clause: cause.replace(/ \([^()]*\)/g, "").split(": ")[0], nodes: [] });
       parts.get(part).nodes.push(index);
     }

@@ -132,9 +132,7 @@ export class TaskLoader {
     const why = await this.#tryGet(`/v1/tasks/${this.id}/why`);
     if (why === null) return;
     this.why = why;
-    // Only nodes of version 3 of the rules tell progress, and only they have `cancelling`.
-    const hasProgress = why.state === "ASSIGNED" && this.task?.cancelling !== undefined;
-    if (hasProgress) this.#fetchProgress();
+    if (why.state === "ASSIGNED") this.#fetchProgress();
     else this.progress = null;
     this.onChange();
   }

@@ -21,7 +21,7 @@ function proofDocument({ info, task, proofs, handovers }) {
 
 // Fetch the handovers, which prove each epoch's validators, up to the newest epoch that certified one of `proofs`.
 async function fetchHandovers(platform, proofs) {
-  const newestEpoch = Math.max(0, ...[...proofs.items, ...proofs.confirmations ?? []].map(({ epoch }) => epoch));
+  const newestEpoch = Math.max(0, ...[...proofs.items, ...proofs.confirmations].map(({ epoch }) => epoch));
   const epochs = await Promise.all(Array.from({ length: newestEpoch }, (_, endedEpoch) => getWithRetry(platform, `/v1/epochs/${endedEpoch + 1}`)));
   return epochs.map(({ handover }) => handover);
 }

@@ -17,7 +17,6 @@ const PREVIEW_OCTETS = 4_000;
 
 const submissionStore = pageStorage("edgora-album");
 const submissions = new Map();
-const frames = new Map(); // the tickets of the camera's frames that are under way, where the rules have no channels
 const turns = new Map(); // for each turn of a conversation, its channels and their closes
 let ue = null; // the connected client
 let connectWith = null; // connects to the page's nodes
@@ -86,19 +85,13 @@ const callPage = connectRpc(self, {
     return { ...agreed, why: advice.why, missing: ue.development || free >= agreed.maximum ? 0n : agreed.maximum - free };
   },
   // A frame is checked like any task, but leaves no submission.
-  async sendFrame(id, pixels) {
+  async sendFrame(pixels) {
     const { kernel, agreed } = frameTerms;
     cameraChannel ??= ue.channel(kernel, { maxPrice: agreed.price, top: FRAME_LABELS });
-    const { code, reason, labels, boxes, cost } = await (await cameraChannel).call(pixels).catch((error) => {
-      if (error.code !== "no_channels") throw error;
-      frames.set(id, ue.submit(kernel, pixels, { agreed, top: FRAME_LABELS, resumable: false }));
-      return frames.get(id).result().finally(() => frames.delete(id));
-    });
+    const { code, reason, labels, boxes, cost } = await (await cameraChannel).call(pixels);
     if (!["OK", "CANCELLED"].includes(code)) throw new Error(`The run ended with ${code}: ${reason}`);
     return { labels, boxes, cost };
   },
-  cancelFrame: (id) => frames.get(id)?.cancel(),
-
   async closeCamera() {
     const closing = cameraChannel;
     cameraChannel = null;

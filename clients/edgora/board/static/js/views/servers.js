@@ -77,7 +77,7 @@ class ServersView {
     this.machines = new LiveTable("What the servers run, and their largest task", [
       "Server", { text: "Cores", class: "num" }, { text: "Memory for runs", class: "num" }, "Runtimes",
       ...["Processor time", "Memory", "Files", "Output", "Module"].map((text) => ({ text, class: "num" })),
-    ], { empty: "no server has advertised terms of version 3 of the rules", class: "machines" });
+    ], { empty: "no server has advertised its terms", class: "machines" });
     this.causes = h("ul", { class: "server-causes", "aria-label": "What hinders servers", hidden: true });
     this.distances = h("div", {});
     this.note = h("p", { class: "muted" }, "");

@@ -34,7 +34,7 @@ export function mount(root, platform) {
   let unmounted = false;
   let talk = null;
   const looking = setInterval(async () => { // servers may load their models after the page has
-    const skills = ["chat", "transcribe"].filter((skill) => platform.info?.runtimes?.some(({ name }) => name.startsWith("native/") && name.endsWith(`/${skill}`)));
+    const skills = ["chat", "transcribe"].filter((skill) => platform.info?.runtimes.some(({ name }) => name.startsWith("native/") && name.endsWith(`/${skill}`)));
     if (!skills.length) return;
     const { TalkPanel } = await import("../talk/panel.js");
     if (unmounted) return;
