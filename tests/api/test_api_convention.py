@@ -1,6 +1,7 @@
 """A node keeps the convention of docs/reference/rest.md: addresses, lists and retries."""
 
 import asyncio
+import re
 
 import pytest
 from eth_utils import to_checksum_address
@@ -47,8 +48,15 @@ async def test_the_pages_of_a_list_give_each_item_once(platform: Platform, name:
         pages.append((await node.get(path, params={"limit": 1, "cursor": cursor})).json())
     assert [page["items"] for page in pages] == ([[item] for item in whole] or [[]])
     refused(await node.get(path, params={"limit": 0}), 400, "bad_request", "query.limit")
-    if name in OTHER_LISTS:
-        refused(await node.get(path, params={"limit": 1, "curser": 1}), 400, "bad_request", "query.curser")
+
+
+async def test_every_route_refuses_an_unknown_query_parameter(platform: Platform) -> None:
+    node = platform.clients[0]
+    for path, operations in (await node.get("/openapi.json")).json()["paths"].items():
+        for method in operations:
+            answer = await node.request(method, re.sub(r"\{\w+\}", "0", path), params={"stat": "OPEN"})
+            refused(answer, 400, "bad_request", "query.stat")
+    assert "state" in refused(await node.get("/v1/tasks?stat=OPEN"), 400, "bad_request", "query.stat")["fix"]
 
 
 async def test_a_cursor_stays_valid_while_items_come_and_go() -> None:

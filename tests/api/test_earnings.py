@@ -1,7 +1,6 @@
 """`edgora doctor` and the alerts' gauges fail whenever a node does not sell or is not paid, and name the cause."""
 
 import asyncio
-import dataclasses
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
 from unittest import mock
@@ -12,11 +11,10 @@ from msgspec.structs import replace
 from api.test_tolerance import edgora
 from edgora.crypto.sign import SigningKey
 from edgora.lab.platform_sim.echo_runner import EchoRunner
-from edgora.market.model.records import Absence, Ban, Conviction
+from edgora.market.model.records import Absence, Conviction
 from edgora.node.duties.adverts import Adverts
 from edgora.node.host.settings import AdvertSettings
 from edgora.node.host.supply import Supply
-from edgora.node.serving.health import Health
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MarketParams
 from edgora.wire.troubles import Trouble
@@ -109,13 +107,6 @@ def test_a_refused_advert_and_a_cause_that_nobody_foresaw(platform: Virtual) -> 
     with mock.patch.object(Supply, "advert", side_effect=ZeroDivisionError):
         platform.sleep(15)
         assert "ZeroDivisionError" in failure(platform, "sales", SELLER)
-        real = Health.status
-
-        async def as_released(health: Health):
-            return dataclasses.replace(await real(health), selling=None, sales_trouble="")
-
-        with mock.patch.object(Health, "status", as_released):
-            assert "ZeroDivisionError" in failure(platform, "sales", SELLER)
 
 
 def test_a_server_without_ether_is_not_registered(platform: Virtual) -> None:
@@ -186,13 +177,14 @@ def test_finality_that_takes_longer_than_the_margin(platform: Virtual) -> None:
 @pytest.mark.slow
 def test_a_live_server_whose_runs_never_end() -> None:
     params = MarketParams(margin_ms=160_000, batch_ms=5_000)
-    with Virtual(version=6, strangers=1, runner=lambda _: EchoRunner(), params=params) as platform:
+    with Virtual(strangers=1, runner=lambda _: EchoRunner(), params=params) as platform:
         platform.sleep(5)
         restart(platform, SELLER, ask="0.001", cores=2)
         platform.runners[SELLER].run = lambda *_, **__: asyncio.Event().wait()
-        with platform.client() as edge:
-            for _ in range(3):
-                assert not failure(platform, "sales", SELLER)
+        for failures in range(3):
+            platform.sleep(70 * failures)  # until it no longer comes last
+            assert not failure(platform, "sales", SELLER)
+            with platform.client() as edge:  # another user, because the last one's tasks avoid it
                 edge.compute(spin())
         assert "it has failed 3 times in a row" in failure(platform, "sales", SELLER)
 
@@ -212,13 +204,10 @@ def test_a_late_server_is_said_to_come_last_until_it_has_recovered(platform: Vir
 
 
 def test_what_the_ledger_holds_against_a_server() -> None:
-    with Virtual(version=4, runner=lambda _: EchoRunner()) as platform:
+    with Virtual(runner=lambda _: EchoRunner()) as platform:
         platform.sleep(5)
         state, now = platform.simulated.nodes[0].follower.market.execution.state, platform.simulated.clock.now_ms()
-        for source in (1, 2):
-            assert not failure(platform, "sales")
-            state.bans.put((source, 0), Ban(now + 60_000))
-        assert "banned from the tasks of servers 1, 2" in failure(platform, "sales")
+        assert not failure(platform, "sales")
         state.unreached.put(0, Absence(((1, now), (2, now))))
         assert "no answer at http://node0.test" in failure(platform, "sales")
         with mock.patch("edgora.market.tasks.debts.owes", return_value=True):

@@ -2,8 +2,6 @@
 
 import asyncio
 
-import pytest
-
 from api.world import Platform
 from edgora.ports.chain import EndView
 from edgora.wire.chain.facts import ChainFact, EndScheduled
@@ -52,11 +50,10 @@ async def test_the_next_validator_answers_for_one_that_is_down_and_a_leaver_answ
         assert end.answers == [platform.genesis.addresses[2]]
 
 
-@pytest.mark.parametrize(("version", "logs"), [(8, True), (9, False)])
-async def test_a_request_is_answered_although_the_ledger_does_not_learn_of_it(monkeypatch, version, logs) -> None:
+async def test_a_request_is_answered_although_the_ledger_does_not_learn_of_it(monkeypatch) -> None:
     monkeypatch.setattr("edgora.node.chain.ending._READ_MS", 30_000)
-    async with Platform(version=version) as platform:
-        end = End(platform, logs=logs)
+    async with Platform() as platform:
+        end = End(platform, logs=False)
         end.schedule(MONTH_S)
         await asyncio.sleep(100)
         assert (len(end.answers), end.view.ends_at_s) == (1, 0)

@@ -56,8 +56,8 @@ async def test_no_fact_is_lost_though_lists_are_empty_and_final_states_are_prune
 
 
 @pytest.mark.slow
-async def test_a_restart_brings_lost_facts_under_the_first_rules_and_they_overwrite_no_newer_ones() -> None:
-    async with public_platform(version=1) as platform:
+async def test_a_restart_brings_lost_facts_and_they_overwrite_no_newer_ones() -> None:
+    async with public_platform() as platform:
         contract, provider, market = platform.contract, platform.provider, platform.ledger.market
         own_meta = market.server(3).meta_hash
         user = platform.user()

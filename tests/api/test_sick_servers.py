@@ -49,7 +49,7 @@ def has_anybody_withdrawn(platform):
     ],
 )
 async def test_a_sick_server_withdraws_and_says_why(sicken, degree, reason):
-    async with Platform(version=7) as platform:
+    async with Platform() as platform:
         user = await platform.funded_user()
         await sicken(platform, CHEAPEST, degree)
         call = await platform.call(user)

@@ -48,15 +48,6 @@ async def test_the_real_sandbox_runs_and_audits() -> None:
         assert [verdict.upheld for verdict in platform.events(Verdict)] == [True]
 
 
-@pytest.mark.slow
-@pytest.mark.asyncio
-@pytest.mark.parametrize("version", [1, 2, 3])
-async def test_earlier_rules_serve_a_task(version: int) -> None:
-    async with SimulatedPlatform(version=version) as platform:
-        assert (await platform.user().compute(ORDER)).output == b"olleh"
-        assert platform.ledger.market.version == version
-
-
 @pytest.mark.asyncio
 async def test_the_task_of_a_killed_node_goes_to_another() -> None:
     async with SimulatedPlatform(adverts=[ADVERT.model_copy(update={"ask": 1})]) as platform:  # the source stays

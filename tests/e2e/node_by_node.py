@@ -6,9 +6,11 @@ import math
 import os
 from asyncio.subprocess import Process
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
+
+import psutil
 
 from e2e.local_platform import EDGORA
 from e2e.stack import run
@@ -80,8 +82,8 @@ class Consortium:
         self.urls = list(nodes.urls.values())
         self._running: dict[int, Process] = {}
 
-    async def start(self, installations: Mapping[int, Installation], **more: str) -> None:
-        """Run these nodes, and return once they are ready. The command is the same in all releases."""
+    async def start(self, installations: Mapping[int, Installation], ready: str = "readyz", **more: str) -> None:
+        """Run these nodes, and return once they serve the path `ready`."""
         for number, installation in installations.items():
             plan = self.plans[number]
             options = {
@@ -100,13 +102,22 @@ class Consortium:
                 where = {"env": installation.env, "stdout": log, "stderr": log, **default_group().popen_options}
                 self._running[number] = await asyncio.create_subprocess_exec(*command, **where)
         for number in installations:
-            await until_served(f"{self.urls[number]}/readyz")
+            await until_served(f"{self.urls[number]}/{ready}")
 
     async def stop(self, number: int) -> None:
         if (node := self._running.pop(number, None)) is not None:
             if node.returncode is None:
                 node.terminate()
             await node.wait()
+
+    async def kill(self, *numbers: int) -> None:
+        """End these nodes at the same moment, as a power cut would."""
+        nodes = [self._running.pop(number) for number in numbers]
+        parents = [psutil.Process(node.pid) for node in nodes]
+        for process in [each for parent in parents for each in (parent, *parent.children(recursive=True))]:
+            with suppress(psutil.NoSuchProcess):
+                process.kill()
+        await asyncio.gather(*(node.wait() for node in nodes))
 
     async def check(self, fleet: FleetRun) -> Sequence[Verdict]:
         """Nothing is lost, the money adds up, and there were audits, which nobody lost. Return their verdicts."""

@@ -4,14 +4,13 @@ import json
 import time
 import urllib.error
 import urllib.request
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import pytest
 from typer.testing import CliRunner
 
-from e2e.local_platform import platform, submit
+from e2e.local_platform import platform
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
@@ -19,9 +18,10 @@ from edgora.client import Client, Journal, Program, Wallet
 from edgora.client.kernels import order_for_kernel
 from edgora.kernels.images import photo
 from edgora.wire.errors import Refused
-from edgora.wire.versions import NEWEST_VERSION
-from released.consortia import EIGHTH, FIFTH, FOURTH, NINTH, SECOND, SEVENTH, SIXTH, STORED, THIRD, Stored
+from edgora.wire.versions import NEWEST_VERSION, WORKING_VERSION
+from released.consortia import EIGHTH, SECOND, SEVENTH, STORED, THIRD, Stored
 from support.platforms.embedded import binary
+from support.platforms.waiting import catch_up
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found")]
 
@@ -57,14 +57,14 @@ def submit_here(urls: list[str], home: Path) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("stored", STORED, ids=lambda stored: stored.release)
-def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path: Path) -> None:
+def test_a_released_consortium_opens_and_pays_a_new_task(stored: Stored, tmp_path: Path) -> None:
     folder = stored.unpack(tmp_path)
     scenario = json.loads((folder / "scenario.json").read_bytes())
     scenario["ports"] |= {"api": 0, "board": 0, "chain": free_port()}
     (folder / "scenario.json").write_text(json.dumps(scenario))
     for proof in (tmp_path / "proof.json", *tmp_path.glob("*.proof.json")):
         assert edgora("verify", str(proof), "--genesis-id", stored.genesis_id)["ok"]
-    if stored in (FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH):  # a node rebuilds its databases, and knows its earnings
+    if stored in STORED[4:]:  # a node rebuilds its databases, and knows its earnings
         for name in ("archive", "journal", "small"):
             with (folder / f"node1/api/{name}.sqlite").open("r+b") as file:
                 file.seek(4096)
@@ -72,23 +72,15 @@ def test_a_released_consortium_goes_on_and_is_upgraded(stored: Stored, tmp_path:
 
     with platform(folder, tmp_path / "up.log", LIGHT, *stored.options) as (_, urls):
         check_opened(stored, urls)
-        if stored is THIRD:
+        check_a_new_task_is_paid(stored, urls, tmp_path)
+        if stored.version < 3:
+            adverts = [get(urls[0], f"/v1/servers/{number}")["advert"] for number in range(4)]
+            assert [(advert["ask"], advert["slots"]) for advert in adverts] == [(24, 2), (16, 2), (20, 2), (12, 2)]
+            assert edgora("consortium", "raise", "--node", urls[0])["paced"] == [0, 1, 2, 3]
+        elif stored is THIRD:
             check_programs_run_on_the_released_engines(urls, tmp_path)
-        if stored.version == NEWEST_VERSION:
-            assert submit_here(urls, tmp_path)["state"] == "SETTLED"
-            return
-        if stored in (FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH):
-            upgrade_while_a_channel_is_open(stored, urls, tmp_path)
-            return
-        if stored is THIRD:
-            upgrade_while_a_task_runs(stored, urls, tmp_path)
-            check_programs_run_on_the_released_engines(urls, tmp_path)
-            return
-        assert "edgora consortium upgrade" in str(edgora("consortium", "raise", "--node", urls[0], status=2))
-        upgrade_while_a_task_runs(stored, urls, tmp_path)
-        adverts = [get(urls[0], f"/v1/servers/{number}")["advert"] for number in range(4)]
-        assert [(advert["ask"], advert["slots"]) for advert in adverts] == [(24, 2), (16, 2), (20, 2), (12, 2)]
-        assert edgora("consortium", "raise", "--node", urls[0])["paced"] == [0, 1, 2, 3]
+        else:
+            check_a_channel_answers(stored, urls, tmp_path)
     if stored is SECOND:
         sell_processors(tmp_path)
 
@@ -103,44 +95,27 @@ def check_opened(stored: Stored, urls: list[str]) -> None:
     assert [int(get(url, f"/v1/servers/{number}")["earned"]) for number, url in enumerate(urls)] == stored.earned
     assert get(urls[3], f"/v1/blocks/{stored.height - 2}")["certified"]
     rules = edgora("consortium", "upgrade", "--node", urls[0])
-    assert (rules["version"], rules["newest"], rules["upcoming"]) == (stored.version, NEWEST_VERSION, None)
+    assert (rules["version"], rules["newest"], rules["upcoming"]) == (WORKING_VERSION, NEWEST_VERSION, None)
 
 
-def upgrade_while_a_task_runs(stored: Stored, urls: list[str], home: Path) -> None:
-    tasks, spent = len(get(urls[0], "/v1/tasks")["items"]), int(get(urls[0], f"/v1/accounts/{stored.ue}")["spent"])
-    with ThreadPoolExecutor(1) as pool:
-        submitted = pool.submit(submit, urls, home, home / "edges.png")  # from the old account
-        while not submitted.done() and len(get(urls[0], "/v1/tasks")["items"]) == tasks:
-            time.sleep(0.1)
-        for number in range(3):  # a quorum of four
-            rules = edgora("consortium", "upgrade", "--home", str(home / "run" / f"node{number}"))
-        assert (rules["upcoming"] or rules)["version"] == NEWEST_VERSION
-        done = submitted.result()
-    assert done["state"] == "SETTLED"
-    assert int(get(urls[0], f"/v1/accounts/{stored.ue}")["spent"]) == spent + int(str(done["cost_wei"]))
-
-    while edgora("consortium", "upgrade", "--node", urls[3])["version"] < NEWEST_VERSION:
-        submit_here(urls, home)
-    # Clients follow the adverts, and a server renews its own only after the new rules hold.
-    while not all((get(url, f"/v1/servers/{n}")["advert"] or {}).get("terms") for url in urls for n in range(4)):
-        time.sleep(0.2)
+def check_a_new_task_is_paid(stored: Stored, urls: list[str], home: Path) -> None:
+    """From the stored account."""
     done = submit_here(urls, home)
+    assert done["state"] == "SETTLED"
+    catch_up(urls)
+    assert int(get(urls[0], f"/v1/accounts/{stored.ue}")["spent"]) == stored.spent + int(done["cost_wei"])
     task = get(urls[1], f"/v1/tasks/{done['task']}")
-    assert task["offer"]["long"] is not None  # since version 3
     verdict = get(urls[1], f"/v1/allocations/{task['round']}")["verdict"]["code"]
-    # Since version 2 such a round closes at once, unless the validators have voted for a policy.
-    assert (verdict == "UNBEATABLE") == (stored not in (SEVENTH, EIGHTH))
+    assert (verdict == "UNBEATABLE") == (stored not in (SEVENTH, EIGHTH)), "their validators have voted for a policy"
 
 
-def upgrade_while_a_channel_is_open(stored: Stored, urls: list[str], home: Path) -> None:
+def check_a_channel_answers(stored: Stored, urls: list[str], home: Path) -> None:
     empty = Program(binary('(module (memory (export "memory") 1) (func (export "_start")))'))
     with Client(urls, Wallet.generate(), journal=Journal(home / "other.journal")) as edge, edge.channel(empty) as near:
         while not all(server.live for server in edge.servers() if server.id < 4):  # a stored seller is not started
             time.sleep(0.2)
-        assert near(b"before").ok
-        upgrade_while_a_task_runs(stored, urls, home)
-        assert near(b"after").ok
-        assert edgora("verify", str(near.proof(home / "across.json")), "--genesis-id", stored.genesis_id)["ok"]
+        assert near(b"").ok
+        assert edgora("verify", str(near.proof(home / "new.json")), "--genesis-id", stored.genesis_id)["ok"]
 
 
 def check_programs_run_on_the_released_engines(urls: list[str], home: Path) -> None:

@@ -7,8 +7,8 @@ Auditors, the servers that compute a task again, can therefore compute the corre
 depends on the digest of the output, so no key seals two different outputs. The UE (the user's device that offered the
 task) keeps the secret and can open the result without help.
 
-The key is also wrapped for the UE's RSA key, as in every envelope. The first release needs that: its clients
-open results with the RSA key, and its servers seal with a random key.
+The key is also wrapped for the UE's RSA key, as in every envelope. So a client that has not kept the secret opens the
+result too, and stored results of the first release, which have a random key, open in the same way.
 
 A large output is sealed as a file under the same key, and its envelope is only a reference to that file (protocol.md 3).
 """
@@ -95,7 +95,7 @@ def seal_log(log: bytes, secret: bytes, owner: SealingPublicKey, context: Contex
 
 
 def open_log(envelope: Envelope, secret: bytes | None, rsa_key: SealingKey, context: Context) -> bytes:
-    """Servers up to release 0.3.0 seal a log with a random key. Raises TooLarge or a SealError."""
+    """A stored log of release 0.3.0 or earlier has a random key. Raises TooLarge or a SealError."""
     if secret is not None:
         with suppress(SealError):
             return open_relayed_log(envelope, secret, context)
@@ -114,7 +114,7 @@ class SealedOutput(NamedTuple):
 
 
 def travels_as_file(runtime: str, output_bytes: int) -> bool:
-    """Outputs of the classic runtime never do, because released clients could not fetch them."""
+    """Outputs of the classic runtime never do, so that a client of that runtime needs no files."""
     return bool(runtime) and output_bytes > _MAX_INLINE_BYTES
 
 

@@ -52,7 +52,7 @@ def fields_to_json(fields: Sequence[Field], output: bytes) -> bytes:
             document[field.name] = value.hex()
         else:
             document[field.name] = bool(value) if field.flag else value
-            if value > MAX_EXACT:  # JavaScript rounds the number, which released programs read
+            if value > MAX_EXACT:  # JavaScript rounds the number
                 document[f"{field.name}_text"] = str(value)
     return to_json(document)
 

@@ -163,12 +163,12 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     """The host:port of the validators of all epochs, by server id."""
     why_observing: str = ""
     """Why this validator has lost its vote, and what it waits for; empty if it has not."""
-    last_batch: int | None = None
-    """The id of the newest batch that the ledger knows. Releases up to 0.7.0 do not say."""
+    last_batch: int = 0
+    """The id of the newest batch that the ledger knows."""
     halt_trouble: Trouble | None = None
-    """`alarm` as cause and fix. Releases up to 0.8.0 do not say."""
-    used_tickets: tuple[Ticket, ...] | None = None
-    """The tickets of the restarts that a quorum has certified. Releases up to 0.8.0 do not say."""
+    """`alarm` as cause and fix."""
+    used_tickets: tuple[Ticket, ...] = ()
+    """The tickets of the restarts that a quorum has certified."""
 
 
 PeerHandler = Callable[[int, bytes], Awaitable[bytes]]

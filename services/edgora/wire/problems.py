@@ -96,7 +96,7 @@ def error_from_response(status: int, body: bytes, what: str) -> EdgoraError:
 
 
 def or_no_route(error: EdgoraError) -> EdgoraError:
-    """Released servers tell a missing resource from a missing route only by naming it."""
+    """A server tells a missing resource from a missing route only by naming it."""
     return NoRoute(error.detail, fix=error.fix) if isinstance(error, NotFound) and not error.field else error
 
 

@@ -14,7 +14,7 @@ from fastapi import APIRouter, Response
 from edgora.allocator.allocd.rest.bodies import json_response
 from edgora.allocator.allocd.rest.document import responses
 from edgora.decoding import prepared
-from edgora.node.api.routes.lists import known_query
+from edgora.node.api.routes.known_query import KNOWN_QUERY
 from edgora.node.api.routes.papers import PaperName
 from edgora.node.api.routes.parameters import Cursor, Hash, OptionalLimit
 from edgora.outbound.clients import async_http_client, describe
@@ -52,7 +52,7 @@ def node_router(nodes: Sequence[str]) -> APIRouter:
                     unknown = NotFound(cause, field="path", fix=problem.fix and problem.fix[:_MAX_TEXT])
         raise unknown or Unavailable(f"no node answers: {cause}")
 
-    @router.get("/papers", responses=responses(200, rest.PaperPage, 400, 404, 503), dependencies=known_query())
+    @router.get("/papers", responses=responses(200, rest.PaperPage, 400, 404, 503), dependencies=KNOWN_QUERY)
     async def papers(cursor: Cursor = None, limit: OptionalLimit = None) -> Response:
         """List the papers whose algorithms have decided something on this platform, each with its newest decision."""
         return await ask("/papers", rest.PaperPage, {"cursor": cursor, "limit": limit})
@@ -60,7 +60,7 @@ def node_router(nodes: Sequence[str]) -> APIRouter:
     @router.get(
         "/papers/{paper}/decisions",
         responses=responses(200, rest.DecisionPage, 400, 404, 503),
-        dependencies=known_query(),
+        dependencies=KNOWN_QUERY,
     )
     async def decisions(paper: PaperName, cursor: Cursor = None, limit: OptionalLimit = None) -> Response:
         """List a paper's recent decisions, each with its measure beside that of the paper's baseline."""

@@ -49,7 +49,7 @@ def prepare_state(path: Path, kept_blocks: int) -> int | None:
 
 
 def _adopt_anvils_dump(path: Path) -> None:
-    """Take over what anvil itself has written under keep_anvil.sh, unless a kill has cut it off."""
+    """Take over what anvil itself has written in a volume of 0.6.0 or earlier, unless a kill has cut it off."""
     dump = path.with_name(f"{path.name}.new")
     with suppress(FileNotFoundError, ValueError):
         json.loads(document := dump.read_bytes())

@@ -24,7 +24,7 @@ __all__ = ["MAX_ADDRESS", "MAX_BOOK_BYTES", "SWAP", "AddressBook"]
 
 _log = logging.getLogger(__name__)
 SWAP = 255
-"""The traffic class in the HELLO of a connection that only swaps address books. Releases up to 0.4.0 refuse it."""
+"""The traffic class in the HELLO of a connection that only swaps address books."""
 MAX_BOOK_BYTES = 128 * 1024
 MAX_ADDRESS = 262
 """The length of the longest host name, with a port."""

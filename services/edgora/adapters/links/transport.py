@@ -365,7 +365,7 @@ class Links:
         except Unavailable:
             pass  # our own API process is still starting
         except (OSError, EOFError):
-            return "it hangs up during the handshake: releases up to 0.4.0 link only with validators"
+            return "it hangs up during the handshake"
         return ""
 
     async def _take_introduction(self, stream: Stream) -> None:

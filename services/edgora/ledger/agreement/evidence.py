@@ -39,11 +39,7 @@ _MAX_EVIDENCE = 64
 _KEPT_PRIMARY_VOTES = 1_024
 """How many proposals' signatures are kept. A primary may show another block to a peer that lags by as many."""
 _PRIMARY_VOTE_GAP_MS = 1_000
-"""The minimum time between two PRIMARY_VOTEs to one peer.
-
-Nodes of the first release cannot decode PRIMARY_VOTE. They cut off a peer that sends more than one such
-message a second.
-"""
+"""The minimum time between two PRIMARY_VOTEs to one peer."""
 
 
 def proven(replica: ReplicaState, item: pbft.Evidence) -> bool:

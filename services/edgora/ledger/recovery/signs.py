@@ -23,7 +23,7 @@ _GRACE_MS = 1_500
 """How long we wait for the other peers once enough for a quorum are heard. A peer dials again within a second."""
 _CONTRACT_WAIT_MS = 1_000
 _MAX_LATE_QUESTIONS = 20
-"""A peer of an earlier release never answers."""
+"""A faulty peer may never answer."""
 
 
 def begin_search(replica: ReplicaState, state: DurableState) -> None:

@@ -4,7 +4,7 @@ The answer is any certified header that is not older than the request. Anyone ma
 A validator that is leaving answers too, or f faulty ones could end the consortium with its help.
 
 The duty reads the contract when the ledger learns of a change, and once an hour in any case. A request waits for 30 days,
-so it is answered even if its log was lost, or if the rules in force do not know it.
+so it is answered even if its log was lost.
 """
 
 import asyncio

@@ -49,9 +49,7 @@ class EvidenceDuty:
         while True:
             for evidence in (await self._consensus.status()).evidence:
                 accused = self._cached_offender(evidence.proof)
-                if accused is None or accused == self._member.signer.address:
-                    continue
-                if self._member.market.rules.evidence:
+                if accused is not None and accused != self._member.signer.address:
                     await self._file_or_slash(decode(evidence.proof, Evidence), accused)
             await asyncio.sleep(POLL_S)
 

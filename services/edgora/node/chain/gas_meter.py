@@ -76,15 +76,12 @@ class GasMeter:
     @property
     def trouble(self) -> Trouble | None:
         """Why the chain cannot pay the certified batch. None if nothing is known against it."""
-        execution = self._member.market.execution
-        batch = execution.state.batch
+        batch = self._member.market.execution.state.batch
         if batch is None or batch.hash != self._too_large:
             return None
-        cure = "upgrade the rules to version 3, under which it is cut into smaller ones"
-        if execution.rules.measured_gas:
-            cure = "it is cut into smaller ones once half of the validators find the same"
         return Trouble(
-            f"batch {batch.id} is larger than the chain allows a transaction to be, and later ones wait for it", cure
+            f"batch {batch.id} is larger than the chain allows a transaction to be, and later ones wait for it",
+            "it is cut into smaller ones once half of the validators find the same",
         )
 
     async def run(self) -> None:
@@ -154,7 +151,7 @@ class GasMeter:
             self._too_large = b""
         measured = GasReport(cost, min(cap * MODEL_COST // max(self._peak_cost, 1), MODEL_CEILING))
         self.says = f"settling takes {cost / 10:g} % of the model's gas; a batch may have {measured.ceiling:,} of it"
-        if market.execution.rules.measured_gas and self._is_news(measured, standing):
+        if self._is_news(measured, standing):
             await self._member.submit_tx(Kind.GAS, measured)
 
     async def _estimate(self, batch: BatchRecord, proof: ReceiptProof, earlier_block: int | None) -> int | None:

@@ -136,7 +136,7 @@ class Attestations:
             sending.create_task(self._send(source, attestation))
 
     async def _send(self, source: int, attestation: peer.Attestation) -> None:
-        with suppress(EdgoraError):  # it is away, or runs an older release
+        with suppress(EdgoraError):  # it is away
             await self._peers.attest(source, attestation)
 
     def _wake(self) -> None:

@@ -15,7 +15,7 @@ from typing import TypeVar
 import msgspec
 
 from edgora.crypto.results import is_reference
-from edgora.crypto.seal import Envelope, SealError, SharedKey, reseal_with_key
+from edgora.crypto.seal import Envelope, SealError, SharedKey
 from edgora.market import duties
 from edgora.node.data.bulk import Bulk
 from edgora.node.data.call_backs import CallBacks
@@ -122,7 +122,7 @@ class PeerAnswers:
                 return await self._do_favour(caller, request)
             case peer.GetModule():
                 return await self._serve_module(request)
-            case peer.GetInput() | peer.GetInputShared():
+            case peer.GetInput():
                 return await self._serve_input(caller, request)
             case peer.GetCalls():
                 return await self._serve_calls(caller, request)
@@ -184,7 +184,7 @@ class PeerAnswers:
             raise NotFound(f"module 0x{request.digest.hex()} is not here")
         return peer.Chunk(*part)
 
-    async def _serve_input(self, caller: int, request: peer.GetInput | peer.GetInputShared) -> peer.InputAnswer:
+    async def _serve_input(self, caller: int, request: peer.GetInput) -> peer.InputAnswer:
         member, offer_id = self._member, request.offer_id
         reason = f"server {caller} has neither an assignment nor an audit of this task"
         await self._wait_until(lambda: duties.may_fetch_input(member.market, offer_id, caller), reason)
@@ -197,7 +197,7 @@ class PeerAnswers:
         head = b""  # the envelope without its ciphertext; only the first chunk carries it
         if request.offset == 0:
             metadata = msgspec.structs.replace(record.envelope, ciphertext=b"")
-            head = encode(await self._reseal(caller, record, metadata, shared=isinstance(request, peer.GetInputShared)))
+            head = encode(await self._reseal(caller, record, metadata))
         chunk = ciphertext[request.offset : request.offset + peer.CHUNK]
         return peer.InputAnswer(head, len(ciphertext), chunk, record.result_key)
 
@@ -210,11 +210,8 @@ class PeerAnswers:
             raise NotFound(f"the calls of task 0x{offer_id.hex()} are not here")
         return peer.Chunk(*part)
 
-    async def _reseal(self, caller: int, record: InputRecord, metadata: Envelope, *, shared: bool) -> Envelope:
-        """Reseal the envelope for the caller only.
-
-        With `shared`, use an AES key that is shared with the caller, which is faster. Otherwise use its RSA key.
-        """
+    async def _reseal(self, caller: int, record: InputRecord, metadata: Envelope) -> Envelope:
+        """Reseal the envelope for the caller only, by an AES key that is shared with it. That is faster than RSA."""
         if record.offer.flags & OfferFlag.MEMBERS and not self._member.market.execution.is_trusted(caller):
             # Its admission may have ended since the ledger chose it.
             raise Refused(f"the task is for members only, and server {caller} is none")
@@ -223,8 +220,6 @@ class PeerAnswers:
             key = await self._keys.unwrap(record)
         except SealError as error:
             raise Unavailable(error.detail) from None
-        if not shared:
-            return reseal_with_key(metadata, key, caller_key)
         if caller_key.digest not in self._shared_keys:
             self._shared_keys[caller_key.digest] = SharedKey(caller_key, secrets.token_bytes)
         return self._shared_keys[caller_key.digest].reseal(metadata, key, secrets.token_bytes)

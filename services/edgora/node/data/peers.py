@@ -9,7 +9,6 @@ import asyncio
 import math
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import TypeVar
@@ -60,17 +59,11 @@ def decode_answer(data: bytes) -> peer.Answer:
         raise Unavailable(error.detail) from None
 
 
-class _UnknownRequest(Unavailable):
-    """The other server could not decode the request, because it runs an older release."""
-
-
 @dataclass(frozen=True)
 class Peers:
     """A client for the other nodes."""
 
     consensus: Consensus
-    _legacy_servers: set[int] = field(default_factory=set)
-    """The servers that lack `GetInputShared`, the faster `GetInput` that uses a shared AES key instead of RSA."""
     round_trip_s: dict[int, float] = field(default_factory=dict)
     """The quickest call so far to each server."""
     _timed_calls: Counter[int] = field(default_factory=Counter)
@@ -79,7 +72,7 @@ class Peers:
     async def _exchange(self, server: int, request: peer.Request) -> bytes:
         loop = asyncio.get_running_loop()
         began_s, call = loop.time(), self.consensus.call(server, encode(request), TIMEOUT_MS)
-        if not (isinstance(request, peer.GetInputShared) and not request.offset and self.is_distant(server)):
+        if not (isinstance(request, peer.GetInput) and not request.offset and self.is_distant(server)):
             answer = await call
             self.round_trip_s[server] = min(loop.time() - began_s, self.round_trip_s.get(server, math.inf))
             self._timed_calls[server] += 1
@@ -116,8 +109,7 @@ class Peers:
     async def _call(self, server: int, request: peer.Request, kind: type[T]) -> T:
         answer = decode_answer(await self._exchange(server, request))
         if isinstance(answer, peer.Refusal):
-            error_type = _UnknownRequest if answer.code == WireError.code else Unavailable
-            raise error_type(f"server {server} refuses: {answer.detail}")
+            raise Unavailable(f"server {server} refuses: {answer.detail}")
         if not isinstance(answer, kind):
             raise Unavailable(f"server {server} answered with a {type(answer).__name__}")
         return answer
@@ -161,11 +153,7 @@ class Peers:
 
     async def prepared_height(self, server: int) -> int:
         """Ask a validator, which may be this server, for the highest block that it may have helped to commit."""
-        try:
-            return (await self._call(server, peer.GetPrepared(), peer.Prepared)).height
-        except _UnknownRequest:  # of an older release we know only what its last STATUS said
-            voters = (await self.consensus.status()).voters
-            return max((voter.committed_height for voter in voters if voter.index == server), default=0)
+        return (await self._call(server, peer.GetPrepared(), peer.Prepared)).height
 
     async def module(self, server: int, digest: bytes) -> bytes:
         """Fetch a module and verify it against its digest."""
@@ -180,18 +168,8 @@ class Peers:
 
     async def sealed_input(self, server: int, offer_id: bytes, input_digest: bytes) -> tuple[Envelope, bytes]:
         """Fetch an input that `server` reseals for our node alone. Return it and the key (SPKI) for the result."""
-        if server not in self._legacy_servers:
-            try:
-                return await self._download_input(server, peer.GetInputShared, offer_id, input_digest)
-            except _UnknownRequest:
-                self._legacy_servers.add(server)
-        return await self._download_input(server, peer.GetInput, offer_id, input_digest)
-
-    async def _download_input(
-        self, server: int, request_type: type[peer.GetInput | peer.GetInputShared], offer_id: bytes, input_digest: bytes
-    ) -> tuple[Envelope, bytes]:
         first, ciphertext = await self._download(
-            server, lambda offset: request_type(offer_id, offset), peer.InputAnswer, MAX_INPUT
+            server, lambda offset: peer.GetInput(offer_id, offset), peer.InputAnswer, MAX_INPUT
         )
         try:
             envelope = msgspec.structs.replace(decode(first.head, Envelope), ciphertext=ciphertext)
@@ -214,20 +192,16 @@ class Peers:
         if ahead is not None and len(data) + len(log) <= peer.CHUNK // 2:
             offer = encode(ahead)
             early = peer.HoldAhead(offer_id, code, digest, envelope.cipher_digest, len(data), 0, data, log, offer)
-            with suppress(_UnknownRequest):  # an older release holds it once the task is assigned
-                if (reply := await self._call(server, early, peer.Kept)).signature is not None:
-                    return reply
+            if (reply := await self._call(server, early, peer.Kept)).signature is not None:
+                return reply
         offsets = list(range(0, len(data), peer.CHUNK))
         if len(data) - offsets[-1] + len(log) > peer.CHUNK:  # the last request needs room for the log
             offsets.append(len(data) - 1)
         for offset, end in pairwise([*offsets, len(data)]):
             fields = offer_id, code, digest, envelope.cipher_digest, len(data), offset, data[offset:end]
             request = peer.HoldResult(*fields)
-            try:
-                sent = peer.HoldWithLog(*fields, log) if log and end == len(data) else request
-                reply = await self._call(server, sent, peer.Kept)
-            except _UnknownRequest:  # not remembered, so that it gets logs as soon as it is upgraded
-                reply = await self._call(server, request, peer.Kept)
+            sent = peer.HoldWithLog(*fields, log) if log and end == len(data) else request
+            reply = await self._call(server, sent, peer.Kept)
         while reply.signature is None and is_reference(envelope):  # it is still fetching the result's file from us
             await asyncio.sleep(_ASK_AGAIN_S)
             reply = await self._call(server, request, peer.Kept)

@@ -32,6 +32,7 @@ from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_INPUT, Offer, S
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.runtimes import CLASSIC
+from edgora.wire.versions import check_working
 
 __all__ = ["Uploads", "parse_result_key", "validate_input"]
 
@@ -208,6 +209,7 @@ class Uploads:
         offer_id = offer.digest(genesis.market_domain())
         _check_stated_id(stated_id, offer_id)
         if offer.source == member.index:
+            check_working(member.follower.rules_version)
             if self.is_stopping:
                 fix = "upload the input to another one"
                 raise Unavailable("this server is stopping", field="offer.source", fix=fix)

@@ -38,8 +38,7 @@ class AbsenceDuty:
         """Poll the state of the links and report absent servers, until cancelled."""
         while True:
             member = self._member
-            # Version 1 of the market's rules has no ABSENT.
-            if member.market.rules.has_kind(Kind.ABSENT) and self._watched():
+            if self._watched():
                 status = await self._consensus.status()
                 for voter in status.voters:
                     server = member.market.execution.state.signers.get(voter.address)
@@ -52,10 +51,9 @@ class AbsenceDuty:
             await asyncio.sleep(POLL_S)
 
     def _watched(self) -> set[int]:
-        """Return the servers that have tasks, and since version 7 also the live ones that are no validators."""
+        """Return the servers that have tasks, and the live ones that are no validators."""
         execution = self._member.market.execution
-        idle = execution.live() if execution.rules.standings else ()
-        sellers = {server.id for server in idle if execution.validator_index(server.id) is None}
+        sellers = {server.id for server in execution.live() if execution.validator_index(server.id) is None}
         return sellers | self._busy()
 
     def _busy(self) -> set[int]:

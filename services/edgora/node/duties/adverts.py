@@ -1,8 +1,7 @@
 """Files ADVERT transactions, which say what this server sells (market.md 2, 3, 5).
 
 A new advert is filed before the current one expires, when what the server sells differs from it, and whenever the
-ledger has marked this server as not live: it then gets no work until it files an advert. The terms change by themselves
-when version 3 of the rules begins (`host.supply`).
+ledger has marked this server as not live: it then gets no work until it files an advert.
 
 An advert also commits to the tip of this server's audit chain: a hash chain, of which each DRAW (the transaction that
 picks auditors) uses up one value. When the chain is nearly used up, or its seed is lost, a new advert commits to a new
@@ -22,7 +21,7 @@ from edgora.market.tasks.checks import tasks_awaiting_draw
 from edgora.market.tasks.permits import why_barred
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.host.settings import AdvertSettings
-from edgora.node.host.supply import Supply, short_advert
+from edgora.node.host.supply import Supply
 from edgora.node.view.engines import engine_trouble
 from edgora.node.view.member import Member, wait_at_most
 from edgora.wire.codes import refusal_trouble
@@ -61,23 +60,18 @@ class Adverts:
         member: Member,
         audit_chains: AuditChains,
         settings: AdvertSettings,
-        measure_speed: Callable[[], int],
-        supply: Supply | None = None,
+        supply: Supply,
         model_files: Callable[[Iterable[bytes]], tuple[bytes, ...]] = tuple,
         measure_core: Callable[[], int] = ordinary_speed,
         withheld: Callable[[], Trouble | None] = lambda: None,
     ) -> None:
-        """`measure_speed` returns the fuel/s that this server reaches for any module, which caps a short advert.
+        """`model_files` gets the files that the last advert listed, and returns those for the next.
 
-        `supply` makes the adverts of version 3 of the rules. Without it, all adverts are short. `model_files`
-        gets the files that the last advert listed, and returns those for the next. `measure_core` returns
-        the fuel/s of one core on ordinary code.
+        `measure_core` returns the fuel/s of one core on ordinary code.
         """
-        self._member, self._audit_chains, self._measure_speed = member, audit_chains, measure_speed
+        self._member, self._audit_chains, self._measure_core = member, audit_chains, measure_core
         self._settings, self._supply, self._model_files = settings, supply, model_files
-        self._measure_core = measure_core
-        self._speeds: dict[Callable[[], int], int] = {}
-        """What each way of measuring has found."""
+        self._core_speed: int | None = None
         self._troubled_polls = 0
         self._withdrawn = False
         self._barred = ""
@@ -119,35 +113,25 @@ class Adverts:
         self._fine_ask = fine_ask
         self._alarm.set()
 
-    def _priced(self, advert: Advert) -> Advert:
+    def _priced(self, advert: LongAdvert) -> LongAdvert:
         if self._fine_ask is None:
             return advert
-        if isinstance(advert, LongAdvert):
-            advert = replace(advert, terms=replace(advert.terms, fine_ask=self._fine_ask))
-        return replace(advert, ask=whole_price(self._fine_ask))
+        return replace(advert, ask=whole_price(self._fine_ask), terms=replace(advert.terms, fine_ask=self._fine_ask))
 
-    async def _measured(self, measure: Callable[[], int]) -> int:
-        if measure not in self._speeds:
+    async def _measured_speed(self) -> int:
+        if self._core_speed is None:
             self.says = "measures how fast this server is"
-            self._speeds[measure] = await asyncio.to_thread(measure)
-            _log.info("speed measured", extra={"fuel_per_s": self._speeds[measure], "set": self._settings.speed})
-        return self._speeds[measure]
+            self._core_speed = await asyncio.to_thread(self._measure_core)
+            _log.info("speed measured", extra={"fuel_per_s": self._core_speed, "set": self._settings.speed})
+        return self._core_speed
 
-    async def _wanted(self, credit: int) -> Advert:
-        """Return what this server sells under the rules in force, without an expiry."""
+    async def _wanted(self, credit: int) -> LongAdvert:
+        """Return what this server sells, without an expiry."""
         member = self._member
-        if self._supply is not None and member.market.rules.long_forms:
-            speed, filed = await self._measured(self._measure_core), member.market.terms(member.index)
-            return self._supply.advert(
-                speed, member.engines, credit, self._model_files(filed.model_files if filed else ())
-            )
-        advert = short_advert(self._settings, await self._measured(self._measure_speed))
-        # A short advert cannot name an engine, so a server with another one sells nothing.
-        return replace(advert, capacity=0) if self._supply is not None and engine_trouble(member) else advert
+        speed, filed = await self._measured_speed(), member.market.terms(member.index)
+        return self._supply.advert(speed, member.engines, credit, self._model_files(filed.model_files if filed else ()))
 
-    def _has_new_terms(self, advert: Advert) -> bool:
-        if not isinstance(advert, LongAdvert):
-            return False
+    def _has_new_terms(self, advert: LongAdvert) -> bool:
         wanted, filed = advert.terms, self._member.market.terms(self._member.index)
         if filed is None:
             return True
@@ -156,7 +140,7 @@ class Adverts:
         return not is_near or replace(filed, limits=replace(filed.limits, fuel=wanted.limits.fuel)) != wanted
 
     def _log_trouble(self) -> None:
-        trouble = engine_trouble(self._member) if self._supply is not None else None
+        trouble = engine_trouble(self._member)
         self._troubled_polls = self._troubled_polls + 1 if trouble else 0
         if self._troubled_polls == _TROUBLE_POLLS:
             _log.warning("an engine is not the consortium's", extra={"detail": str(trouble)})

@@ -90,7 +90,7 @@ class AllocatorWatch:
             fix = "start it, or check the node's --redis"
             return {"bus": Trouble(f"the bus (Redis) does not answer, so {_MEANWHILE}", fix)}
         if self._bus_ms - self._report_ms > _SILENCE_MS:
-            fix = "start it, or look into its log. One of release 0.6.0 or earlier never reports"
+            fix = "start it, or look into its log"
             return {"allocator": Trouble(f"the allocator gives no sign of life, so {_MEANWHILE}", fix)}
         if self._report.trouble:
             return {"policy": Trouble(self._report.trouble[:500])}

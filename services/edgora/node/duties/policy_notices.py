@@ -44,7 +44,7 @@ class PolicyNotices:
         market = self._member.market
         if (voted := market.execution.state.preference) is not None:
             return PolicyNotice(voted)
-        return PolicyNotice(stands_in=market.rules.shared_preference and self._missed_rounds >= _MISSED_ROUNDS)
+        return PolicyNotice(stands_in=self._missed_rounds >= _MISSED_ROUNDS)
 
     async def run(self) -> None:
         while True:

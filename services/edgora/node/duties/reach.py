@@ -60,7 +60,7 @@ class Reach:
 
     def _is_watched(self, server: int) -> bool:
         own, execution = self._member.index, self._member.market.execution
-        has_a_say = execution.rules.soonest_servers and execution.validator_index(own) is not None
+        has_a_say = execution.validator_index(own) is not None
         return has_a_say and server != own and any(live.id == server for live in execution.live())
 
     async def _answers(self, server: int) -> bool:

@@ -45,7 +45,7 @@ class RoundTrips:
         loop = asyncio.get_running_loop()
         began_s = loop.time()
         try:
-            await self._peers.describe(server)  # every release answers it at once
+            await self._peers.describe(server)  # it is answered at once
         except EdgoraError:
             self._recent_ms.pop(server, None)
         else:

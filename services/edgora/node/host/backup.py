@@ -44,12 +44,12 @@ _LOST_AND_FOUND = "lost+found"
 """A new volume has this folder, and still counts as empty."""
 
 
-class _Manifest(msgspec.Struct, forbid_unknown_fields=True, omit_defaults=True):
+class _Manifest(msgspec.Struct, forbid_unknown_fields=True):
     version: int
     files: dict[str, str]
     """Path -> SHA-256."""
     running: bool = False
-    """Whether the node ran during the backup. It is left out if false, because releases up to 0.7.0 refuse the key."""
+    """Whether the node ran during the backup."""
 
 
 def _list_files(home: Path) -> list[Path]:

@@ -55,7 +55,6 @@ class AdvertSettings(BaseModel):
     speed: Annotated[int, Field(ge=1, lt=2**48)] | None = None
     """If unset, the node measures one core with ordinary code. If set, the server is paced: it stands for a machine
     with this many fuel per second in each slot, at most what it measures. To sell less of a machine, set `cores`.
-    Under versions 1 and 2 of the rules every server is paced, by default at 2,000,000.
     """
     capacity: Annotated[int, Field(ge=0, lt=2**48)] | None = None
     """Most fuel of all tasks that the server holds at a time. With 0 it accepts no work. If unset, an hour of

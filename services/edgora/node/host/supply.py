@@ -1,7 +1,7 @@
 """What this server sells: its settings, completed from its part of the machine (market.md 2).
 
 A server whose settings state a speed is paced. It stands for a slower machine, so its other terms do not follow this
-one. Under versions 1 and 2 of the rules every server is paced, at a speed that no module can fall below.
+one.
 """
 
 from collections.abc import Callable, Mapping
@@ -52,7 +52,7 @@ def _fine_ask(settings: AdvertSettings, default: int) -> int:
 
 
 class Supply:
-    """A node's slots, cores and memory, and the adverts that offer them under version 3 of the rules."""
+    """A node's slots, cores and memory, and the adverts that offer them."""
 
     def __init__(
         self, settings: NodeSettings, machine: Machine | None = None, left_for_tasks: Callable[[int], int] = int

@@ -174,7 +174,6 @@ class Audits:
         offer_id = duty.offer_id
         try:
             control = self._control_for(duty)
-            control.measures_time = self._member.market.rules.measured_time
             result = await self._run_again(duty, control)
         except Exception:
             await asyncio.sleep(RETRY_S)  # delay the retry: `run` restarts the audit as soon as this worker ends

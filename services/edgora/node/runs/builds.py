@@ -96,8 +96,6 @@ class Builds:
             await asyncio.sleep(_POLL_S)
 
     def _listed(self, name: str) -> Sequence[Build | None]:
-        if not self._member.market.rules.long_forms:
-            return []
         listed = self._member.market.execution.validator_terms()
         return [Build.parse(terms.engine(name) or "") for terms in listed if terms is not None]
 

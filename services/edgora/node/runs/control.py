@@ -23,7 +23,7 @@ __all__ = ["AuditControl", "RunControl", "Work"]
 
 @dataclass(slots=True)
 class RunControl:
-    """An executor's run. The defaults are those of the rules before version 3, under which nothing stops a run."""
+    """An executor's run. With the defaults, nothing stops it."""
 
     budget_ms: int | None = None
     """The processor time after which the sandbox stops the run."""
@@ -35,8 +35,6 @@ class RunControl:
     cancelled: bool = False
     progress: Progress = field(default_factory=Progress)
     stop: Stop = field(default_factory=Stop)
-    measures_time: bool = False
-    """`RuleSet.measured_time`."""
     speed: int = 0
     """The speed at which the ledger values processor time."""
     is_compared: bool = True
@@ -49,9 +47,8 @@ class RunControl:
 
     async def compute(self, runner: Runner, job: Job) -> RunResult:
         if kind_of(job.runtime).is_paid_by_time:
-            filed = None if self.measures_time else job.limits.fuel
-            return await run_by_time(runner, job, job.limits.fuel, filed, is_compared=self.is_compared)
-        if job.limits.is_shared and self.measures_time:
+            return await run_by_time(runner, job, job.limits.fuel, None, is_compared=self.is_compared)
+        if job.limits.is_shared:
             job = replace(job, limits=replace(job.limits, valued_speed=self.speed))
         return await runner.run(job)
 
@@ -86,7 +83,7 @@ class AuditControl(RunControl):
     async def compute(self, runner: Runner, job: Job) -> RunResult:
         if kind_of(job.runtime).is_paid_by_time:
             return await verify_by_time(runner, job, self._duty.code, self._duty.fuel)
-        if job.limits.is_shared and self.measures_time and self._duty.code is ResultCode.OK:
+        if job.limits.is_shared and self._duty.code is ResultCode.OK:
             job = replace(job, limits=replace(job.limits, filed_fuel=self._duty.fuel))
         return await runner.run(job)
 

@@ -52,6 +52,8 @@ class Drain:
     async def run(self) -> Owed:
         """Return what the server still owes when its time is over."""
         self._uploads.is_stopping = True
+        if not self._member.follower.has_working_rules:  # no duty runs that could finish anything
+            return self._owed()
         await wait_at_most(_PASS_ON_S, self._pass_on_inputs())
         if not any(self._owed()):
             await wait_at_most(_WITHDRAW_S, self._withdraw())
@@ -102,10 +104,10 @@ class Drain:
             return False
 
     async def _hand_over(self) -> None:
-        """Give back the unfinished runs. Earlier rules would take that as a complaint about their sources."""
+        """Give back the unfinished runs. Before the withdrawal, that would count as a complaint about their sources."""
         member, runs = self._member, self._owed().runs
         has_withdrawn = member.own_record is not None and member.own_record.has_withdrawn
-        if not (runs and member.market.rules.hand_overs and has_withdrawn and await self._ledger_goes_on()):
+        if not (runs and has_withdrawn and await self._ledger_goes_on()):
             return
         filings = (ResultHash(task, ResultCode.UNAVAILABLE, NO_DIGEST, fuel_used=0) for task in runs)
         receipts = await asyncio.gather(*(member.submit_tx(Kind.RESULT_HASH, f, offer_id=f.offer_id) for f in filings))
@@ -117,8 +119,6 @@ class Drain:
         if owed.runs or owed.audits:
             extra = {"runs": len(owed.runs), "audits": len(owed.audits)}
             _log.warning("stopping: leaves work to other servers, or to its next start", extra=extra)
-        market = self._member.market
-        when = f"within {grace_ms(market.params) // 1000} s" if market.rules.grace else "at once"
+        detail = f"start this node again within {grace_ms(self._member.market.params) // 1000} s, or it may be fined"
         for task in owed.results:
-            detail = f"start this node again {when}, or it may be fined"
             _log.warning("stopping: auditors may still need a task", extra={"task": task, "detail": detail})

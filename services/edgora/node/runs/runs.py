@@ -219,7 +219,7 @@ class Runs:
             asyncio.get_running_loop().call_at(guess.ends_s + _TICK_S, self._alarm.set)
 
     def _start(self, duty: RunDuty, control: RunControl, guess: Guess | None = None) -> None:
-        control.measures_time, control.speed = self._member.market.rules.measured_time, duty.speed
+        control.speed = duty.speed
         work = self._works[duty.offer_id] = _ActiveTask(control, self._member.ledger_ms(), guess=guess)
         self._workers.start(duty.offer_id, self._serve_traced(duty, work))
 
@@ -371,8 +371,7 @@ class Runs:
 
     def _may_fetch_again(self, duty: RunDuty) -> bool:
         """Whether a filing of NO_KEY lets this server keep the task."""
-        is_first_fetch = not (duty.reopened or duty.input_withheld or duty.offer.source == self._member.index)
-        return is_first_fetch and self._member.market.rules.second_fetches
+        return not (duty.reopened or duty.input_withheld or duty.offer.source == self._member.index)
 
     def _asks_again(self, duty: RunDuty, work: _ActiveTask, failures: int) -> bool:
         """Whether a fetch that has failed so often is tried once more. A transfer that is under way is never cut short."""
@@ -396,10 +395,8 @@ class Runs:
         """Return what the run needs, or else the outcome to file."""
         offer = duty.offer
         if not has_engine(self._member, offer.runtime, duty.engine):
-            if (
-                self._member.market.rules.engine_changes
-            ):  # our next advert takes the task from us, and it keeps its retry
-                await asyncio.sleep(self._seconds_until(duty.file_by_ms - FILE_LEAD_MS))
+            # Our next advert takes the task from us, and it keeps its retry.
+            await asyncio.sleep(self._seconds_until(duty.file_by_ms - FILE_LEAD_MS))
             return RunOutcome(ResultCode.UNAVAILABLE, detail=f"this server does not have the engine {duty.engine}")
         # A source may send at any rate, and a server that has filed nothing in time is the late one.
         latest_ms = min(duty.file_by_ms - FILE_LEAD_MS, offer.deadline_ms)

@@ -178,13 +178,6 @@ class Earnings:
                 f"the validators get no answer at {document.endpoint}, so tasks go to others",
                 "open that port, or announce a new address with `edgora keys move`",
             )
-        # Since version 5 a ban holds only for one user, who may have caused it.
-        bans = () if execution.rules.contained_failures else execution.state.bans.ordered()
-        if len(sources := [str(source) for source, executor in bans if executor == server.id]) > execution.f:
-            return Trouble(
-                f"it is banned from the tasks of servers {', '.join(sources)}, whose inputs it could not fetch",
-                "check that it reaches their ports. A ban ends by itself",
-            )
         return None
 
     def _work_trouble(self, now: int) -> Trouble | None:

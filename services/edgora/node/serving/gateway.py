@@ -28,6 +28,7 @@ from edgora.wire.errors import (
     Unknown,
 )
 from edgora.wire.ledger.blocks import Kind, LedgerCode, Receipt, SignedTx
+from edgora.wire.versions import check_working
 
 __all__ = ["TX_OCTETS", "Gateway", "TxProgress", "rule_refused"]
 
@@ -134,8 +135,10 @@ class Gateway:
             raise BadSignature(detail, field="signature", fix=_fix_of_form(signed.signature) or fix)
         return digest
 
-    def check_window(self, signed: SignedTx) -> None:
-        """Raise Refused if the transaction has expired, or if its `valid_until` height is too far ahead."""
+    def check_new(self, signed: SignedTx) -> None:
+        """Raise if a transaction cannot be ordered now: it is outside its window, or a task under old rules."""
+        if signed.tx.kind == Kind.TASK:
+            check_working(self._follower.rules_version)
         height = self._follower.height
         if not height < signed.tx.valid_until <= height + self._valid_blocks:
             raise self._out_of_window(signed)
@@ -156,7 +159,7 @@ class Gateway:
         receipt = self._follower.receipt(tx_hash)
         deadline = asyncio.get_running_loop().time() + timeout_ms / 1000
         if receipt is None:
-            self.check_window(signed)
+            self.check_new(signed)
             self._sender_limit.take(signed.tx.sender)
             admission = await self.consensus.submit(signed, tx_hash)
             if admission.reason == "DUPLICATE":

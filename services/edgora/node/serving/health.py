@@ -14,6 +14,7 @@ from edgora.node.chain.memory import ChainMemory
 from edgora.node.duties.allocator_watch import AllocatorWatch
 from edgora.node.duties.duty import Duty
 from edgora.node.duties.own_reach import OwnReach
+from edgora.node.duties.passage import passage_trouble
 from edgora.node.duties.round_trips import RoundTrips
 from edgora.node.serving.earnings import Earnings
 from edgora.node.view import resources
@@ -89,7 +90,8 @@ class Health:
             "standing_trouble": self._earnings.standing_trouble() if self._earnings else None,
             "reach_trouble": next((duty.unreached for duty in self._duties if isinstance(duty, OwnReach)), None),
         }
-        broken = self._broken(stands_still=status.alarm is not None or (bool(isolation) and not _is_brief(status)))
+        is_halted = status.alarm is not None or not follower.has_working_rules
+        broken = self._broken(stands_still=is_halted or (bool(isolation) and not _is_brief(status)))
         found = {"alarm": alarm_trouble(status), **by_field, **broken}
         troubles = {name: Trouble(one.cause, adapted(one.fix)) for name, one in found.items() if one}
         return resources.build(
@@ -109,7 +111,7 @@ class Health:
             duties={duty.name: duty.says for duty in self._duties},
             voters=[resources.build(rest.Voter, voter) for voter in status.voters],
             runtimes=dict(self._member.engines),
-            selling=self._earnings and self._earnings.is_meant_to_sell and not sales_trouble,
+            selling=self._earnings is not None and self._earnings.is_meant_to_sell and not sales_trouble,
             broken={part: str(trouble) for part, trouble in broken.items()},
             round_trips_ms=self._round_trips_ms(status),
         )
@@ -135,8 +137,8 @@ class Health:
         return {part: trouble for part, trouble in found.items() if trouble}
 
     def _earning_troubles(self, isolation: str = "") -> tuple[Trouble | None, Trouble | None]:
-        if self._earnings is None:
-            return None, None
+        if (passage := passage_trouble(self._member)) or self._earnings is None:
+            return passage, None
         return self._earnings.sales_trouble(isolation=isolation), self._earnings.pay_trouble(isolation=isolation)
 
     def chain_lag_s(self) -> int:

@@ -22,7 +22,7 @@ _MAX_STATUS_BYTES = 256 * 1024
 
 
 class RollCall:
-    """Counts the voting validators on demand. It reads their /v1/status, which every release serves."""
+    """Counts the voting validators on demand. It reads their /v1/status."""
 
     def __init__(self, health: Health, directory: Directory, http: PeerApi) -> None:
         self._health, self._directory, self._http = health, directory, http

@@ -103,7 +103,7 @@ class Submissions:
         try:
             if member.follower.receipt(tx_hash) is None:  # an executed transaction skips these checks (rule 2)
                 self._check_stored(offer, stored)
-                self._gateway.check_window(signed)
+                self._gateway.check_new(signed)
                 timeout_ms = await self._precheck(offer, signed.tx, tx_hash, timeout_ms)
                 self._idempotency_keys.bind(idempotency_key, tx_hash, offer.ue)
                 self.start_ahead(offer_id, offer)

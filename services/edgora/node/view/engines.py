@@ -14,15 +14,8 @@ def has_engine(member: Member, runtime: str, engine: str) -> bool:
 
 def engine_trouble(member: Member) -> Trouble | None:
     """Return the trouble if another engine than this node's counts for one of its runtimes, or none does."""
-    if not member.market.rules.engine_changes:
-        own, founding = member.engines[CLASSIC], member.genesis.engine
-        if own == founding:
-            return None
-        return Trouble(
-            f"this node runs {own} and the consortium {founding}, so it takes no tasks and audits none",
-            "install that version of wasmtime, "
-            "or upgrade the consortium to version 3 of the rules, under which it can move to another",
-        )
+    if not member.follower.has_working_rules:  # no server advertises until then
+        return None
     counting = member.market.engines()
     problems, troubled = [], []
     for runtime, own in sorted(member.engines.items()):

@@ -42,6 +42,7 @@ from edgora.wire.ledger.application import LEDGER_KEY_PREFIX, Outcome
 from edgora.wire.ledger.blocks import Certificate, Header, Kind, OrderedTx, Receipt
 from edgora.wire.ledger.members import Handover
 from edgora.wire.market.events import BatchCertified, BatchFrozen, Event, ResultFiled, RoundClosed, TaskOpened
+from edgora.wire.versions import WORKING_VERSION
 
 __all__ = ["BLOCK_WAIT_S", "COMPARE_EVERY", "AppliedBlock", "CertifiedState", "Follower"]
 
@@ -109,6 +110,15 @@ class Follower:
     def height(self) -> int:
         """The height of the last applied block. All reads are as of this height."""
         return self.executor.height
+
+    @property
+    def rules_version(self) -> int:
+        """The version of the rules under which the last block was applied, and so under which `predict` works."""
+        return self.executor.upgrades.version_at(self.height)
+
+    @property
+    def has_working_rules(self) -> bool:
+        return self.rules_version >= WORKING_VERSION
 
     def next_seq(self, sender: bytes, lane: int) -> int:
         return self.executor.next_seq((sender, lane))

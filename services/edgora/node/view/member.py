@@ -83,7 +83,7 @@ class Member:
     async def ask_for_block(self) -> None:
         """Wait for a block, and file a NOOP if the ledger might make none for seconds (ledger.md 3)."""
         height = self.follower.height
-        if self.market.rules.lazy_blocks and all(order.kind is not Kind.NOOP for order in self.outbox.orders):
+        if all(order.kind is not Kind.NOOP for order in self.outbox.orders):
             await self.outbox.post(Kind.NOOP, b"")
         if self.follower.height == height:
             await self.follower.wait_for_block()

@@ -27,7 +27,7 @@ class Proofs:
 
     follower: Follower
     attested: Callable[[int], SignedHeaders | None] = lambda _height: None
-    """Gives the executed header of a block that no later one certifies yet. Released clients cannot check that."""
+    """Gives the executed header of a block that no later one certifies yet. Only a client that asks gets it."""
 
     def _locate(self, tx_hash: bytes) -> tuple[StoredBlock, int]:
         location = self.follower.locate_tx(tx_hash)

@@ -412,7 +412,7 @@ class Status(EpochStruct, frozen=True, tag=8):
 
 
 ASKS_FOR_SIGNED = 1 << 63
-"""Earlier releases ignore this bit of a STATUS, whereas they would count a new kind of message as a fault."""
+"""The bit of a STATUS's nonce that asks for `Signed`."""
 
 
 class Signed(EpochStruct, frozen=True, tag=20):

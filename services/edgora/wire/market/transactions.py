@@ -145,7 +145,7 @@ class MarketParams(WireStruct, frozen=True):
     draw_ms: int = 2_000  # a task's witness is a server other than its executor and its source
     """How long a witness may take to draw whether a task is audited."""
     audit_pay: int = 10**15
-    """The most that auditors get of a fine, in wei. Before version 4 of the rules it is also the least fine."""
+    """The most that auditors get of a fine, in wei."""
     keep_ms: int = 3_600_000
     """How long ended tasks and their inputs and results are kept."""
     lambda_bps: int = 1_000  # the source is the server that the UE uploaded to

@@ -45,7 +45,7 @@ class Consortium:
     """Who may sell, and which policies are preferred."""
 
     can_vote: bool
-    """False before version 7 of the rules."""
+    """False until a stored ledger has reached the rules under which this release works."""
     quorum: int
     anybody: Permit
     """Allowed in an open consortium."""

@@ -166,8 +166,8 @@ class BlockSummary:
     """The validators in the certificate: the first quorum to vote. Empty if a later certificate covers this block."""
     view: int | None
     """The view of the certificate."""
-    servers: list[int] | None = None
-    """The server id for each index in `proposer` and `signers`. A node of an earlier release does not tell them."""
+    servers: list[int]
+    """The server id for each index in `proposer` and `signers`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -235,8 +235,8 @@ class HeldEvidence:
     sentence: str
     proof: Hex
     """Canonical MessagePack of wire.pbft.Evidence."""
-    server: int | None = None
-    """The accused validator's server id. A node of an earlier release does not tell it."""
+    server: int
+    """The accused validator's server id."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -404,8 +404,8 @@ class Status:
     """Why the chain cannot pay the certified batch, and what to do. Empty if nothing is known against it."""
     gas_trouble: str = ""
     """How short of ether for gas this validator is, and what to send it. Empty if it has enough."""
-    selling: bool | None = None
-    """Whether this server gets tasks and can do them. Releases up to 0.4.0 do not say."""
+    selling: bool
+    """Whether this server gets tasks and can do them."""
     sales_trouble: str = ""
     """Why it does not sell, and what to do. Empty if it sells, or if its operator has chosen that it does not."""
     pay_trouble: str = ""
@@ -420,21 +420,16 @@ class Status:
     The last three stop no task and no payment.
     """
     round_trips_ms: dict[str, float] = field(default_factory=dict)
-    """The recent round trip from this server to each other one, by id. A server that is left out has not answered.
-
-    Releases up to 0.8.0 do not say.
-    """
+    """The recent round trip from this server to each other one, by id. A server that is left out has not answered."""
     troubles: dict[str, Trouble] = field(default_factory=dict)
     """Cause and fix as two values, by the name of the field or broken part that has them in one text.
 
-    The names are `alarm`, `chain_unseen`, those that end in `_trouble`, and the keys of `broken`. Releases up to 0.8.0
-    do not say.
+    The names are `alarm`, `chain_unseen`, those that end in `_trouble`, and the keys of `broken`.
     """
 
     def trouble(self, name: str) -> Trouble | None:
-        """Return what the field `name` reports, if anything. An earlier release's whole text counts as the cause."""
-        text: str | None = getattr(self, name)
-        return self.troubles.get(name, Trouble(text)) if text else None
+        """Return what the field `name` reports, if anything."""
+        return self.troubles.get(name)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

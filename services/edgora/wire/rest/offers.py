@@ -46,11 +46,7 @@ def _unhex(text: str, name: str) -> bytes:
 
 
 def request_json(body: InputUpload | TaskSubmission) -> bytes:
-    """Encode a request. A short offer goes without the key `long`, which nodes of earlier releases would refuse."""
-    fields = msgspec.to_builtins(body)
-    if body.offer.long is None:
-        del fields["offer"]["long"]
-    return msgspec.json.encode(fields)
+    return msgspec.json.encode(body)
 
 
 def limits_body(limits: market_terms.TaskLimits) -> TaskLimits:

@@ -251,16 +251,13 @@ class Info:
     params: MarketParams
     consensus: ConsensusParams
     limits: Limits
-    rules: Rules | None = None
-    """Null if the node's release supports only version 1 of the rules."""
-    membership: Membership | None = None
-    """Null if the node's release does not support changes of the validator set."""
+    rules: Rules
+    membership: Membership
     chain_lag_s: int = 0
     """How long a deposit or a lock must be on the chain until it has enough confirmations to count."""
     runtimes: list[Runtime] = field(default_factory=list)
-    """Empty before version 3 of the rules."""
-    max_credit: int | None = None
-    """The most to which a quorum can raise `params.credit0` with the servers' stakes. Null before version 3."""
+    max_credit: int
+    """The most to which a quorum can raise `params.credit0` with the servers' stakes."""
     credit_votes: dict[str, int] = field(default_factory=dict)
     """By server id, the votes of validators for a higher `params.credit0`."""
     gas_cost: int = 1_000
@@ -291,7 +288,7 @@ class KeyDocument:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Terms:
-    """What an advert adds under version 3 of the rules."""
+    """What a long advert adds."""
 
     fine_ask: int
     """The lowest price that the server accepts, in wei per fuel."""
@@ -362,7 +359,7 @@ class Server:
     position_m: list[float] | None
     """The server's self-reported position: x and y in metres."""
     audits: bool = True
-    """Whether it audits and runs verified tasks. Since version 4 of the rules only validators and admitted servers do."""
+    """Whether it audits and runs verified tasks. Only validators and admitted servers do."""
     admitted: bool = False
     """Whether a quorum has admitted it for that."""
     admission_votes: list[int] = field(default_factory=list)
@@ -376,7 +373,7 @@ class Server:
     hindrance_sentence: str = ""
     """The same in words, as "cause; fix"."""
     hindrance_trouble: Trouble | None = None
-    """The same words as two values. Releases up to 0.8.0 do not say."""
+    """The same words as two values."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -188,7 +188,7 @@ class OfferFile:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LongOfferPart:
-    """The fields that a `LongOffer`, the offer of version 3 of the rules, adds."""
+    """The fields that a `LongOffer` adds."""
 
     __pydantic_config__ = STRICT
     fine_price: U32

@@ -70,11 +70,8 @@ class StoredInput:
     server: int
     stored: Hex65
     keep_until_ms: int
-    account: Account | None = None
-    """The server's current view of the device's account, for building the next voucher and transaction.
-
-    Null if the node runs the first release.
-    """
+    account: Account
+    """The server's current view of the device's account, for building the next voucher and transaction."""
     keeps_snippets: bool = False
     """Whether the server has the snippets that the upload has listed, so that later uploads may leave them out."""
     distant_servers: list[int] = field(default_factory=list)

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Literal
 
 from edgora.wire.rest.ledger import Status, Voter
@@ -37,13 +37,10 @@ class Tolerance:
     voting: list[int]
     """The server ids of the validators that say that they vote."""
     unconfirmed: list[int]
-    """Those that are heard on their links, but gave no status. They may only observe, so they are not counted.
-
-    Releases up to 0.8.0 count them in `voting` and `spare`.
-    """
+    """Those that are heard on their links, but gave no status. They may only observe, so they are not counted."""
     sentence: str
-    ledger: LedgerState | None = None
-    """Whether the ledger runs. Releases up to 0.8.0 do not say."""
+    ledger: LedgerState
+    """Whether the ledger runs."""
 
 
 def ledger_state(*, has_quorum: bool | None = None, makes_blocks: bool | None = None) -> LedgerState:
@@ -110,9 +107,7 @@ def with_roll_call(found: Tolerance, told: Tolerance) -> Tolerance:
 
     It may only fill in what we could not confirm, and never overrules what we have seen.
     """
-    if told.ledger is None and not told.unconfirmed:  # an earlier release's count is right if everybody has answered
-        told = replace(told, ledger=ledger_state(has_quorum=told.spare >= 0))
-    knows_more = told.ledger is not None and set(told.unconfirmed) < set(found.unconfirmed)
+    knows_more = set(told.unconfirmed) < set(found.unconfirmed)
     agrees = set(told.voting) <= {*found.voting, *found.unconfirmed} and told.spare <= len(told.voting) - found.quorum
     return told if knows_more and agrees and found.ledger != "STANDS_STILL" else found
 

@@ -99,7 +99,7 @@ class ChannelInput(WireStruct, frozen=True):
 
 
 class MeasuredChannelInput(ChannelInput, frozen=True):
-    """Asks that a native pack files the time of its calls. Clients up to 0.4.0 accept only a filing of its limit."""
+    """Asks that a native pack files the time of its calls. Without it, the pack files its limit."""
 
     form: Literal[1] = 1
 

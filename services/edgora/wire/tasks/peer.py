@@ -27,7 +27,6 @@ __all__ = [
     "GetDocuments",
     "GetHistory",
     "GetInput",
-    "GetInputShared",
     "GetModule",
     "GetPrepared",
     "GetProgress",
@@ -70,13 +69,6 @@ class GetModule(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unkn
     offset: U32
 
 
-class GetInput(msgspec.Struct, frozen=True, array_like=True, tag=2, forbid_unknown_fields=True):
-    """Answered by InputAnswer."""
-
-    offer_id: B32
-    offset: U32
-
-
 class HoldResult(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown_fields=True):
     """The executor asks a server to store a sealed result. Each request carries one chunk of it. Answered by Kept."""
 
@@ -92,14 +84,14 @@ class HoldResult(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unk
 
 
 class HoldWithLog(HoldResult, frozen=True, tag=20):
-    """The last HoldResult of a result, with the run's sealed log. Servers up to 0.5 refuse it as undecodable."""
+    """The last HoldResult of a result, with the run's sealed log."""
 
     log: bytes
     """From `records.bare_log`: its IV, ciphertext and tag."""
 
 
 class HoldAhead(HoldWithLog, frozen=True, tag=23):
-    """A whole small result from its source, whose task may not be on the ledger yet. Servers up to 0.8 cannot decode it."""
+    """A whole small result from its source, whose task may not be on the ledger yet."""
 
     offer: bytes
     """The encoded `LongOffer`."""
@@ -112,8 +104,8 @@ class GetResult(msgspec.Struct, frozen=True, array_like=True, tag=4, forbid_unkn
     offset: U32
 
 
-class GetInputShared(msgspec.Struct, frozen=True, array_like=True, tag=5, forbid_unknown_fields=True):
-    """Like GetInput, from a server that supports `crypto.seal.SharedKey`. Older servers refuse it as undecodable."""
+class GetInput(msgspec.Struct, frozen=True, array_like=True, tag=5, forbid_unknown_fields=True):
+    """Answered by InputAnswer, whose envelope is sealed by a `crypto.seal.SharedKey`."""
 
     offer_id: B32
     offset: U32
@@ -137,7 +129,7 @@ class GetCalls(msgspec.Struct, frozen=True, array_like=True, tag=8, forbid_unkno
 
 
 class PushInput(msgspec.Struct, frozen=True, array_like=True, tag=15, forbid_unknown_fields=True):
-    """A source answers a distant executor's first GetInputShared before that has arrived. Answered by an empty Chunk."""
+    """A source answers a distant executor's first GetInput before that has arrived. Answered by an empty Chunk."""
 
     offer_id: B32
     answer: bytes
@@ -187,7 +179,7 @@ Request = (
     | HoldAhead
     | GetHistory
     | SelfTest
-    | (Describe | GetCalls | GetModule | GetInput | HoldResult | GetResult | GetInputShared | GetProgress | GetPrepared)
+    | (Describe | GetCalls | GetModule | GetInput | HoldResult | GetResult | GetProgress | GetPrepared)
 )
 
 # ---- answers ---------------------------------------------------------------------------------------------------------

@@ -26,7 +26,7 @@ __all__ = [
 ]
 
 HEADER: Final = "Edgora-Snippets"
-"""The header of an upload that lists its snippets. Nodes up to 0.5 ignore it."""
+"""The header of an upload that lists its snippets."""
 ID_BYTES: Final = 16
 MAX_SNIPPETS: Final = 32
 MAX_SNIPPET_BYTES: Final = 16 * 1024

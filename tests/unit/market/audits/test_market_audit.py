@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from edgora.market.duties import audits_owed, may_fetch_input, reseals_owed
+from edgora.market.duties import audits_owed, may_fetch_input
 from edgora.wire.chain.settlement import BURN, Penalty, decode_payload
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.ledger.blocks import Kind
@@ -23,11 +23,10 @@ def test_auditors_have_a_time_that_fits_the_task_and_room_for_it():
         assert duty.by_ms == w.now_ms + 5_000  # min(4 x 100 + 5,000, audit_max_ms)
         assert w.server(number).used == 500_000_000
         assert may_fetch_input(w.market, w.id, number)
-    assert reseals_owed(w.market, w.executor) == [(w.id, a) for a in auditors]
     assert w.file_audit(w.id, auditors[0]).code == 0
     assert w.task(w.id).state == TaskState.FINAL  # f+1 = 2 agree
     assert all(w.server(i).used == 0 for i in range(4))
-    assert reseals_owed(w.market, w.executor) == []
+    assert not any(audits_owed(w.market, number) for number in auditors)
 
 
 def test_servers_too_slow_for_the_audit_time_are_not_drawn():

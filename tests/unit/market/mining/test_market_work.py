@@ -299,7 +299,7 @@ def test_a_restored_market_goes_on_with_the_same_race(world):
     batch(world)
     again = Market(world.genesis, world.consortium.ledger_domain)
     again.restore(world.market.snapshot())
-    assert again.core.state.work_round == opened(world)
+    assert again.execution.state.work_round == opened(world)
     assert again.snapshot() == world.market.snapshot()
 
 

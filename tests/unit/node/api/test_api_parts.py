@@ -20,7 +20,8 @@ from edgora.node.data.storage import Storage
 from edgora.node.duties.adverts import Adverts
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.host.process import read_sealing_key
-from edgora.node.host.settings import AdvertSettings, read_settings
+from edgora.node.host.settings import AdvertSettings, NodeSettings, read_settings
+from edgora.node.host.supply import Supply
 from edgora.node.view import resources
 from edgora.node.view.queries import consensus_sentence
 from edgora.ports.blobs import StorageArea
@@ -291,7 +292,7 @@ def test_a_used_chain_is_never_committed_twice() -> None:
     state = SimpleNamespace(awaiting_draw={})
     follower = SimpleNamespace(wakeup_on=lambda *_, **__: None)
     member = SimpleNamespace(market=SimpleNamespace(execution=SimpleNamespace(state=state)), follower=follower)
-    adverts = Adverts(member, chains, AdvertSettings(), lambda: 1)
+    adverts = Adverts(member, chains, AdvertSettings(), Supply(NodeSettings()))
     first = chains.tip
     renewed = adverts._tip(own)
     assert renewed not in {None, first}, "62 draws are left: a fresh chain, none of whose preimages was shown"
@@ -307,12 +308,16 @@ def adverts_of(file: Any, settings: AdvertSettings, measured: int) -> Adverts:
     member: Any = SimpleNamespace(
         index=0,
         own_record=own,
-        market=SimpleNamespace(server=lambda _: own, execution=SimpleNamespace(is_trusted=lambda _: True)),
+        engines={},
+        market=SimpleNamespace(
+            server=lambda _: own, terms=lambda _: None, execution=SimpleNamespace(is_trusted=lambda _: True)
+        ),
         follower=SimpleNamespace(wakeup_on=lambda *_, **__: asyncio.Event()),
         ledger_ms=lambda: 1,
         submit_tx=file,
     )
-    return Adverts(member, AuditChains(JournalDb(None), length=2), settings, lambda: measured)
+    supply = Supply(NodeSettings(advert=settings, measured_speed=measured))
+    return Adverts(member, AuditChains(JournalDb(None), length=2), settings, supply, measure_core=lambda: 10**9)
 
 
 @pytest.mark.parametrize(("measured", "sold"), [(2_000_000, 2_000_000), (90_000_000, 40_000_000)])

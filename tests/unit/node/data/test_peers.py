@@ -1,4 +1,4 @@
-"""What nodes ask of each other: of an older release, of a damaged store, of large results."""
+"""What nodes ask of each other: of a damaged store, of large results."""
 
 import secrets
 from types import SimpleNamespace
@@ -7,43 +7,17 @@ from typing import Any, cast
 import pytest
 
 from edgora.crypto.keys import SealingKey
-from edgora.crypto.seal import Context, Envelope, seal
+from edgora.crypto.seal import Context, seal
 from edgora.node.data.bulk import Bulk
 from edgora.node.data.peer_answers import PeerAnswers
-from edgora.node.data.peers import Peers, decode_answer, decode_request
+from edgora.node.data.peers import Peers, decode_answer
 from edgora.node.data.records import ResultRecord
 from edgora.wire.encoding.codec import encode
-from edgora.wire.errors import NotFound, WireError
+from edgora.wire.errors import NotFound
 from edgora.wire.tasks import peer
 
 
-class OlderServer:
-    """ports.consensus.Consensus to a server that knows no shared keys."""
-
-    def __init__(self, envelope: Envelope) -> None:
-        self.envelope = envelope
-        self.asked: list[type] = []
-
-    async def call(self, _server: int, request: bytes, _timeout_ms: int) -> bytes:
-        asked = decode_request(request)
-        self.asked.append(type(asked))
-        if isinstance(asked, peer.GetInputShared):
-            return encode(peer.Refusal(WireError.code, "peer request: invalid value 5"))
-        data = self.envelope.ciphertext
-        return encode(peer.InputAnswer(encode(self.envelope), len(data), data, b"key"))
-
-
-async def test_an_older_server_is_asked_as_it_understands() -> None:
-    own = SealingKey.generate()
-    envelope, _ = seal(b"input", [own.public], Context(1, bytes(32), bytes(20), 1, bytes(32)), secrets.token_bytes)
-    server: Any = OlderServer(envelope)
-    peers = Peers(server)
-    for _ in range(2):
-        assert await peers.sealed_input(3, bytes(32), envelope.cipher_digest) == (envelope, b"key")
-    assert server.asked == [peer.GetInputShared, peer.GetInput, peer.GetInput]
-
-
-async def test_a_damaged_input_is_missing_and_does_not_make_a_server_look_old(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_damaged_input_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("edgora.market.duties.may_fetch_input", lambda *_: True)
     blobs = SimpleNamespace(size_of=lambda *_: 3, get=lambda *_: b"cut")
     member, storage = (
@@ -51,7 +25,7 @@ async def test_a_damaged_input_is_missing_and_does_not_make_a_server_look_old(mo
         cast(Any, SimpleNamespace(blobs=blobs, touch=lambda *_: None)),
     )
     answers = PeerAnswers(member, cast(Any, None), Bulk(member, storage, cast(Any, None)), cast(Any, None))
-    answer = decode_answer(await answers.answer(3, encode(peer.GetInputShared(bytes(32), 0))))
+    answer = decode_answer(await answers.answer(3, encode(peer.GetInput(bytes(32), 0))))
     assert isinstance(answer, peer.Refusal)
     assert answer.code == NotFound.code
 

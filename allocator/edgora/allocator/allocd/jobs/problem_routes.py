@@ -26,7 +26,8 @@ from edgora.allocator.allocd.rest.bodies import json_response, read_body
 from edgora.allocator.allocd.rest.document import SCHEMAS, Json, content, request_body, responses
 from edgora.node.api.middleware.disconnects import unless_disconnected
 from edgora.node.api.middleware.problems import errors
-from edgora.node.api.routes.lists import known_query, page_if_asked
+from edgora.node.api.routes.known_query import KNOWN_QUERY
+from edgora.node.api.routes.lists import page_if_asked
 from edgora.node.api.routes.parameters import Cursor, OptionalLimit
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Refused
@@ -48,14 +49,14 @@ def problems_router(jobs: Jobs) -> APIRouter:
     router = APIRouter(tags=["problems"], default_response_class=Response)
     refusals = errors(400, 408, 413, 429, 503)
 
-    @router.get("/problems", responses=responses(200, ProblemPage, 400, 503), dependencies=known_query())
+    @router.get("/problems", responses=responses(200, ProblemPage, 400, 503), dependencies=KNOWN_QUERY)
     async def problems(name: str | None = None, cursor: Cursor = None, limit: OptionalLimit = None) -> Response:
         """List the papers' problems."""
         every = (await jobs.catalogue()).problems
         found = [entry for entry in every if name in {None, entry.name}]
         return json_response(ProblemPage(*page_if_asked(found, every.index, cursor, limit)))
 
-    @router.get("/solvers", responses=responses(200, SolverPage, 400, 503), dependencies=known_query())
+    @router.get("/solvers", responses=responses(200, SolverPage, 400, 503), dependencies=KNOWN_QUERY)
     async def solvers(
         problem: str | None = None, name: str | None = None, cursor: Cursor = None, limit: OptionalLimit = None
     ) -> Response:

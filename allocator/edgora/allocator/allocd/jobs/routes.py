@@ -47,7 +47,8 @@ from edgora.api_pages import api_pages
 from edgora.node.api.middleware.http_methods import HttpMethodsMiddleware
 from edgora.node.api.middleware.problems import PROBLEM_JSON, errors, install, problem
 from edgora.node.api.routes.events import SSE_MEDIA_TYPE, resume_from
-from edgora.node.api.routes.lists import PAGING, known_query, page_if_asked
+from edgora.node.api.routes.known_query import KNOWN_QUERY
+from edgora.node.api.routes.lists import page_if_asked
 from edgora.node.api.routes.parameters import Cursor, OptionalLimit
 from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import Refused
@@ -104,7 +105,7 @@ def jobs_router(jobs: Jobs) -> APIRouter:
 
     lists = content({"anyOf": [SCHEMAS.of(JobList), SCHEMAS.of(JobPage)]})
 
-    @router.get("/jobs", responses={200: lists, **errors(400)}, dependencies=known_query(*PAGING))
+    @router.get("/jobs", responses={200: lists, **errors(400)}, dependencies=KNOWN_QUERY)
     async def listing(
         state: Annotated[JobState | None, Query()] = None, cursor: Cursor = None, limit: OptionalLimit = None
     ) -> Response:

@@ -117,7 +117,6 @@ class Child:
             raise Unavailable(f"a task cannot be confined: {tail_of(self._stderr).decode(errors='replace').strip()}")
         self._control.setblocking(False)
         self._memory = MemoryMeter(self._pid)
-        self._tell_time()
         return self._resume()
 
     def _resume(self) -> End | None:
@@ -141,7 +140,6 @@ class Child:
             self._slept_us += self._sleep.look(samples_threads=has_threads and not ready)
             woke_ns = time.monotonic_ns()
             self._watching.look(*self._times_us())
-            self._tell_time()
             if self._handle in ready:
                 return self._exited(call)
             if node.fileno() in ready:
@@ -202,12 +200,6 @@ class Child:
         self._reap()
         self._stderr.write(f"{STACK_HEADING}\n".encode() + frames)
         return End(ResultCode.TRAP, "it was blocked, and used no processor, when its time ran out")
-
-    def _tell_time(self) -> None:
-        """Clients of 0.4.0 read what a task has used beside its processor time from the access time of its stderr."""
-        os.utime(
-            self._stderr.fileno(), ns=(1000 * (self._slept_us - self._watching.excused_us) + time.thread_time_ns(), 0)
-        )
 
     def _word(self) -> bytes:
         try:

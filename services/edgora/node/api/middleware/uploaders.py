@@ -4,8 +4,7 @@
     PUT /v1/files/{id}?signature=...                  the signature covers Upload(file id)
     PUT /v1/inputs/{digest}?offer=...&signature=...   the signature covers Upload(id of the offer in the body)
 
-Clients of earlier releases do not sign uploads. They count as strangers, who share a small quota, until their task is
-on the ledger.
+A client that does not sign counts as a stranger until its task is on the ledger. Strangers share a small quota.
 """
 
 import re

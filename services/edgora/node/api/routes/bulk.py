@@ -120,7 +120,7 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         wasm = await request.body()
         expected = resources.unhex(digest, "digest")
         owner = uploader_of(request.scope).owner_of(expected)
-        _check_runtime(member, runtime, len(wasm))
+        _check_runtime(runtime, len(wasm))
         if (actual := await to_thread_if_large(len(wasm), keccak_large, wasm)) != expected:
             raise Refused(
                 f"the body hashes to 0x{actual.hex()}, the path names {digest}",
@@ -167,9 +167,9 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
     return routes
 
 
-def _check_runtime(member: Member, runtime: str, size: int) -> None:
-    if runtime not in RUNTIMES or (runtime != CLASSIC and not member.market.rules.long_forms):
-        fix = f"leave it out, or name {WASI} once the consortium follows version 3 of the rules"
+def _check_runtime(runtime: str, size: int) -> None:
+    if runtime not in RUNTIMES:
+        fix = f"leave it out, or name {WASI}"
         raise Refused(f"this consortium has no runtime {runtime!r}", field="query.runtime", fix=fix)
     limit = RUNTIMES[runtime].module_bytes
     if size > limit:

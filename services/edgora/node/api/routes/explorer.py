@@ -7,7 +7,6 @@ from fastapi import APIRouter, Query
 
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.lists import known_query
 from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Address, Cursor, Hash, Height, Limit
 from edgora.node.chain.contract_use import ContractUse
 from edgora.node.chain.receipts import Receipts
@@ -24,7 +23,7 @@ __all__ = ["router"]
 
 
 def router(member: Member, queries: Queries, receipts: Receipts, contract: ContractUse) -> APIRouter:
-    routes = lazy_router(prefix="/v1", tags=["market"], dependencies=known_query())
+    routes = lazy_router(prefix="/v1", tags=["market"])
     follower, archive = member.follower, member.follower.archive
 
     @routes.get("/totals")
@@ -67,7 +66,7 @@ def router(member: Member, queries: Queries, receipts: Receipts, contract: Contr
         """Who pays whom in a batch, and how much."""
         batch = archive.batches.peek(id)
         if batch is None or not batch.payload:
-            fix = "GET /v1/batches lists the last; a node that was away then, or of an earlier release, lacks them"
+            fix = "GET /v1/batches lists the last; a node that was away then, or ran an earlier release, lacks them"
             raise NotFound(f"the payments of batch {id} are not known here", field="id", fix=fix)
         tx = None if batch.receipt is None else archive.chain_txs.peek(batch.receipt.tx_hash)
         call = tx.call if tx is not None and len(tx.batches) == 1 else None

@@ -14,7 +14,6 @@ from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import NotFound
 from edgora.wire.market.transactions import MAX_SERVERS
-from edgora.wire.versions import rules_of
 
 __all__ = ["router"]
 
@@ -26,8 +25,7 @@ def router(member: Member, consensus: Consensus, settings: NodeSettings) -> APIR
     @routes.get("/consortium")
     async def get_consortium() -> rest.Consortium:
         """Who may sell, which policies are preferred, and the votes to change either."""
-        version = member.follower.executor.upgrades.version_at(member.follower.height + 1)
-        return consortium_resource(member.market.execution, can_vote=rules_of(version).permits)
+        return consortium_resource(member.market.execution, can_vote=member.follower.has_working_rules)
 
     @routes.get("/joining", responses=errors(404, 503))
     async def get_joining() -> rest.Joining:

@@ -8,7 +8,7 @@ from edgora.decoding import prepared
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.bulk import WASM_CONTENT, WASM_MEDIA_TYPE
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.lists import known_query, page_if_asked
+from edgora.node.api.routes.lists import page_if_asked
 from edgora.node.api.routes.parameters import Cursor, OptionalLimit
 from edgora.wire import rest
 
@@ -18,7 +18,7 @@ __all__ = ["router"]
 def router() -> APIRouter:
     routes = lazy_router(prefix="/v1", tags=["kernels"])
 
-    @routes.get("/kernels", dependencies=known_query())
+    @routes.get("/kernels")
     async def list_kernels(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.KernelPage:
         """The bundled kernels, by name."""
         names, next_cursor = page_if_asked(kernels.names(), kernels.names().index, cursor, limit)

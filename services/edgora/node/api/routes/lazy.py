@@ -1,11 +1,13 @@
 """Routes that FastAPI builds at their first request. Most are never asked for, and all would slow a node's start."""
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Coroutine
 from typing import Any
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Request, Response
 from fastapi.routing import APIRoute
 from starlette.routing import compile_path
+
+from edgora.node.api.routes.known_query import refuse_unknown_query
 
 __all__ = ["LazyRoute", "lazy_router"]
 
@@ -21,6 +23,16 @@ class LazyRoute(APIRoute):
     def build(self) -> None:
         if (options := vars(self).pop("_options", None)) is not None:
             super().__init__(self.path, self.endpoint, methods=self.methods, **options)
+
+    def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
+        """Every route of a node refuses unknown parameters. As a dependency, that check would slow each request."""
+        handle = super().get_route_handler()
+
+        async def handle_known(request: Request) -> Response:
+            await refuse_unknown_query(request)
+            return await handle(request)
+
+        return handle_known
 
     def __getattr__(self, name: str) -> Any:
         self.build()

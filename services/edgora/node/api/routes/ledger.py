@@ -9,7 +9,7 @@ from fastapi import APIRouter, Path, Query
 from edgora.ledger.execution.proofs import prove_value
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.lists import PAGING, known_query, page_if_asked
+from edgora.node.api.routes.lists import page_if_asked
 from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Hash, Height, Limit, OptionalLimit
 from edgora.node.data.peers import Peers
 from edgora.node.serving.linear_reads import LinearReads
@@ -121,12 +121,12 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         """A block with its transactions and receipts."""
         return resources.block(stored_block(height), certified=store.certificate_from(height) is not None)
 
-    @routes.get("/blocks/{height}/phases", dependencies=known_query(), responses=errors(404, 503))
+    @routes.get("/blocks/{height}/phases", responses=errors(404, 503))
     async def get_phases(height: Height) -> rest.BlockPhases:
         """When this node sent or got each message of PBFT for one of its newest 1,024 blocks, or of the 4,096 with a task and 256 with a view change before them."""
         return await block_phases(stored_block(height).block.header, follower, consensus, genesis.consensus.window)
 
-    @routes.get("/headers", dependencies=known_query(*PAGING))
+    @routes.get("/headers")
     async def list_headers(
         from_: Annotated[int | None, Query(alias="from", ge=0, le=2**53)] = None,
         to: Annotated[int | None, Query(ge=0, le=2**53)] = None,
@@ -210,7 +210,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
 
     # ---- the replica's history
 
-    @routes.get("/evidence", dependencies=known_query(*PAGING))
+    @routes.get("/evidence")
     async def list_evidence(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.EvidenceList:
         """Evidence of misbehaviour. `items` are on the ledger; `held` is what this node's replica has collected."""
         try:
@@ -224,7 +224,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         items, next_cursor = page_if_asked(items, lambda item: item.height, cursor, limit)
         return rest.EvidenceList(items=items, held=[_held_evidence(item) for item in held], cursor=next_cursor)
 
-    @routes.get("/views", dependencies=known_query(*PAGING), responses=errors(503))
+    @routes.get("/views", responses=errors(503))
     async def list_views(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.ViewHistory:
         """The views that this validator entered or left, with the reasons for leaving, newest first."""
         status = await consensus.status()
@@ -232,7 +232,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         items = [_view_step(step) for step in steps]
         return resources.build(rest.ViewHistory, status, server=status.own_index, items=items, cursor=next_cursor)
 
-    @routes.get("/checkpoints", dependencies=known_query(*PAGING), responses=errors(503))
+    @routes.get("/checkpoints", responses=errors(503))
     async def list_checkpoints(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.CheckpointList:
         """The checkpoints (states that a quorum signed) that became stable on this node, newest first."""
         status = await consensus.status()

@@ -15,7 +15,7 @@ from edgora.market.tasks.ending import ends_ms
 from edgora.market.tasks.permits import may_sell
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.lists import PAGING, known_query, page_if_asked
+from edgora.node.api.routes.lists import page_if_asked
 from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Height, Limit, OptionalLimit
 from edgora.node.api.routes.tx import MAX_TXS
 from edgora.node.chain.receipts import Receipts
@@ -41,7 +41,7 @@ from edgora.wire.market.transactions import MAX_RUN_MS, TaskState
 from edgora.wire.reasons import reason_trouble
 from edgora.wire.tasks.classes import ModelClass
 from edgora.wire.tasks.runtimes import INSTALLED, RUNTIMES, kind_of
-from edgora.wire.versions import NEWEST_VERSION, rules_of
+from edgora.wire.versions import NEWEST_VERSION
 
 __all__ = ["router"]
 
@@ -79,7 +79,6 @@ def router(
         now = member.clock.now_ms()
         executor = follower.executor  # executes the ledger's blocks, not tasks
         validators = executor.members.addresses
-        has_runtimes = rules_of(executor.upgrades.version_at(follower.height + 1)).long_forms
         ends_at_s = ends_ms(member.market.execution) // 1000
         is_end_decided = ends_at_s > 0 and ends_at_s - genesis.unbond_delay_s <= now // 1000
         return resources.build(
@@ -123,8 +122,8 @@ def router(
             rules=_rules(executor.upgrades, follower.height + 1, executor.members),
             membership=membership(executor, genesis),
             chain_lag_s=health.chain_lag_s(),
-            runtimes=_runtimes(member.market.engines()) if has_runtimes else [],
-            max_credit=member.market.max_raise() if has_runtimes else None,
+            runtimes=_runtimes(member.market.engines()),
+            max_credit=member.market.max_raise(),
             gas_cost=member.market.agreed_gas().cost,
             ends_at_s=ends_at_s if is_end_decided else None,
             credit_votes={str(server): credit for server, credit in member.market.credit_votes().items()},
@@ -177,7 +176,7 @@ def router(
             hindrance_trouble=reason_trouble(hindered) if hindered else None,
         )
 
-    @routes.get("/servers", responses=errors(503), dependencies=known_query(*PAGING, "live"))
+    @routes.get("/servers", responses=errors(503))
     async def list_servers(
         read: Annotated[Literal["local", "certified"], Query()] = "local",
         cursor: Cursor = None,

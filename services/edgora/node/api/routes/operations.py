@@ -7,7 +7,7 @@ from fastapi import APIRouter, Query, Request, Response
 
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.lists import PAGING, known_query, page_if_asked
+from edgora.node.api.routes.lists import page_if_asked
 from edgora.node.api.routes.parameters import Cursor, IdempotencyKey, OptionalLimit
 from edgora.node.serving.development import Faucet, Positions
 from edgora.node.serving.roll_call import RollCall
@@ -64,7 +64,7 @@ def router(
         return Response(await render_metrics(), headers={"Content-Type": _METRICS_MEDIA_TYPE})
 
     # A fleet is a set of simulated UEs. They "follow" a research paper if they use its method.
-    @routes.get("/v1/positions", dependencies=known_query(*PAGING))
+    @routes.get("/v1/positions")
     async def list_positions(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.PositionList:
         """The devices' positions and the papers that they follow, as a fleet reported them. They are not on the ledger."""
         known = positions.list()

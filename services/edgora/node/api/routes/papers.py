@@ -7,7 +7,7 @@ from fastapi import APIRouter, Path, Query
 
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.lists import known_query, page_if_asked
+from edgora.node.api.routes.lists import page_if_asked
 from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Limit, OptionalLimit
 from edgora.node.duties.decisions import DecisionLog
 from edgora.node.view.queries import page
@@ -30,14 +30,14 @@ def router(log: DecisionLog, *, development: bool) -> APIRouter:
             if entry is not None
         ]
 
-    @routes.get("/papers", dependencies=known_query())
+    @routes.get("/papers")
     async def list_papers(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.PaperPage:
         """The papers whose algorithms have decided something, each with its newest decision and its sums."""
         papers = papers_at_work()
         items, next_cursor = page_if_asked(papers, papers.index, cursor, limit)
         return rest.PaperPage(items=items, cursor=next_cursor)
 
-    @routes.get("/papers/{paper}/decisions", responses=errors(404), dependencies=known_query())
+    @routes.get("/papers/{paper}/decisions", responses=errors(404))
     async def list_decisions(
         paper: PaperName,
         cursor: Cursor = None,

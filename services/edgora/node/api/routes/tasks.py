@@ -9,7 +9,6 @@ from edgora.node.api.middleware.ingress import client_address
 from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.events import EVENT_STREAM, MAX_EVENT_ID, event_stream, resume_from
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.lists import known_query
 from edgora.node.api.routes.parameters import (
     DEFAULT_LIMIT,
     DEFAULT_TIMEOUT_MS,
@@ -81,7 +80,7 @@ def router(
         response.headers["Location"] = accepted.location
         return accepted
 
-    @routes.get("/tasks", dependencies=known_query("executor", "source", "module_digest"))
+    @routes.get("/tasks")
     async def list_tasks(
         cursor: Cursor = None,
         limit: Limit = DEFAULT_LIMIT,

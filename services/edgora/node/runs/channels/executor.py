@@ -247,7 +247,7 @@ class OpenPack(RunControl):
         self._opened_ms = self._idle_since_ms = self._member.clock.now_ms()
         self.opened.set()
         is_resident, user = self._given.is_resident, self._duty.offer.ue
-        is_measured = self.measures_time and isinstance(self._given, MeasuredChannelInput)
+        is_measured = isinstance(self._given, MeasuredChannelInput)
         run = PackRun(
             runner, job, self._transcript, on_piece, is_resident=is_resident, user=user, is_measured=is_measured
         )
