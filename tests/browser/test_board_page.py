@@ -241,8 +241,9 @@ def test_a_node_that_dies_is_left_and_one_that_comes_back_is_told_of(
 
 
 def test_the_banner_names_a_broken_part_once_and_as_text(own_platform: BoardPlatform, page: Page) -> None:
-    broken = {"chain": "the <b>chain</b> does not answer: [Errno -2] no such name; check --rpc"}
-    status = own_platform.json("/v1/status") | {"broken": broken}
+    down = {"cause": "the <b>chain</b> does not answer: [Errno -2] no such name", "fix": "check --rpc"}
+    status = own_platform.json("/v1/status")
+    status |= {"broken": {"chain": "{cause}; {fix}".format(**down)}, "troubles": {"chain": down}}
     page.route(re.compile(r"/nodes/[12]/v1/status"), lambda route: route.fulfill(json=status))
     shown(page, f"{own_platform.url}/#/market")
     banner, note = page.locator("#banner"), page.locator("#policy-note")

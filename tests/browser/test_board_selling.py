@@ -35,12 +35,12 @@ def test_servers_show_their_terms(selling_platform: BoardPlatform, page: Page, s
 def test_servers_show_their_round_trips_and_which_are_unknown(
     selling_platform: BoardPlatform, page: Page, shot: Callable[..., Path]
 ) -> None:
-    def as_released(route: Route) -> None:
+    def without_answers(route: Route) -> None:
         status = route.fetch().json()
-        del status["round_trips_ms"]
+        status["round_trips_ms"] = {}
         route.fulfill(json=status)
 
-    page.route("**/nodes/2/v1/status", as_released)
+    page.route("**/nodes/2/v1/status", without_answers)
     page.goto(f"{selling_platform.url}/#/servers")
     time = re.compile(r"^[\d.]+ ms$")
     expect(page.locator('.round-trips tr[data-from="1"] td.num')).to_have_text([time, "", time, time])

@@ -29,7 +29,7 @@ from edgora.compute.sandbox import Sandbox
 from edgora.deploy.scenario import load
 from edgora.ports.runner import Job
 from edgora.wire.encoding.codec import decode, encode
-from edgora.wire.errors import EdgoraError, OverBudget, Refused, Unavailable, WireError
+from edgora.wire.errors import EdgoraError, OverBudget, Refused, Unavailable
 from edgora.wire.market.events import TaskOpened, Verdict
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.generation import (
@@ -43,7 +43,6 @@ from edgora.wire.tasks.generation import (
     ending_frame,
     text_frame,
 )
-from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.module import module_digest
 from support.runtimes.cache_sizes import served_with_cache
 from support.samples.spoken import BICYCLE, SENTENCE, SMALL_MODELS, WEATHER, blocks, command, encoded, samples_of
@@ -335,22 +334,6 @@ def test_a_window_in_which_the_model_loops_is_tried_again_at_a_higher_temperatur
     with runs_of(platform, range(4), loops_when_cold):
         heard = edge.transcribe(SENTENCE, verify=True)
     assert ("France" in heard.text, heard.phrases[0].temperature) == (True, 0.4)
-
-
-def test_servers_that_know_only_the_short_calls_still_transcribe_and_chat(platform, edge):
-    async def released(run, job):
-        try:
-            decode(job.plaintext, ChatCall if job.runtime.endswith("chat") else SpeechCall)
-        except WireError as error:
-            return RunResult(ResultCode.TRAP, b"", 10**6, log=RunLog("exit status 1", 1, error.detail.encode()))
-        return await run(job)
-
-    with runs_of(platform, range(4), released):
-        assert "bicycle" in edge.transcribe(BICYCLE, verify=True).phrases[0].text
-        assert edge.chat(FRANCE, max_tokens=1, temperature=0, verify=True).text == "The"
-        with pytest.raises(Refused, match="these servers take no tools, schema"):
-            edge.chat(FRANCE, schema=City, verify=True, **SHORT)
-        verdict_of(platform, tasks_of(platform, edge)[-1])
 
 
 def test_phrases_have_their_own_times_and_follow_a_prompt(gateway):

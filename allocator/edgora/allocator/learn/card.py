@@ -62,8 +62,7 @@ def train_with_card(
 ) -> tuple[Trained, ModelCard | None]:
     """Run `Learning.train` and write the policy's card. The returned card is None if the training is unfinished."""
     trained = learning.train(algo, out, seed, settings, note, stopped)
-    # `trial` describes the evaluation for the card. A `Learning` written for the first release lacks it and gets no card.
-    if trained.policy is None or not hasattr(learning, "trial"):
+    if trained.policy is None or not hasattr(learning, "trial"):  # a paper need not offer one (`papers`)
         return trained, None
     policy = Path(trained.policy)
     with suppress(Refused):  # a missing or invalid card is written anew

@@ -62,7 +62,7 @@ class Request:
     ) -> Run:
         """Open the folder for a run of `slots` slots. `Run` explains the arguments. Raises Refused."""
         identity = settings if self.program is None else {**settings, "program": self.program}
-        if implied is None:  # as from a copy of an earlier release's script
+        if implied is None:
             implied = {key: value for key, value in _former_defaults(self.algo, self.out).items() if key in settings}
         arguments = (self.out, problem, self.algo, self.seed, identity, slots, self.note, self.stopped)
         return Run(*arguments, tensorboard=tensorboard, library="torch", device=self.device, implied=implied)
