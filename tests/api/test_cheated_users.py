@@ -18,7 +18,7 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
 from edgora.wire.market.events import TaskAssigned
 from edgora.wire.tasks.inputs import TaskInput
-from edgora.wire.tasks.peer import GetInput, Refusal
+from edgora.wire.tasks.peer import GetInputShared, Refusal
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 ORDER = Order(
@@ -74,7 +74,7 @@ async def test_an_input_that_its_source_keeps_comes_from_the_client() -> None:
         user, honest = User(platform), platform.ledger.handlers[3]
 
         async def refuses(caller: int, request: bytes) -> bytes:
-            asks_for_input = isinstance(decode_request(request), GetInput)
+            asks_for_input = isinstance(decode_request(request), GetInputShared)
             return encode(Refusal("refused", "it is mine")) if asks_for_input else await honest(caller, request)
 
         platform.ledger.handlers[3] = refuses

@@ -17,7 +17,7 @@ async def test_an_executor_gets_its_input_without_waiting_for_the_answer_to_its_
         call = link.call
 
         async def far(self, server, request, timeout_ms):
-            await asyncio.sleep(4 if isinstance(decode_request(request), peer.GetInput) else 0.05)
+            await asyncio.sleep(4 if isinstance(decode_request(request), peer.GetInputShared) else 0.05)
             return await call(self, server, request, timeout_ms)
 
         monkeypatch.setattr(link, "call", far)

@@ -26,7 +26,7 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import AuditDrawn, AuditFiled, ResultFiled, TaskReopened, Verdict
 from edgora.wire.market.transactions import Draw, ResultHash, TaskState
 from edgora.wire.tasks.inputs import RunLog
-from edgora.wire.tasks.peer import Answer, GetInput, GetModule, GetResult, HoldResult, Refusal
+from edgora.wire.tasks.peer import Answer, GetInputShared, GetModule, GetResult, HoldResult, Refusal
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 AUDITED = replace(PARAMS, audit_bps=10_000)
@@ -155,11 +155,11 @@ async def test_inputs_leave_for_a_reason_on_the_ledger_only() -> None:
         async def ask(caller: int, request: Any, server: int = 1) -> Any:
             return decode(await platform.ledger.handlers[server](caller, encode(request)), Answer)
 
-        given = await ask(executor, GetInput(draft.id, 0))
+        given = await ask(executor, GetInputShared(draft.id, 0))
         assert given.total == draft.offer.input_octets
         assert given.data == draft.envelope.ciphertext
         held = HoldResult(draft.id, 0, bytes(32), bytes(32), 3, 0, b"abc")
-        requests = (GetInput(draft.id, 0), GetResult(draft.id, 0), held, GetModule(bytes(32), 0))
+        requests = (GetInputShared(draft.id, 0), GetResult(draft.id, 0), held, GetModule(bytes(32), 0))
         answers = await asyncio.gather(*(ask(stranger, request) for request in requests))
         assert all(isinstance(answer, Refusal) for answer in answers)
         assert all("neither an assignment nor an audit" in answer.detail for answer in answers[:2])

@@ -173,7 +173,7 @@ async def test_a_server_whose_admission_has_ended_is_no_source_and_gets_no_key()
         assert (await near_seller.compute(spin())).executor == SELLER
         platform.runners[SELLER].hangs = True
         ticket = await user_of(platform, servers="members").submit(spin())
-        request = encode(peer.GetInput(ticket.task, 0))
+        request = encode(peer.GetInputShared(ticket.task, 0))
         assert isinstance(decode_answer(await platform.consensus[SELLER].call(0, request, 5_000)), peer.InputAnswer)
         await admit(platform, admitted=False)
         assert isinstance(decode_answer(await platform.consensus[SELLER].call(0, request, 5_000)), peer.Refusal)

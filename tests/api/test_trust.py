@@ -153,7 +153,7 @@ async def test_a_source_makes_no_executor_late_or_wrong(trick):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("withheld", [peer.GetModule, peer.GetInput], ids=["module", "input"])
+@pytest.mark.parametrize("withheld", [peer.GetModule, peer.GetInputShared], ids=["module", "input"])
 async def test_a_source_cannot_pass_a_task_to_another_server_by_withholding_it(withheld):
     async def stays_silent(request, answer):
         if isinstance(request, withheld):

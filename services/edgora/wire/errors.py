@@ -7,7 +7,7 @@ EdgoraError
 |   |-- Forbidden        the request comes from a web page of another origin
 |   |-- TooLarge         over a limit
 |   |-- NotFound         the resource does not exist, or no longer exists
-|   |   `-- NoRoute          the path itself is unknown, as a newer one is to an old server
+|   |   `-- NoRoute          the path itself is unknown
 |   |-- Conflict         the request conflicts with existing state
 |   |-- TooMany          a rate or pool limit; retry_after_s says when to retry
 |   |-- OverBudget       `max_cost` does not cover the next task, which was not signed

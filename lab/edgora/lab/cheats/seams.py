@@ -201,12 +201,14 @@ def watch_keys(script: Script, handler: PeerHandler) -> PeerHandler:
 async def _pry(script: Script, stranger: int, offer_id: bytes) -> None:
     for validator in range(VALIDATORS):
         with suppress(EdgoraError):
-            await script.platform.consensus[stranger].call(validator, encode(peer.GetInput(offer_id, 0)), TIMEOUT_MS)
+            await script.platform.consensus[stranger].call(
+                validator, encode(peer.GetInputShared(offer_id, 0)), TIMEOUT_MS
+            )
 
 
 def _step_of(request: peer.Request, *, is_audit: bool) -> Step[peer.Request, peer.Answer] | None:
     match request:
-        case peer.GetInput():
+        case peer.GetInputShared():
             return steps.AUDIT_INPUT if is_audit else steps.INPUT
         case peer.GetModule():
             return steps.AUDIT_MODULE if is_audit else steps.MODULE

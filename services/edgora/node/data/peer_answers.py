@@ -122,7 +122,7 @@ class PeerAnswers:
                 return await self._do_favour(caller, request)
             case peer.GetModule():
                 return await self._serve_module(request)
-            case peer.GetInput():
+            case peer.GetInputShared():
                 return await self._serve_input(caller, request)
             case peer.GetCalls():
                 return await self._serve_calls(caller, request)
@@ -184,7 +184,7 @@ class PeerAnswers:
             raise NotFound(f"module 0x{request.digest.hex()} is not here")
         return peer.Chunk(*part)
 
-    async def _serve_input(self, caller: int, request: peer.GetInput) -> peer.InputAnswer:
+    async def _serve_input(self, caller: int, request: peer.GetInputShared) -> peer.InputAnswer:
         member, offer_id = self._member, request.offer_id
         reason = f"server {caller} has neither an assignment nor an audit of this task"
         await self._wait_until(lambda: duties.may_fetch_input(member.market, offer_id, caller), reason)

@@ -72,7 +72,7 @@ class Peers:
     async def _exchange(self, server: int, request: peer.Request) -> bytes:
         loop = asyncio.get_running_loop()
         began_s, call = loop.time(), self.consensus.call(server, encode(request), TIMEOUT_MS)
-        if not (isinstance(request, peer.GetInput) and not request.offset and self.is_distant(server)):
+        if not (isinstance(request, peer.GetInputShared) and not request.offset and self.is_distant(server)):
             answer = await call
             self.round_trip_s[server] = min(loop.time() - began_s, self.round_trip_s.get(server, math.inf))
             self._timed_calls[server] += 1
@@ -169,7 +169,7 @@ class Peers:
     async def sealed_input(self, server: int, offer_id: bytes, input_digest: bytes) -> tuple[Envelope, bytes]:
         """Fetch an input that `server` reseals for our node alone. Return it and the key (SPKI) for the result."""
         first, ciphertext = await self._download(
-            server, lambda offset: peer.GetInput(offer_id, offset), peer.InputAnswer, MAX_INPUT
+            server, lambda offset: peer.GetInputShared(offer_id, offset), peer.InputAnswer, MAX_INPUT
         )
         try:
             envelope = msgspec.structs.replace(decode(first.head, Envelope), ciphertext=ciphertext)

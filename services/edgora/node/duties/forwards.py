@@ -51,7 +51,7 @@ class Forwards:
     async def _push(self, offer_id: bytes, executor: int) -> None:
         task = self._member.market.task(offer_id)
         if task is not None and task.offer.input_octets <= _MAX_BYTES:
-            answer = await self._answers.answer(executor, encode(peer.GetInput(offer_id, 0)))
+            answer = await self._answers.answer(executor, encode(peer.GetInputShared(offer_id, 0)))
             self.says = f"an input was sent ahead to server {executor}"
             with suppress(Unavailable):  # the executor asks for it anyway
                 await self._peers.push_input(executor, offer_id, answer)

@@ -3,7 +3,7 @@
 anvil, Hardhat and eth-tester have chain ids of their own. Ganache shares its id with real private chains, so it is known
 by its answer to `web3_clientVersion`. But a provider can answer anything, and must not be able to make nodes trust
 blocks that are not final. So the founders record the answer in the consortium's id, which they all sign, and nodes go by
-that. A field of its own would make the genesis document unreadable for released clients.
+that. A field of its own would change the hash of stored genesis documents.
 
 For the same reason, the id also records that a consortium was founded for approved sellers only.
 """

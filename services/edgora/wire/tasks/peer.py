@@ -26,7 +26,7 @@ __all__ = [
     "GetCalls",
     "GetDocuments",
     "GetHistory",
-    "GetInput",
+    "GetInputShared",
     "GetModule",
     "GetPrepared",
     "GetProgress",
@@ -104,7 +104,7 @@ class GetResult(msgspec.Struct, frozen=True, array_like=True, tag=4, forbid_unkn
     offset: U32
 
 
-class GetInput(msgspec.Struct, frozen=True, array_like=True, tag=5, forbid_unknown_fields=True):
+class GetInputShared(msgspec.Struct, frozen=True, array_like=True, tag=5, forbid_unknown_fields=True):
     """Answered by InputAnswer, whose envelope is sealed by a `crypto.seal.SharedKey`."""
 
     offer_id: B32
@@ -129,7 +129,7 @@ class GetCalls(msgspec.Struct, frozen=True, array_like=True, tag=8, forbid_unkno
 
 
 class PushInput(msgspec.Struct, frozen=True, array_like=True, tag=15, forbid_unknown_fields=True):
-    """A source answers a distant executor's first GetInput before that has arrived. Answered by an empty Chunk."""
+    """A source answers a distant executor's first GetInputShared before that has arrived. Answered by an empty Chunk."""
 
     offer_id: B32
     answer: bytes
@@ -179,7 +179,7 @@ Request = (
     | HoldAhead
     | GetHistory
     | SelfTest
-    | (Describe | GetCalls | GetModule | GetInput | HoldResult | GetResult | GetProgress | GetPrepared)
+    | (Describe | GetCalls | GetModule | GetInputShared | HoldResult | GetResult | GetProgress | GetPrepared)
 )
 
 # ---- answers ---------------------------------------------------------------------------------------------------------

@@ -265,7 +265,7 @@ def test_hex_has_one_form(text: str) -> None:
 
 
 def test_peer_requests_have_one_form() -> None:
-    request = peer.GetInput(bytes(32), 7)
+    request = peer.GetInputShared(bytes(32), 7)
     assert decode_request(encode(request)) == request
     for bent in (b"", encode(request) + b"\0", encode([2, bytes(31), 7]), encode([99])):
         with pytest.raises(WireError):

@@ -25,7 +25,7 @@ async def test_a_damaged_input_is_missing(monkeypatch: pytest.MonkeyPatch) -> No
         cast(Any, SimpleNamespace(blobs=blobs, touch=lambda *_: None)),
     )
     answers = PeerAnswers(member, cast(Any, None), Bulk(member, storage, cast(Any, None)), cast(Any, None))
-    answer = decode_answer(await answers.answer(3, encode(peer.GetInput(bytes(32), 0))))
+    answer = decode_answer(await answers.answer(3, encode(peer.GetInputShared(bytes(32), 0))))
     assert isinstance(answer, peer.Refusal)
     assert answer.code == NotFound.code
 
