@@ -247,21 +247,20 @@ async def test_chain_facts_of_a_whole_life(bench: Bench) -> None:
     when = (await chain.account(UE.address)).exit_at_s
     await bench.pass_time(61)
     await chain.transact(RELAYER, "finishExit", UE.address)
-    await chain.request_exit(UE)
+    await chain.transact(UE, "requestExit")
     before = await chain.balance(poor.address)
-    await chain.withdraw(QUORUM.keys[1], 1, poor.address)
+    await chain.transact(QUORUM.keys[1], "withdraw", 1, poor.address)
     await chain.transfer(RELAYER, poor.address, 7)
     assert await chain.balance(poor.address) == before + 2 * rest + 7
-    assert await chain.server_count() == 4
     await chain.transact(QUORUM.keys[0], "setMeta", 0, keccak(b"meta"))
     members = tuple(Member(address, 3 - i, b"link key %d" % i) for i, address in enumerate(QUORUM.addresses[::-1]))
     handover = Handover(*QUORUM.hand_over(127, QUORUM.addresses[::-1], members_hash(members)), members)
     assert handover.is_consistent()
     await chain.advance_epoch(RELAYER, handover)
     assert await chain.validators() == QUORUM.addresses[::-1]
-    await chain.unbond(QUORUM.keys[3], 3)
+    await chain.transact(QUORUM.keys[3], "unbond", 3)
     with pytest.raises(RuleRefused, match="ConsortiumStakeLocked"):
-        await chain.withdraw_stake(QUORUM.keys[3], 3)
+        await chain.transact(QUORUM.keys[3], "withdrawStake", 3)
     asked = await chain.ending()
     header = replace(QUORUM.header(128), epoch=1, time_ms=1000 * asked.requested_at_s)
     next_quorum = Quorum(QUORUM.keys[::-1], QUORUM.domain, 1)

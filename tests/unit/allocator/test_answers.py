@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from edgora.allocator import registry
+from edgora.allocator import papers, registry
 from edgora.allocator.solvers import plan_and_bound
 from edgora.wire.errors import NotFound, Refused
 
@@ -34,7 +34,7 @@ def test_a_bound_that_is_no_finite_number_is_refused_in_every_room(problem: str,
     assert refusal.value.field == "bound"
 
 
-@pytest.mark.parametrize("problem", registry.PROBLEMS)
+@pytest.mark.parametrize("problem", papers.names())
 def test_an_unknown_solver_is_refused_with_the_known_ones(problem: str) -> None:
     room = registry.problem(problem)
     with pytest.raises(NotFound) as refusal:

@@ -11,8 +11,8 @@ from typer.testing import CliRunner
 
 from edgora.allocator.baas import draw
 from edgora.allocator.baas.policies import load_policy
-from edgora.allocator.learn import weights
 from edgora.allocator.learn.card import read_card
+from edgora.allocator.learn.network import read, write
 from edgora.allocator.registry import shipped_policies
 from edgora.cli import app
 
@@ -32,7 +32,7 @@ def edgora(*words: object) -> click.testing.Result:
 @pytest.mark.parametrize("name", shipped_policies())
 def test_a_shipped_policy_is_the_one_that_its_card_speaks_of(name: str) -> None:
     card = read_card(shipped_policies()[name])  # compares the digest
-    run = weights.read(shipped_policies()[name], "policy")[1]["run"]
+    run = read(shipped_policies()[name], "policy")[1]["run"]
     assert run == {"problem": card.problem, "algo": card.algo, "seed": card.seed, "settings": card.settings}
     own, baseline = card.results
     assert own.score is not None
@@ -69,7 +69,7 @@ def test_a_trained_policy_gets_a_card_that_makes_it_again(tmp_path: Path, monkey
 def test_a_policy_of_the_first_release_decides_as_it_did(tmp_path: Path) -> None:
     """There the linear path of a network stood below its first matrix."""
     now = shipped_policies()["baas:pair-q"]
-    arrays, header = weights.read(now, "policy")
+    arrays, header = read(now, "policy")
     old = {}
     for name, parts in (("pair", {"ue": 3, "server": 2, "pair": 2}), ("block", {"in": 2})):
         first = np.concatenate([arrays[f"{name}.0.weight"], arrays[f"{name}.skip"]])
@@ -77,7 +77,7 @@ def test_a_policy_of_the_first_release_decides_as_it_did(tmp_path: Path) -> None
         old |= {f"{name}.{part}": piece for part, piece in zip(parts, np.split(first, cuts, axis=1), strict=True)}
         old[f"{name}.bias"] = np.concatenate([arrays[f"{name}.0.bias"], arrays[f"{name}.1.bias"]])
         old[f"{name}.out"] = arrays[f"{name}.1.weight"]
-    weights.write(tmp_path / "old.npz", old, {**header, "outputs": 2})
+    write(tmp_path / "old.npz", old, {**header, "outputs": 2})
     instance = draw(3)
     slots = instance.first
     before, after = (load_policy(path).decide(slots) for path in (tmp_path / "old.npz", now))

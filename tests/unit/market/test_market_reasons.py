@@ -6,7 +6,7 @@ import time
 import pytest
 from msgspec.structs import replace
 
-from edgora.market.reasons import NODE_REASON_CODES, explain_task, reason_sentence, server_reason
+from edgora.market.reasons import NODE_REASON_CODES, explain_task, reason_sentence
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Kind, LedgerCode
 from edgora.wire.market.transactions import (
@@ -132,24 +132,6 @@ def test_an_end_without_pay_says_why():
     w.file(failed, code=ResultCode.WALL, fuel_used=0)
     assert words(w, failed) == "failed: server 0 ran out of wall time"
     assert explain_task(w.market, b"x" * 32, w.now_ms) == []
-
-
-def test_a_server_says_why_it_gets_no_work():
-    w = World(ready=False)
-    assert "not registered" in server_reason(w.market, w.server(0))
-    w = World()
-    assert server_reason(w.market, w.server(0)) == "it has no live advert"
-    w.advertise()
-    assert server_reason(w.market, w.server(0)) == ""
-    w.advertise(0, capacity=0)
-    assert server_reason(w.market, w.server(0)) == "it has withdrawn"
-    w.advertise(0)
-    w.advertise(1, 2, 3, ask=10**6)
-    offer_id = w.assigned(w.funded_ue(), flags=0)
-    w.run_until(lambda: w.task(offer_id).state == TaskState.REFUNDED)
-    assert "new advert" in server_reason(w.market, w.server(0))
-    w.attest(w.chain.unbond(0, 1))
-    assert "leaving" in server_reason(w.market, w.server(0))
 
 
 @pytest.mark.parametrize("code", [*Code, *LedgerCode])

@@ -12,7 +12,6 @@ from edgora.allocator.privacy.model import draw
 from edgora.compute.sandbox import Sandbox
 from edgora.ue.device import Device
 from edgora.ue.miner import (
-    BESIDE,
     PUZZLE_KERNEL,
     Puzzle,
     SolvedPuzzle,
@@ -117,7 +116,7 @@ async def test_others_are_shown_on_the_same_draws(sandbox: Sandbox) -> None:
     mining = Mining(policy="EO", slots=8, slot_ms=10, bits=0)
     slots, site = await run(mining, sandbox)
     lines = {line.policy: line for line in compare_policies(mining, slots)[1:]}
-    assert tuple(lines) == BESIDE
+    assert tuple(lines) == ("NO", "EO", "myopic")
     own = compare_policies(mining, slots)[0]
     assert own == lines["EO"], "the run's own policy, played again"
     assert (own.sent, lines["NO"].sent) == (1.0, 0.0)

@@ -28,8 +28,7 @@ from edgora.allocator.baas.policies import (
     table_states,
 )
 from edgora.allocator.baas.solvers import best_choice
-from edgora.allocator.learn import weights
-from edgora.allocator.learn.network import Perceptron
+from edgora.allocator.learn.network import Perceptron, read, with_prefix, write
 from edgora.allocator.learn.problem import Progress, Trained, ignore_progress, never_stop
 from edgora.wire.errors import NotFound, Refused
 
@@ -98,7 +97,7 @@ def test_a_seed_is_a_result(algo: str, tmp_path: Path) -> None:
     runs = [
         train(algo, tmp_path / name, seed=seed, **SMALL, **TINY[algo]) for name, seed in (("a", 5), ("b", 5), ("c", 6))
     ]
-    policies = [weights.read(Path(str(run.policy)), "policy")[0] for run in runs]
+    policies = [read(Path(str(run.policy)), "policy")[0] for run in runs]
     for name, array in policies[0].items():
         assert (array == policies[1][name]).all()
     assert any((array != policies[2][name]).any() for name, array in policies[0].items())
@@ -124,7 +123,7 @@ def test_a_stopped_run_goes_on_to_the_same_weights(tmp_path: Path) -> None:
     done = train(algo, tmp_path / "parts", seed=5, **SMALL, **TINY[algo])
     assert (done.finished, done.slots, done.updates) == (True, whole.slots, whole.updates)
     assert done.figures == whole.figures
-    one, other = (weights.read(tmp_path / name / "policy.npz", "policy")[0] for name in ("whole", "parts"))
+    one, other = (read(tmp_path / name / "policy.npz", "policy")[0] for name in ("whole", "parts"))
     assert one.keys() == other.keys()
     for name, array in one.items():
         assert (array == other[name]).all(), name
@@ -234,7 +233,7 @@ def test_a_flat_policy_takes_the_best_of_its_heads() -> None:
     params = Params()
     made = network(params, (64, 32, 32), np.random.default_rng(4))
     header = {"algo": "ddqn", "ablation": "", "U": 20, "M": 10, "profile": "hetero", "obs": "full"}
-    policy = FlatPolicy(weights.with_prefix("net", made), header)
+    policy = FlatPolicy(with_prefix("net", made), header)
     slots = Batch(Stream(params, np.random.default_rng(1), 50)).slots
     heads = Perceptron(made)(flat_features(slots))
     assign, level = greedy_heads(heads, slots, "", np.random.default_rng(0))
@@ -256,7 +255,7 @@ def test_single_and_double_targets_differ(tmp_path: Path) -> None:
     found = []
     for algo in ("dqn", "ddqn"):
         trained = train(algo, tmp_path / algo, seed=5, **SMALL, **TINY["ddqn"])
-        found.append(weights.read(Path(str(trained.policy)), "policy")[0])
+        found.append(read(Path(str(trained.policy)), "policy")[0])
     assert any((array != found[1][name]).any() for name, array in found[0].items())
 
 
@@ -327,7 +326,7 @@ def test_solving_with_a_trained_policy(pair_q: Path, tmp_path: Path) -> None:
 
 
 def test_policies_that_are_damaged_or_others_are_refused(pair_q: Path, tmp_path: Path) -> None:
-    arrays, header = weights.read(pair_q, "policy")
+    arrays, header = read(pair_q, "policy")
     path = tmp_path / "bad.npz"
     changes: list[tuple[dict[str, np.ndarray], dict[str, object]]] = [
         ({}, {"problem": "privacy"}),
@@ -340,7 +339,7 @@ def test_policies_that_are_damaged_or_others_are_refused(pair_q: Path, tmp_path:
         ({"block.skip": np.array(["x"])}, {}),
     ]
     for more, told in changes:
-        weights.write(path, {**arrays, **more}, {**header, **told})
+        write(path, {**arrays, **more}, {**header, **told})
         with pytest.raises(Refused) as refusal:
             load_policy(path)
         assert refusal.value.field == "policy"

@@ -11,8 +11,7 @@ import pytest
 from edgora.adapters.bus.memory_bus import MemoryBus
 from edgora.allocator.allocd import AllocatorWorker, ThreadEngine
 from edgora.allocator.baas.model import latency
-from edgora.allocator.baas.rounds import BAAS_ROUNDS
-from edgora.allocator.baas_rounds import slot_of
+from edgora.allocator.baas.rounds import BAAS_ROUNDS, slot_of
 from edgora.allocator.live import LiveRound, propose
 from edgora.allocator.registry import policy, problem, solve
 from edgora.allocator.solvers import Search

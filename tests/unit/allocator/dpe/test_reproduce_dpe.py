@@ -10,8 +10,9 @@ from edgora.allocator.dpe import draw
 from edgora.allocator.dpe.reproduction import fig4, fig5, fig6
 from edgora.allocator.dpe.reproduction.comparison import mean_curve
 from edgora.allocator.dpe.reproduction.constants import INFERRED
-from edgora.allocator.dpe.reproduction.methods import COLUMNS, METHODS, PAPER, spread
+from edgora.allocator.dpe.reproduction.methods import COLUMNS, METHODS, PAPER
 from edgora.allocator.reproduce import Setting
+from edgora.allocator.reproduce.item import spread
 
 QUICK = Setting(quick=True)
 

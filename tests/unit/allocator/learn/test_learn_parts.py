@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edgora.allocator.learn import intervals, weights
-from edgora.allocator.learn.network import Perceptron, TrainableNetwork, initial_weights
+from edgora.allocator.learn import intervals
+from edgora.allocator.learn.network import Perceptron, TrainableNetwork, initial_weights, read, write
 from edgora.allocator.learn.replay import Replay
 from edgora.allocator.learn.training import LinearSchedule
 from edgora.wire.errors import Refused
@@ -88,8 +88,8 @@ def test_a_network_learns_a_kink_and_its_target_follows() -> None:
 def test_arrays_with_a_header(tmp_path: Path) -> None:
     path = tmp_path / "policy.npz"
     state = np.random.default_rng(3).bit_generator.state  # integers of 128 bits
-    weights.write(path, {"a": np.arange(3.0)}, {"state": state})
-    arrays, header = weights.read(path, "policy")
+    write(path, {"a": np.arange(3.0)}, {"state": state})
+    arrays, header = read(path, "policy")
     assert arrays["a"].tolist() == [0, 1, 2]
     assert header == {"state": state}
     assert [file.name for file in tmp_path.iterdir()] == ["policy.npz"]
@@ -98,14 +98,14 @@ def test_arrays_with_a_header(tmp_path: Path) -> None:
 @pytest.mark.parametrize("size", [0, 1, 30, 200])
 def test_a_damaged_file_of_arrays_is_refused(tmp_path: Path, size: int) -> None:
     path = tmp_path / "policy.npz"
-    weights.write(path, {"a": np.arange(30.0)}, {})
+    write(path, {"a": np.arange(30.0)}, {})
     path.write_bytes(path.read_bytes()[:size])
     with pytest.raises(Refused, match=r"policy\.npz"):
-        weights.read(path, "policy")
+        read(path, "policy")
     rng = np.random.default_rng(size)
     path.write_bytes(rng.bytes(size))
     with pytest.raises(Refused):
-        weights.read(path, "policy")
+        read(path, "policy")
 
 
 def test_a_pickle_is_not_opened(tmp_path: Path) -> None:
@@ -113,7 +113,7 @@ def test_a_pickle_is_not_opened(tmp_path: Path) -> None:
     with path.open("wb") as file:
         np.savez(file, header=np.array([{"a": 1}], dtype=object))
     with pytest.raises(Refused):
-        weights.read(path, "policy")
+        read(path, "policy")
 
 
 def test_layers_that_do_not_fit_are_refused() -> None:

@@ -11,10 +11,11 @@ from hypothesis import strategies as st
 
 from edgora.allocator import solve
 from edgora.allocator.compiled import COMPILED
-from edgora.allocator.mta import Table, draw, learner
+from edgora.allocator.mta import Table, draw
 from edgora.allocator.mta.anytime import Anytime
 from edgora.allocator.mta.prices import compute_prices
 from edgora.allocator.mta.ruin_recreate import construct_plan
+from edgora.allocator.mta.solvers import qlearning
 from edgora.allocator.mta.solvers.priced import Priced
 from edgora.allocator.solvers import Search
 from edgora.wire.errors import Refused
@@ -202,7 +203,7 @@ def test_kernels_compute_the_same_uncompiled(monkeypatch: pytest.MonkeyPatch) ->
         for name, kernel in vars(module).copy().items():
             if hasattr(kernel, "py_func"):
                 monkeypatch.setattr(module, name, kernel.py_func)
-    monkeypatch.setattr(learner, "COMPILED", False)  # its other container, too
+    monkeypatch.setattr(qlearning, "COMPILED", False)  # its other container, too
     assert answers() == compiled
 
 

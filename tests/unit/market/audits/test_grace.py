@@ -4,7 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.market.duties import advert_due, audits_owed
-from edgora.market.reasons import explain_task, server_reason
+from edgora.market.reasons import explain_task
+from edgora.market.tasks.debts import owes
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import ResultCode, TaskState
@@ -58,7 +59,7 @@ def test_an_executor_that_owes_gets_no_work_whatever_it_advertises():
     w.all_file(**NO_KEY)
     assert (w.is_live(0), advert_due(w.market, 0, w.now_ms, 0)) == (False, False)
     w.sell(0)
-    assert server_reason(w.market, w.server(0)) == "it owes its auditors what they need to repeat a run"
+    assert (w.is_live(0), owes(w.market.execution, 0)) == (False, True)
     (reason,) = explain_task(w.market, w.id, w.now_ms)
     assert (reason.code, reason.numbers[1:]) == ("GRACE", (0,))
 
