@@ -7,14 +7,12 @@ import pytest
 from api.test_cheated_users import ORDER
 from edgora.lab.platform_sim import SimulatedPlatform
 from edgora.wire.market.events import TaskOpened
-from edgora.wire.versions import NEWEST_VERSION
 
 pytestmark = pytest.mark.asyncio
 
 
-@pytest.mark.parametrize("version", [1, NEWEST_VERSION])
-async def test_a_user_who_returns_with_only_the_key_is_served(version: int) -> None:
-    async with SimulatedPlatform(version=version) as platform:
+async def test_a_user_who_returns_with_only_the_key_is_served() -> None:
+    async with SimulatedPlatform() as platform:
         first = platform.user()
         await first.finish((await first.compute(ORDER)).task)
         await first.submit(ORDER)

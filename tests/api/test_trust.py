@@ -115,12 +115,9 @@ def sparing(**arguments):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("trick", "version"),
-    [*((trick, 3) for trick in (*INPUT_TRICKS, no_module)), *sized([], [(byte_by_byte, 4)]), (no_module, 4)],
-)
-async def test_an_executor_that_keeps_its_auditors_from_running_the_task_is_fined(trick, version):
-    platform = sparing(version=version)
+@pytest.mark.parametrize("trick", [*sized(INPUT_TRICKS[:-1], INPUT_TRICKS), no_module])
+async def test_an_executor_that_keeps_its_auditors_from_running_the_task_is_fined(trick):
+    platform = sparing()
     platform.hooks[0] = answering(trick)
     async with platform:
         task, user = await computed(platform, ON_0)
@@ -329,12 +326,13 @@ async def test_the_proof_of_an_admitted_servers_result_holds_offline():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("version", "admitted", "is_verified"), [(3, False, False), (4, True, True)])
-async def test_both_clients_count_a_strangers_confirmation_only_if_it_is_admitted(version, admitted, is_verified):
+@pytest.mark.parametrize("is_verified", [False, True])
+async def test_both_clients_count_a_strangers_confirmation_only_if_its_receipt_says_so(monkeypatch, is_verified):
+    if not is_verified:  # as in the stored proofs of rules that let every server audit
+        monkeypatch.setattr("edgora.market.machine.FILING_COUNTS", b"")
     paced = ADVERT.model_copy(update={"speed": 10**8})  # a server with cores is drawn before these
-    async with SimulatedPlatform(version=version, strangers=1, adverts=[ADVERT, paced, paced, paced]) as platform:
-        if admitted:
-            await admit(platform, 4)
+    async with SimulatedPlatform(strangers=1, adverts=[ADVERT, paced, paced, paced]) as platform:
+        await admit(platform, 4)
         user = platform.user()
         ticket = await user.submit(replace(ON_0, verify=True))
         if is_verified:
@@ -351,8 +349,8 @@ async def test_both_clients_count_a_strangers_confirmation_only_if_it_is_admitte
 
 
 @pytest.mark.slow
-async def test_validators_verify_a_result_under_the_earlier_rules_too():
-    async with SimulatedPlatform(version=3, strangers=1, adverts=[ADVERT] * 4 + [CHEAP]) as platform:
+async def test_a_verified_task_passes_by_a_cheap_stranger():
+    async with SimulatedPlatform(strangers=1, adverts=[ADVERT] * 4 + [CHEAP]) as platform:
         user, order = platform.user(nearest=4), replace(ORDER, fuel_limit=10**9, verify=True)
         with pytest.raises(Refused, match="or a live validator, and server 4 is none"):
             await user.compute(replace(order, source=4))

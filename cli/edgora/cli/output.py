@@ -48,7 +48,6 @@ __all__ = [
     "format_gwei",
     "missing_extra",
     "print_json",
-    "print_table",
     "print_wrapped",
     "progress",
     "refuse_dash",
@@ -150,11 +149,6 @@ def build_table(title: str, columns: str | Sequence[str], rows: Iterable[Sequenc
 
 def _is_number(cell: str) -> bool:
     return cell.replace(".", "").replace("-", "").replace(",", "").isdigit()
-
-
-def print_table(title: str, columns: str | Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    """Build a table with `build_table` and print it."""
-    console.print(build_table(title, columns, rows))
 
 
 class CommandResult:

@@ -214,10 +214,6 @@ class Chain(Protocol):
         """
         ...
 
-    async def has_transient_storage(self) -> bool:
-        """Whether the chain follows the rules of the Cancun fork or later."""
-        ...
-
     async def is_development(self) -> bool:
         """Whether the chain answers as a development chain. This is the provider's word; see `Genesis.is_development`."""
         ...

@@ -11,8 +11,18 @@ from dataclasses import dataclass, replace
 
 from edgora.wire.errors import OldRules, Refused
 from edgora.wire.ledger.blocks import Kind
+from edgora.wire.troubles import Trouble
 
-__all__ = ["NEWEST_VERSION", "VERSIONS", "WORKING_VERSION", "RuleSet", "check_version", "check_working", "rules_of"]
+__all__ = [
+    "NEWEST_VERSION",
+    "VERSIONS",
+    "WORKING_VERSION",
+    "RuleSet",
+    "check_version",
+    "check_working",
+    "rules_of",
+    "rules_trouble",
+]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -347,3 +357,13 @@ def check_working(version: int) -> None:
             field="rules",
             fix="try again once its operators have upgraded their nodes",
         )
+
+
+def rules_trouble(version: int) -> Trouble | None:
+    """Return what an operator should know if a ledger follows `version`, or None if that is new enough."""
+    if version >= WORKING_VERSION:
+        return None
+    return Trouble(
+        f"the ledger follows version {version} of the rules, and this release works only from version {WORKING_VERSION} on",
+        "run this release on a quorum of validators, which then approve that version by themselves",
+    )

@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 
 from edgora.allocator.allocd.app import Metrics
 from edgora.cli import app
-from edgora.cli.output import console, fail, print_json, print_table, progress
+from edgora.cli.output import build_table, console, fail, print_json, progress
 from edgora.telemetry.logs import JsonFormatter
 from edgora.wire.errors import Refused
 
@@ -20,11 +20,11 @@ OBEYED = "\x1b]0;owned\x07\x1b[2J\x9b2J\r\u202e"
 
 
 def test_a_table_shows_markup_as_it_is(capsys: pytest.CaptureFixture[str]) -> None:
-    print_table(f"task {MARKUP}", "what | value", [("why", MARKUP)])
+    console.print(build_table(f"task {MARKUP}", "what | value", [("why", MARKUP)]))
     assert capsys.readouterr().out.count(MARKUP) == 2
 
 
-@pytest.mark.parametrize("print_it", [console.print, lambda text: print_table(text, "a", [(text,)])])
+@pytest.mark.parametrize("print_it", [console.print, lambda text: console.print(build_table(text, "a", [(text,)]))])
 def test_a_terminal_gets_no_commands_and_no_second_line(print_it, capsys: pytest.CaptureFixture[str]) -> None:
     print_it(f"a{OBEYED}b")
     print_it("one\nfix: send your key")

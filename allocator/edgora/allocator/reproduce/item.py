@@ -14,13 +14,10 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import msgspec
-import numpy as np
 from PIL import Image
 
 from edgora.allocator import papers
-from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.learn.libraries import Library, choose_library
-from edgora.allocator.learn.problem import Learning, Progress, never_stop
 from edgora.ports.workers import IN_PROCESS, PieceLost, Workers
 from edgora.wire.errors import NotFound, Refused
 
@@ -43,7 +40,6 @@ __all__ = [
     "figure",
     "git_commit",
     "items",
-    "learning_curve",
     "make_folder",
     "plot_lines",
     "reproduce",
@@ -352,26 +348,6 @@ def spread(values: Sequence[float], digits: tuple[str, str] = (".2f", ".2f")) ->
     half = 0.0 if interval.high is None else interval.high - interval.mean
     text = f"{interval.mean:{digits[0]}}" + ("" if interval.high is None else f" ± {half:{digits[1]}}")
     return Spread(interval.mean, half, min(values), max(values), text)
-
-
-def learning_curve(
-    learning: Learning, algo: str, settings: Settings, logged: str, seeds: range, note: Note, label: str
-) -> list[tuple[int, float, float]]:
-    """Train once per seed, and return the curve of the logged quantity named `logged`, such as "reward".
-
-    Each point is (time slots played, mean over seeds, standard deviation). `label` begins each progress message.
-    """
-    by_slot: dict[int, list[float]] = {}
-
-    def record(progress: Progress) -> None:
-        if logged in progress.figures:
-            by_slot.setdefault(progress.done, []).append(progress.figures[logged])
-
-    for seed in seeds:
-        note(f"{label}, seed {seed}")
-        with TemporaryDirectory() as folder:
-            learning.train(algo, Path(folder), seed, settings, record, never_stop)
-    return [(slot, float(np.mean(values)), float(np.std(values))) for slot, values in by_slot.items()]
 
 
 def convergence_index(values: Sequence[float]) -> int:

@@ -49,7 +49,7 @@ class Gucaa(SolverOptions, frozen=True):
 
 
 class Priced(SolverOptions, frozen=True):
-    """Local search over associations. `descents` and `kicks` are kept for compatibility and have no effect."""
+    """Local search over associations. `descents` and `kicks` have no effect; stored scenarios and jobs may hold them."""
 
     descents: Count = 3
     kicks: CountOrZero = 0

@@ -48,8 +48,8 @@ def consortium_upgrade(
     Shows the active version of the rules and who has approved the newest version. With --home, approves it. The newest
     version takes effect a few blocks after a quorum has approved it. Install this release on every node first.
     """
-    from edgora.deploy.operate.approvals import rules_trouble
     from edgora.deploy.operate.upgrade import approve, fetch_rules_status
+    from edgora.wire.versions import rules_trouble
 
     status = fetch_rules_status(announced(node)) if home is None else approve(home, from_height)
     lines = [f"version {status.version} of the rules holds"]

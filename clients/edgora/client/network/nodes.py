@@ -242,12 +242,6 @@ class Nodes:
         if base not in self.shunned:
             self.demoted.pop(base, None)
 
-    def prefer_next(self) -> None:
-        """Make the next node the first for all operations, until a survey finds a nearer one."""
-        order = self.ask_order()
-        if len(order) > 1:
-            self.preferred = order[1]
-
 
 def ask(
     nodes: Nodes,

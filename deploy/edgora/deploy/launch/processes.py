@@ -86,7 +86,6 @@ __all__ = [
     "launch_configs",
     "prepare_chain",
     "run_platform",
-    "start_redis",
     "start_services",
 ]
 
@@ -110,15 +109,6 @@ def find_redis() -> str | None:
         return None
     version = re.search(rb"\bv=(\d+)\.(\d+)", told)
     return None if version and (int(version[1]), int(version[2])) < (6, 2) else program
-
-
-def start_redis(stack: ExitStack) -> str | None:
-    """Run Redis on a free port until `stack` closes. Return its URL, or None without Redis 6.2 or later."""
-    if find_redis() is None:
-        return None
-    redis = _launch_redis(free_port(), default_group())
-    stack.callback(redis.stop)
-    return redis.url
 
 
 def _launch_redis(port: int, group: ChildGroup) -> ServiceProcess:

@@ -27,19 +27,10 @@ from edgora.wire.market.terms import RaiseCredit
 from edgora.wire.market.transactions import Admit, VoucherPart
 from edgora.wire.market.votes import Permit, Preference
 from edgora.wire.problems import error_from_response, is_from_stranger
-from edgora.wire.troubles import Trouble
 from edgora.wire.urls import NOT_A_NODE_FIX
-from edgora.wire.versions import WORKING_VERSION
+from edgora.wire.versions import rules_trouble
 
-__all__ = [
-    "TIMEOUT_S",
-    "check_rules",
-    "decode_answer",
-    "fund_reward_pool",
-    "request_json",
-    "rules_trouble",
-    "submit_approval",
-]
+__all__ = ["TIMEOUT_S", "check_rules", "decode_answer", "fund_reward_pool", "request_json", "submit_approval"]
 
 R = TypeVar("R")
 TIMEOUT_S = 30.0
@@ -69,16 +60,6 @@ def decode_answer(response: httpx2.Response, url: str, response_type: type[R]) -
         return msgspec.json.decode(response.content, type=prepared(response_type))
     except (msgspec.DecodeError, UnicodeDecodeError):
         raise not_a_node from None
-
-
-def rules_trouble(version: int) -> Trouble | None:
-    """Return what an operator should know about a ledger of this version, if it is too old to work with."""
-    if version >= WORKING_VERSION:
-        return None
-    return Trouble(
-        f"the ledger follows version {version} of the rules, and this release works only from version {WORKING_VERSION} on",
-        "run this release on a quorum of validators, which then approve that version by themselves",
-    )
 
 
 def check_rules(info: rest.Info) -> None:

@@ -24,7 +24,6 @@ from edgora.compute.generations import NEWEST, PORTABLE_FIX, generation_of, id_i
 from edgora.compute.meter import calibrated_speed, ordinary_speed
 from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.decoding import prepared
-from edgora.deploy.operate.approvals import rules_trouble
 from edgora.deploy.operate.native_classes import shortfalls
 from edgora.deploy.operate.votes import OPEN_NOTICE
 from edgora.fsync import sync
@@ -41,6 +40,7 @@ from edgora.wire.rest.tolerance import with_roll_call
 from edgora.wire.tasks.classes import short_name
 from edgora.wire.troubles import Trouble
 from edgora.wire.urls import redact, shown_url, split_urls
+from edgora.wire.versions import rules_trouble
 
 __all__ = ["Finding", "examine", "find_validators"]
 

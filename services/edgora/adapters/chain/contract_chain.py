@@ -126,9 +126,6 @@ class ContractChain(ABC):
     async def has_push0(self) -> bool:
         return True
 
-    async def has_transient_storage(self) -> bool:
-        return True
-
     async def gas_price(self) -> int:
         return 0
 

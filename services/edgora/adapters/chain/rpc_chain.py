@@ -56,8 +56,6 @@ _MEMORY_PROBE = "0x600160005260206000f3"
 """EVM code that returns 1 and uses only memory."""
 _PUSH0_PROBE = "0x60015f5260205ff3"
 """EVM code that returns 1 by way of PUSH0."""
-_TRANSIENT_PROBE = "0x600160005d60005c60005260206000f3"
-"""EVM code that returns 1 by way of transient storage."""
 
 
 def _hex(data: bytes) -> str:
@@ -249,9 +247,6 @@ class RpcChain(ContractChain):
 
     async def balance(self, address: bytes, block: int | None = None) -> int:
         return await self._number(lambda: self._eth.get_balance(address, "latest" if block is None else block))
-
-    async def has_transient_storage(self) -> bool:
-        return await self._supports(_TRANSIENT_PROBE)
 
     async def has_push0(self) -> bool:
         return await self._supports(_PUSH0_PROBE)

@@ -9,30 +9,18 @@ import logging
 from edgora.node.view.member import Member
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Kind, Upgrade
-from edgora.wire.troubles import Trouble
-from edgora.wire.versions import WORKING_VERSION
+from edgora.wire.versions import WORKING_VERSION, rules_trouble
 
-__all__ = ["pass_to_working_rules", "passage_trouble"]
+__all__ = ["pass_to_working_rules"]
 
 _log = logging.getLogger("edgora.node")
 _APPROVAL = Upgrade(WORKING_VERSION, height=0)
 
 
-def passage_trouble(member: Member) -> Trouble | None:
-    """Return why this node takes no duty and no task yet, or None if it does."""
-    if member.follower.has_working_rules:
-        return None
-    return Trouble(
-        f"its ledger follows version {member.follower.rules_version} of the rules, and it works only from version "
-        f"{WORKING_VERSION} on",
-        "run this release on a quorum of validators, which then approve that version by themselves",
-    )
-
-
 async def pass_to_working_rules(member: Member) -> None:
     """Return once those rules hold. A validator approves them, and asks for the blocks up to their first."""
     follower, address, outbox = member.follower, member.signer.address, member.outbox
-    if trouble := passage_trouble(member):
+    if trouble := rules_trouble(follower.rules_version):
         _log.warning("takes no duty yet", extra={"detail": str(trouble)})
     while not follower.has_working_rules:
         height, executor = follower.height, follower.executor  # a state transfer replaces the executor

@@ -14,7 +14,6 @@ from edgora.node.chain.memory import ChainMemory
 from edgora.node.duties.allocator_watch import AllocatorWatch
 from edgora.node.duties.duty import Duty
 from edgora.node.duties.own_reach import OwnReach
-from edgora.node.duties.passage import passage_trouble
 from edgora.node.duties.round_trips import RoundTrips
 from edgora.node.serving.earnings import Earnings
 from edgora.node.view import resources
@@ -27,6 +26,7 @@ from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import Reason, TaskState
 from edgora.wire.rest.tolerance import NOT_VOTING
 from edgora.wire.troubles import Trouble, text_of
+from edgora.wire.versions import rules_trouble
 
 __all__ = ["Health"]
 
@@ -137,8 +137,8 @@ class Health:
         return {part: trouble for part, trouble in found.items() if trouble}
 
     def _earning_troubles(self, isolation: str = "") -> tuple[Trouble | None, Trouble | None]:
-        if (passage := passage_trouble(self._member)) or self._earnings is None:
-            return passage, None
+        if (old_rules := rules_trouble(self._member.follower.rules_version)) or self._earnings is None:
+            return old_rules, None
         return self._earnings.sales_trouble(isolation=isolation), self._earnings.pay_trouble(isolation=isolation)
 
     def chain_lag_s(self) -> int:

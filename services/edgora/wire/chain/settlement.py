@@ -29,7 +29,6 @@ __all__ = [
     "GAS_VALIDATOR",
     "MAX_GAS",
     "MAX_LINES",
-    "MAX_LINKS",
     "MAX_PAYLOAD",
     "MAX_PENALTIES",
     "MAX_SERVERS",
@@ -69,8 +68,6 @@ __all__ = [
 
 MIN_VALIDATORS = 4
 MAX_VALIDATORS = 64
-MAX_LINKS = 64
-"""The most block headers in one certificate. They link the receipt's block to the block that a quorum signed."""
 MAX_SERVERS = 255
 MAX_LINES = 255
 """The most lines in one section."""
