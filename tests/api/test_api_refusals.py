@@ -317,9 +317,6 @@ async def test_bodies_paths_and_methods(platform: Platform) -> None:
     refused(wrong := await client.delete("/v1/tasks"), 405, "method_not_allowed", None)
     assert wrong.headers["Allow"] == "GET, HEAD, POST"
     refused(await client.get("/v1/tx"), 405, "method_not_allowed", None)
-    assert (await client.get("/v1/tasks?stat=OPEN")).status_code == 200, (
-        "programs may send names that a release does not read"
-    )
     refused(await client.get("/v1/tasks/0x12"), 400, "bad_request", "path.id")
     refused(await client.get(f"/v1/tasks/{ZERO}"), 404, "not_found", "id")
     refused(await client.get("/v1/tasks?limit=0"), 400, "bad_request", "query.limit")

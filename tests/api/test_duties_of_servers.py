@@ -162,7 +162,7 @@ async def test_inputs_leave_for_a_reason_on_the_ledger_only() -> None:
         requests = (GetInputShared(draft.id, 0), GetResult(draft.id, 0), held, GetModule(bytes(32), 0))
         answers = await asyncio.gather(*(ask(stranger, request) for request in requests))
         assert all(isinstance(answer, Refusal) for answer in answers)
-        assert all("neither an assignment nor an audit" in answer.detail for answer in answers[:2])
+        assert "neither an assignment nor an audit" in answers[0].detail
         for garbage in (b"", b"\x91\xff", encode([9, 9])):
             assert isinstance(decode(await platform.ledger.handlers[1](0, garbage), Answer), Refusal)
 

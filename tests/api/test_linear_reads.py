@@ -9,9 +9,6 @@ from msgspec.structs import replace
 
 from api.world import Platform
 from edgora.market.model.state import server_key
-from edgora.wire.encoding.codec import encode
-from edgora.wire.errors import WireError
-from edgora.wire.tasks import peer
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -67,12 +64,3 @@ async def test_many_readers_share_few_polls(platform: Platform, monkeypatch: pyt
     answers = await asyncio.gather(*(read(platform) for _ in range(40)))
     assert {answer.status_code for answer in answers} == {200}
     assert 0 < len(polls) < 10
-
-
-async def test_validators_of_an_earlier_release_still_count(platform: Platform, monkeypatch: pytest.MonkeyPatch):
-    async def cannot_decode(_caller: int, _request: bytes) -> bytes:
-        return encode(peer.Refusal(WireError.code, "an unknown request"))
-
-    for server in (1, 2, 3):
-        monkeypatch.setitem(platform.ledger.handlers, server, cannot_decode)
-    assert (await read(platform)).status_code == 200

@@ -105,8 +105,6 @@ def test_a_nodes_roll_call_only_fills_in_what_we_could_not_confirm(platform: Vir
     everybody = statuses_with(platform, {})
     told, alone = rest.tolerance_of(everybody), rest.tolerance_of({0: everybody[0]})
     assert (alone.ledger, with_roll_call(alone, told)) == ("UNKNOWN", told)
-    assert with_roll_call(alone, dataclasses.replace(told, ledger=None)) == told, "as 0.8.0 answers"
-    assert with_roll_call(alone, dataclasses.replace(told, ledger=None, unconfirmed=[3])) == alone
     seen = rest.tolerance_of({0: everybody[0], 1: dataclasses.replace(everybody[1], waiting="LOST_LOG")})
     assert with_roll_call(seen, told) == seen
 

@@ -327,7 +327,7 @@ async def test_the_proof_of_an_admitted_servers_result_holds_offline():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_verified", [False, True])
-async def test_both_clients_count_a_strangers_confirmation_only_if_its_receipt_says_so(monkeypatch, is_verified):
+async def test_both_clients_count_a_strangers_confirmation_only_if_it_is_admitted(monkeypatch, is_verified):
     if not is_verified:  # as in the stored proofs of rules that let every server audit
         monkeypatch.setattr("edgora.market.machine.FILING_COUNTS", b"")
     paced = ADVERT.model_copy(update={"speed": 10**8})  # a server with cores is drawn before these

@@ -12,7 +12,7 @@ from edgora.node.view.member import Member
 from edgora.ports.consensus import ConsensusStatus
 from edgora.telemetry.metrics import NodeMetrics
 from edgora.wire.market.transactions import TaskState
-from edgora.wire.versions import rules_of
+from edgora.wire.versions import NEWEST_VERSION
 
 STATUS = ConsensusStatus(
     epoch=0,
@@ -74,12 +74,17 @@ def health(now_ms: int, **market: Any) -> Health:
     tasks = market.get("tasks", [])
     followed = SimpleNamespace(
         execution=SimpleNamespace(state=SimpleNamespace(open=market.get("open", ()))),
-        rules=rules_of(3),
         engines=engine_ids,
         round_state=lambda: market.get("round"),
         tasks=lambda *states: iter([task for task in tasks if task.state in states]),
     )
-    follower = SimpleNamespace(market=followed, header_time_ms=5_000, chain_seen=lambda at: at == now_ms)
+    follower = SimpleNamespace(
+        rules_version=NEWEST_VERSION,
+        has_working_rules=True,
+        market=followed,
+        header_time_ms=5_000,
+        chain_seen=lambda at: at == now_ms,
+    )
     clock = SimpleNamespace(now_ms=lambda: now_ms)
     return Health(Member(None, 0, clock, follower, None), None, (), None)
 

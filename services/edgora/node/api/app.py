@@ -130,16 +130,16 @@ def _openapi(app: FastAPI, routers: Sequence[APIRouter]) -> dict[str, Any]:
         for router in routers:
             whole.include_router(router)
         document = get_openapi(title=app.title, version=app.version, description=app.description, routes=whole.routes)
-        for path, operations in document["paths"].items():
+        for operations in document["paths"].values():
             for method, operation in operations.items():
-                _correct_statuses(path, method, operation)
+                _correct_statuses(method, operation)
         for unused in ("HTTPValidationError", "ValidationError"):
             document["components"]["schemas"].pop(unused, None)
         app.openapi_schema = document
     return app.openapi_schema
 
 
-def _correct_statuses(path: str, method: str, operation: dict[str, Any]) -> None:
+def _correct_statuses(method: str, operation: dict[str, Any]) -> None:
     """Edit `operation` so that it lists exactly the statuses that can occur."""
     responses = operation["responses"]
     content = responses.get("422", {}).get("content", {})
@@ -148,5 +148,3 @@ def _correct_statuses(path: str, method: str, operation: dict[str, Any]) -> None
     if method in {"post", "put"}:
         for status, response in errors(*_BODY_ERRORS).items():
             responses[str(status)] = response
-    if path in {"/healthz", "/metrics"}:  # they take no input that could be invalid
-        responses.pop("400", None)

@@ -151,7 +151,7 @@ class Deliveries:
         is_attested = (
             attestations is not None
             and attestations.come_here(record.offer.source)
-            # If a quorum has attested the result but not its TASK, some of them run a release that never does.
+            # The TASK's signatures are sent first, so those that are missing after the result's will not come.
             and attestations.certified(record.filed_height) is None
         )
         try:

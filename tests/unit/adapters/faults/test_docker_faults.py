@@ -1,11 +1,15 @@
 """Faults on containers, against a pretended engine: which calls it gets, and that no other container can be named."""
 
+import io
 import json
+import re
 from typing import Any
 from urllib.parse import parse_qs
 
+import docker
 import httpx2
 import pytest
+import requests
 
 from edgora.adapters.faults.docker_faults import DockerFaults
 from edgora.ports.faults import Act, FaultOrder, Lie, State
@@ -111,9 +115,33 @@ def clock() -> Stopped:
     return Stopped()
 
 
+class ClientOf(docker.APIClient):
+    """The SDK's client, whose requests go to the pretended engine."""
+
+    def __init__(self, engine: Engine) -> None:
+        super().__init__("http://engine:80", version="1.44")
+        self._pretended = engine
+
+    def send(self, request: requests.PreparedRequest, **_options: Any) -> requests.Response:
+        url = re.sub(r"/v[0-9.]+/", "/", request.url, count=1)
+        reply = self._pretended(httpx2.Request(request.method, url, content=request.body or b""))
+        response = requests.Response()
+        response.status_code, response.raw = reply.status_code, io.BytesIO(reply.content)
+        return response
+
+    def _read_from_socket(self, response: requests.Response, *_arguments: Any, **_options: Any) -> bytes:
+        return response.content
+
+
+def faults_on(engine: Engine, clock: Stopped, folder: Any) -> DockerFaults:
+    faults = DockerFaults(folder / "docker.sock", PROJECT, clock)
+    faults._engine = ClientOf(engine)
+    return faults
+
+
 @pytest.fixture
 def faults(engine: Engine, clock: Stopped, tmp_path: Any) -> DockerFaults:
-    return DockerFaults(tmp_path / "docker.sock", PROJECT, clock, httpx2.MockTransport(engine))
+    return faults_on(engine, clock, tmp_path)
 
 
 async def test_the_projects_own_nodes_and_nothing_else(faults: DockerFaults, engine: Engine) -> None:
@@ -166,7 +194,7 @@ async def test_a_lie_is_the_nodes_own_word_and_outlives_the_sidecar(
     done = await faults.act(FaultOrder(node=3, act=Act.LIE, lie=Lie.FALSE_RESULT))
     assert done.lie is Lie.FALSE_RESULT
     assert engine.calls == ["exec city-node3 edgora node lie false_result"]
-    again = DockerFaults(tmp_path / "docker.sock", PROJECT, clock, httpx2.MockTransport(engine))
+    again = faults_on(engine, clock, tmp_path)
     assert [node.lie for node in await again.nodes()] == [None, None, None, Lie.FALSE_RESULT]
     assert (await again.act(FaultOrder(node=3, act=Act.HEAL))).lie is None
     assert engine.lies["city-node3"] == "none"

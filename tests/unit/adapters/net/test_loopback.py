@@ -27,7 +27,7 @@ def test_a_port_is_given_once_and_can_be_listened_on() -> None:
 def test_no_other_process_is_given_it() -> None:
     """Its server may take a while to start."""
     port = free_port()
-    ask = f"from edgora.adapters import loopback as it; it._LOW = it._HIGH = {port}; it.free_port()"
+    ask = f"from edgora.adapters.net import loopback as it; it._LOW = it._HIGH = {port}; it.free_port()"
     other = subprocess.run([sys.executable, "-c", ask], capture_output=True, text=True, check=False)
     assert f"no free port between {port} and {port}" in other.stderr
 

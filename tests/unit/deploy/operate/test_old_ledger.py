@@ -53,7 +53,7 @@ def test_the_doctor_blames_the_rules_and_nothing_else_of_the_node(platform):
     assert (code, CAUSE in bad["sentence"], FIX in bad["fix"]) == (1, True, True)
 
 
-@pytest.mark.parametrize("command", ["status", "consortium upgrade", "consortium raise"])
+@pytest.mark.parametrize("command", ["status --json", "consortium upgrade", "consortium raise"])
 def test_a_command_names_the_version_and_the_way_on(platform, command):
     _, said = edgora(platform, *command.split())
     assert CAUSE in " ".join(said.split())
