@@ -98,3 +98,15 @@ async def test_a_newcomer_registers_before_it_knows_the_rules():
     """Validators link only with registered servers, so a newcomer to an old genesis would never see the new rules."""
     async with short_of_a_quorum(strangers=1) as platform:
         assert await platform.chain.server_of(platform.signing[4].address) == 4
+        duties = (await platform.clients[4].get("/v1/status")).json()["duties"]
+        assert "was not found" in duties["creation"], "it has searched, and the simulated chain shows no creation"
+
+
+async def test_a_node_without_blocks_does_not_take_the_rules_of_the_genesis_for_the_ledgers():
+    platform = SimulatedPlatform(version=3, strangers=1, live=False)
+    platform.ledger.frozen = True
+    async with platform:
+        await asyncio.sleep(60)
+        status = (await platform.clients[4].get("/v1/status")).json()
+        assert status["follower_height"] == 0
+        assert status["sales_trouble"].startswith("the ledger does not know its registration")

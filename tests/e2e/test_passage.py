@@ -79,6 +79,9 @@ async def under_rules(version: int, earlier: Installation, folder: Path) -> Asyn
         await running.start(dict.fromkeys(NODES, earlier))
         for url in running.urls:
             await until_served(f"{url}/v1/servers", lambda told: sum(each["live"] for each in told["items"]) == 4)
+        async with AsyncClient(running.urls, Wallet.generate()) as edge:
+            with pytest.raises(OldRules, match=f"follows version {version} of the rules"):
+                await edge.compute(WORK)
         yield running
 
 

@@ -359,9 +359,12 @@ def check_working(version: int) -> None:
         )
 
 
-def rules_trouble(version: int) -> Trouble | None:
-    """Return what an operator should know if a ledger follows `version`, or None if that is new enough."""
-    if version >= WORKING_VERSION:
+def rules_trouble(version: int, height: int | None = None) -> Trouble | None:
+    """Return what an operator should know if a ledger follows `version`, or None if that is new enough.
+
+    A node at `height` 0 knows only the version of the genesis document, which the ledger may have left long ago.
+    """
+    if version >= WORKING_VERSION or height == 0:
         return None
     return Trouble(
         f"the ledger follows version {version} of the rules, and this release works only from version {WORKING_VERSION} on",

@@ -53,6 +53,6 @@ test("a channel survives the kill of its server", async () => {
   await near.close();
   assert.notEqual(near.server, 1);
   for (const { output } of answers) assert.deepEqual(output, answers[0].output);
-  const packs = await Promise.all(near.tasks.map(async (task) => (await fetch(`${nodes[0]}/v1/tasks/${task}?read=linear`)).json()));
+  const packs = await Promise.all(near.tasks.map(async (task) => (await fetch(`${nodes[0]}/v1/tasks/${task}`)).json()));
   assert.equal(sum(packs.map(({ result }) => result?.fuel_used ?? 0)), sum(answers.map(({ fuelUsed }) => fuelUsed)));
 });

@@ -23,6 +23,8 @@ from functools import partial
 from itertools import count
 from typing import Any
 
+import msgspec
+
 from edgora.client.account.funding import fund, sign_voucher
 from edgora.client.account.holds import hold_money
 from edgora.client.account.orders import Order, Quote
@@ -292,7 +294,7 @@ def _sign_task(
         "tx_hash": hex0x(tx_hash),
         "genesis_id": hex0x(trust.id),
         "nodes": session.nodes,
-        "submission": rest.request_json(submission).decode(),
+        "submission": msgspec.json.encode(submission).decode(),
     }
     yield WriteJournal(task, "signed", fields)
     return Ticket(task, offer, salt, tx_hash, order.label, fields, secret)

@@ -9,6 +9,8 @@ from dataclasses import replace
 from typing import Any
 from urllib.parse import quote_plus
 
+import msgspec
+
 from edgora.client.account.orders import Order, module_name
 from edgora.client.account.readers import is_unnamed_stranger, may_read
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, server_url
@@ -53,7 +55,7 @@ def upload_input(
     query = f"offer={hex0x(offer_id)}&{session.wallet.upload_query(trust.domain, offer_id)}"
     path = f"/v1/inputs/{hex0x(offer.input_digest)}?{query}"
     reply = yield from ask(
-        session, "PUT", path, rest.request_json(body), headers=headers, node=node, timeout_ms=timeout_ms, once=once
+        session, "PUT", path, msgspec.json.encode(body), headers=headers, node=node, timeout_ms=timeout_ms, once=once
     )
     return decode_reply(reply, rest.StoredInput)
 

@@ -39,7 +39,7 @@ def fetch_credit(url: str) -> CreditStatus:
     adverts = {server.id: server.advert for server in servers.items if server.live and server.advert is not None}
     paced = [number for number, advert in adverts.items() if advert.terms is None or not advert.terms.cores]
     votes = {server: vote for server, vote in info.credit_votes.items() if vote > info.params.credit0}
-    return CreditStatus(info.params.credit0, info.max_credit, info.quorum, paced, votes)
+    return CreditStatus(info.params.credit0, info.max_credit or 0, info.quorum, paced, votes)
 
 
 def vote_for_credit(home: Path, credit: int | None = None) -> CreditStatus:

@@ -325,7 +325,7 @@ async def _check_node(http: httpx2.AsyncClient, url: str, statuses: dict[str, re
         ]
     if _is_stranded(status):
         return [_check_chain_of(url, status), clock, _check_consensus(url, status)]
-    if trouble := rules_trouble(info.rules.version):  # it has no duties yet, so it neither reads the chain nor sells
+    if trouble := rules_trouble(info.rules.version, status.follower_height):  # it neither reads the chain nor sells yet
         return [clock, _check_consensus(url, status), _finding(f"rules of {url}", "bad", trouble)]
     return [
         _check_chain_of(url, status),

@@ -20,7 +20,7 @@ _APPROVAL = Upgrade(WORKING_VERSION, height=0)
 async def pass_to_working_rules(member: Member) -> None:
     """Return once those rules hold. A validator approves them, and asks for the blocks up to their first."""
     follower, address, outbox = member.follower, member.signer.address, member.outbox
-    if trouble := rules_trouble(follower.rules_version):
+    if trouble := rules_trouble(follower.rules_version, follower.height):
         _log.warning("takes no duty yet", extra={"detail": str(trouble)})
     while not follower.has_working_rules:
         height, executor = follower.height, follower.executor  # a state transfer replaces the executor

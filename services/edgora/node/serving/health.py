@@ -137,7 +137,8 @@ class Health:
         return {part: trouble for part, trouble in found.items() if trouble}
 
     def _earning_troubles(self, isolation: str = "") -> tuple[Trouble | None, Trouble | None]:
-        if (old_rules := rules_trouble(self._member.follower.rules_version)) or self._earnings is None:
+        follower = self._member.follower
+        if (old_rules := rules_trouble(follower.rules_version, follower.height)) or self._earnings is None:
             return old_rules, None
         return self._earnings.sales_trouble(isolation=isolation), self._earnings.pay_trouble(isolation=isolation)
 

@@ -290,7 +290,6 @@ __all__ = [
     "limits_body",
     "offer_body",
     "offer_of",
-    "request_json",
     "terms_body",
     "terms_of",
     "tolerance_of",
@@ -372,7 +371,7 @@ if TYPE_CHECKING:
         Proposal,
         SkippedRound,
     )
-    from edgora.wire.rest.offers import limits_body, offer_body, offer_of, request_json, terms_body, terms_of
+    from edgora.wire.rest.offers import limits_body, offer_body, offer_of, terms_body, terms_of
     from edgora.wire.rest.papers import (
         MAX_INSTANCE_CHARS,
         MAX_REPORTED,

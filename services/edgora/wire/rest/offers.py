@@ -9,9 +9,8 @@ from edgora.wire.market import terms as market_terms
 from edgora.wire.market.transactions import FileRef, LongOffer, Offer
 from edgora.wire.rest.platform import TaskLimits, Terms
 from edgora.wire.rest.shapes import LongOfferPart, OfferBody, OfferFile
-from edgora.wire.rest.tasks import InputUpload, TaskSubmission
 
-__all__ = ["limits_body", "offer_body", "offer_of", "request_json", "terms_body", "terms_of"]
+__all__ = ["limits_body", "offer_body", "offer_of", "terms_body", "terms_of"]
 
 _LONG_NUMBERS = ("fine_price", "run_ms", "runs", "module_bytes")
 
@@ -43,10 +42,6 @@ def _unhex(text: str, name: str) -> bytes:
     except ValueError:
         fix = "write bytes as lower-case 0x-hex"
         raise Refused(f"offer.{name} is not 0x-hex", field=f"offer.{name}", fix=fix) from None
-
-
-def request_json(body: InputUpload | TaskSubmission) -> bytes:
-    return msgspec.json.encode(body)
 
 
 def limits_body(limits: market_terms.TaskLimits) -> TaskLimits:

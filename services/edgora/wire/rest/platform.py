@@ -256,8 +256,8 @@ class Info:
     chain_lag_s: int = 0
     """How long a deposit or a lock must be on the chain until it has enough confirmations to count."""
     runtimes: list[Runtime] = field(default_factory=list)
-    max_credit: int
-    """The most to which a quorum can raise `params.credit0` with the servers' stakes."""
+    max_credit: int | None
+    """The most to which a quorum can raise `params.credit0` with the servers' stakes. It may be null under old rules."""
     credit_votes: dict[str, int] = field(default_factory=dict)
     """By server id, the votes of validators for a higher `params.credit0`."""
     gas_cost: int = 1_000
