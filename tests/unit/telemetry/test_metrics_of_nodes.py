@@ -80,6 +80,7 @@ def health(now_ms: int, **market: Any) -> Health:
     )
     follower = SimpleNamespace(
         rules_version=NEWEST_VERSION,
+        height=9,
         has_working_rules=True,
         market=followed,
         header_time_ms=5_000,
