@@ -10,6 +10,7 @@ from edgora.wire.encoding.codec import from_u96
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import TaskEnded, TaskSettled
 from edgora.wire.market.transactions import Cancel, Dispute, MarketParams, TaskState, code_name
+from edgora.wire.versions import NEWEST_VERSION
 from unit.market.world import TEST_PARAMS, World
 
 M = 10**6
@@ -18,9 +19,15 @@ CORES_PARAMS = replace(TEST_PARAMS, credit0=10**12, audit_bps=0, file_ms=30_000)
 
 class Cores(World):
     def __init__(
-        self, params: MarketParams = CORES_PARAMS, servers: int = 4, auditors: int = 0, **advert: object
+        self,
+        params: MarketParams = CORES_PARAMS,
+        servers: int = 4,
+        auditors: int = 0,
+        version: int = NEWEST_VERSION,
+        **advert: object,
     ) -> None:
-        super().__init__(params=replace(params, auditors=auditors or 2 * ((servers - 1) // 3)), servers=servers)
+        params = replace(params, auditors=auditors or 2 * ((servers - 1) // 3))
+        super().__init__(params=params, servers=servers, version=version)
         self.ue = self.funded_ue()
         self.sell(**advert)
 

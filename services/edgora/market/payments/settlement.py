@@ -146,7 +146,9 @@ def _draft_batch(execution: Execution, count: int) -> BatchDraft | None:
     if len(sums) > MAX_SERVERS or len(penalties) > MAX_PENALTIES or max(len(tasks_by_ue), len(lock_tasks)) > _MAX_COUNT:
         return None
     if any(max(row) >= _LATENCY_LIMIT for row in sums.values()):
-        return None
+        if count > 1:
+            return None
+        sums = dict.fromkeys(sums, (0, 0))  # the offer in a REFUTE was never admitted, so it may desire any time
     row_of = {server: i for i, server in enumerate(sorted(sums))}
     payload = Payload(
         tuple(ServerRow(server, *sums[server]) for server in sorted(sums)),
