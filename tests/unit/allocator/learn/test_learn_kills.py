@@ -41,10 +41,10 @@ TRAINED = """
 import json, os, signal, sys
 from pathlib import Path
 from edgora.allocator import registry
-from edgora.allocator.learn import run
+from edgora.allocator.learn import training
 
 root, runs = Path(sys.argv[1]), json.loads(sys.argv[2])
-run.Run.__init__.__kwdefaults__["checkpoint_s"] = 0.0  # one at every step
+training.Run.__init__.__kwdefaults__["checkpoint_s"] = 0.0  # one at every step
 
 
 def train(problem, algo, settings, out, death):
@@ -81,7 +81,7 @@ for problem, algos in runs.items():
         train(problem, algo, settings, root / "killed" / algo, 0)
 
 # So short a run that it has two files, and dies between them.
-run.Run.__init__.__kwdefaults__["checkpoint_s"] = 1e9
+training.Run.__init__.__kwdefaults__["checkpoint_s"] = 1e9
 settings = runs.get("privacy", {}).get("RLO")
 if settings:
     assert train("privacy", "RLO", settings, root / "whole" / "short", 0) == 2
