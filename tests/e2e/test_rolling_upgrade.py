@@ -1,17 +1,21 @@
 """Servers of 0.9.0 come to this release, one after the other and back, and tasks go on (upgrades.md)."""
 
+import asyncio
 import json
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
 from e2e import last_release
 from e2e.node_by_node import NODES, THIS, Installation, Load, founded
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.adapters.net.loopback import free_port
+from edgora.cli import app
 from edgora.kernels.images import photo
+from edgora.wire.versions import NEWEST_VERSION
 from support.platforms.embedded import Embedded
 from support.platforms.waiting import until_served
 
@@ -33,6 +37,14 @@ def earlier(tmp_path_factory: pytest.TempPathFactory) -> Installation:
     return last_release.install(tmp_path_factory.mktemp("release"))
 
 
+async def approve(plan) -> tuple[int, str]:
+    """`edgora consortium upgrade` for a node: its status, and what it says."""
+    done = await asyncio.to_thread(
+        CliRunner().invoke, app, ["consortium", "upgrade", "--home", str(plan.home), "--json"]
+    )
+    return done.exit_code, done.output
+
+
 async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
     earlier: Installation, tmp_path: Path
 ) -> None:
@@ -49,6 +61,9 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
                 consortium.plans = [replace(p, link_bind=link) if p is plan else p for p in consortium.plans]
             await consortium.start({number: THIS})
             await load.goes_on(paid=number == 0)  # when nodes of both releases settle together
+            if number == 0:
+                status, said = await approve(consortium.plans[number])
+                assert (status, "install this release on every node first" in said) == (2, True), said
 
         for number in (2, 3):  # undone, on homes that this release has used. Each block then needs one of the two
             await consortium.stop(number)
@@ -59,6 +74,13 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
             await consortium.stop(number)
             await consortium.start({number: THIS})
             await load.goes_on()
+
+        for plan in consortium.plans:
+            status, said = await approve(plan)
+            assert status == 0, said
+        for url in consortium.urls:
+            await until_served(f"{url}/v1/info", lambda answer: answer["rules"]["version"] == NEWEST_VERSION)
+        await load.goes_on()
         await consortium.check(await load.end())
 
 
@@ -83,4 +105,7 @@ def test_a_released_client_is_served_by_a_consortium_founded_today(
     )
     assert (done["code"], done["state"]) == ("OK", "SETTLED")
     assert edgora("verify", proof, "--genesis-id", todays_platform.genesis_id)["ok"]
+    checked = edgora("submit", str(picture), "--kernel=sobel", f"--out={tmp_path}/checked.png", "--verify", *node)
+    assert checked["code"] == "OK"
+    assert (tmp_path / "checked.png").read_bytes() == (tmp_path / "out.png").read_bytes()
     assert done["task"] in json.dumps(edgora("top", *node)), "it reads servers, rounds and other people's tasks"

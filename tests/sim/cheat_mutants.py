@@ -15,7 +15,9 @@ class Mutant(NamedTuple):
 
 MUTANTS = {
     "an auditor's proof of its run is ignored": Mutant(
-        Edit("edgora.market.audits.verdicts", " and given.run_key == executor_key", ""), "honest/audit:copied", "gain"
+        Edit("edgora.market.audits.verdicts", " and run_key == execution.state.run_proofs[task.offer_id].address", ""),
+        "honest/audit:copied",
+        "gain",
     ),
     "the rule for cancelling is swapped between tasks and packs": Mutant(
         Edit(

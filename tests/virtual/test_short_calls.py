@@ -114,12 +114,12 @@ async def test_only_a_short_call_among_distant_servers_offers_more_and_only_with
     async with warm_users(50, [DEAREST]) as (platform, [edge]):
         near = await multiply(edge)
         assert (price_of(near), executor_of(near)) == (USUAL_ASKS[DEAREST], DEAREST)
+        assert executor_of(await multiply(edge, verify=True)) == DEAREST
         most_wei = part(near).ticket.offer.max_cost
         thrifty = platform.user(DEAREST, wallet=edge.wallet, budget=Budget(1_000 * most_wei))
         usual = [
             await multiply(edge, max_price=USUAL_PRICE),
             await multiply(edge, max_cost=most_wei - 1),
-            await multiply(edge, verify=True),
             await multiply(edge, fuel_limit=2 * (await edge.servers())[DEAREST].advert.speed),
             await edge.run(Program(DOES_NOTHING, stdin=bytes(2**16))),
             await multiply(thrifty),

@@ -117,7 +117,7 @@ async def test_a_holder_takes_few_early_results_only_from_their_source_and_drops
             is_held(offer(1), offer_id=bytes(32)),
             is_held(offer(1, ms=-1)),
             is_held(offer(1, ms=EARLY_MS + 1_000)),
-            is_held(offer(1, flags=OfferFlag.VERIFY | OfferFlag.AUDITABLE)),
+            is_held(offer(1, flags=OfferFlag.CHANNEL | OfferFlag.AUDITABLE)),
             is_held(offer(1), envelope=structs.replace(envelope, ciphertext=bytes(EARLY_BYTES))),
             is_held(done.ticket.offer),
         ]

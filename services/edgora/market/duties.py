@@ -15,7 +15,7 @@ from edgora.market.audits.channels import is_abandoned
 from edgora.market.machine import BatchView, Market
 from edgora.market.model import rules
 from edgora.market.model.records import ENDED_UNPAID, LAST_DRAW, Lock, Task, with_run
-from edgora.market.tasks import debts, fine_limits, lifecycle, turns
+from edgora.market.tasks import checkers, debts, fine_limits, lifecycle, turns
 from edgora.market.tasks.checks import AUDIT_EXTRA_MS, AUDIT_RUN_FACTOR, tasks_awaiting_draw
 from edgora.wire.encoding.codec import to_u128
 from edgora.wire.market import times
@@ -39,11 +39,15 @@ __all__ = [
     "abandoned_packs",
     "advert_due",
     "audits_owed",
+    "checks_owed",
     "draw_due",
     "forwards_owed",
     "head_due",
     "last_call_ms",
+    "likely_check",
+    "likely_checkers",
     "likely_run",
+    "may_confirm",
     "may_fetch_input",
     "may_hold_result",
     "may_serve_result",
@@ -60,6 +64,8 @@ for this long. That only spares the next task a wait for their reports."""
 
 _AUDIT_BUDGETS = 4
 """A run that just met the executor's budget must also end on an auditor whose memory is slower."""
+_CHECK_BUDGETS = 2
+"""A checker that gives up only causes an audit."""
 _LAST_AUDIT_BUDGETS = 16
 """Giving up in the last draw gets the executor fined, which a host that is slow today must not cause."""
 
@@ -89,7 +95,7 @@ class RunDuty(NamedTuple):
 
 
 class AuditDuty(NamedTuple):
-    """A task that this server was drawn to run again."""
+    """A task that this server was drawn to run again, or named to check."""
 
     offer_id: bytes
     offer: Offer
@@ -184,12 +190,51 @@ def abandoned_packs(market: Market) -> dict[bytes, int]:
 
 
 def forwards_owed(market: Market, server: int) -> list[tuple[bytes, int]]:
-    """Return (offer id, executor) for each task of which this server is the source and another one is the executor."""
-    return [
-        (task.offer_id, task.executor)
-        for task in market.tasks(TaskState.ASSIGNED)
-        if task.offer.source == server and task.executor is not None and task.executor != server
-    ]
+    """Return (offer id, server) for each other server that is to run or check a task of which this one is the source."""
+    own = (task for task in market.tasks(TaskState.ASSIGNED) if task.offer.source == server)
+    receivers = ((task.offer_id, each) for task in own for each in (task.executor, *_checking(market, task.offer_id)))
+    return [(offer_id, each) for offer_id, each in receivers if each is not None and each != server]
+
+
+def _checking(market: Market, offer_id: bytes) -> list[int]:
+    return [checker.server for checker in market.execution.state.checkers_of(offer_id) if checker.is_at_work]
+
+
+def may_confirm(market: Market, offer_id: bytes, server: int) -> bool:
+    """Whether the ledger waits for this server's confirmation."""
+    return server in _checking(market, offer_id)
+
+
+def checks_owed(market: Market, server: int) -> list[AuditDuty]:
+    """Verified tasks to run beside their executors. Once this server is drawn as an auditor, its audit takes over."""
+    tasks = (
+        task for task in market.tasks(TaskState.ASSIGNED, TaskState.DONE) if may_confirm(market, task.offer_id, server)
+    )
+    return [_check_duty(market, task, server) for task in tasks if all(a.server != server for a in task.auditors)]
+
+
+def likely_checkers(market: Market, offer_id: bytes, offer: Offer) -> list[int]:
+    """The checkers that a new task would get now, if it stayed at its source."""
+    return [each.server for each in checkers.choose(market.execution, Task(offer_id, offer, 0, 0), offer.source)]
+
+
+def likely_check(market: Market, offer_id: bytes, offer: Offer, server: int, now_ms: int) -> AuditDuty | None:
+    """What `server` would owe as a checker of a new task that stays at its trusted source. None if it would be none."""
+    execution, source = market.execution, market.server(offer.source)
+    if market.task(offer_id) is not None or source is None or not execution.is_live(source):
+        return None
+    if not execution.is_trusted(source.id) or server not in likely_checkers(market, offer_id, offer):
+        return None
+    task = Task(offer_id, offer, 0, now_ms, executor=source.id)
+    return _check_duty(market, with_run(task, lifecycle.new_run(execution, offer, source, now_ms)), server)
+
+
+def _check_duty(market: Market, task: Task, server: int) -> AuditDuty:
+    advert, offer = market.execution.state.servers[server].advert, task.offer
+    assert advert is not None
+    assert task.executor is not None
+    by_ms, budget_ms = offer.deadline_ms + market.params.file_ms, _CHECK_BUDGETS * budget_ms_at(task, advert.speed)
+    return AuditDuty(task.offer_id, offer, task.executor, by_ms, True, task.run.engine, advert.speed, budget_ms)
 
 
 def audits_owed(market: Market, server: int) -> list[AuditDuty]:
@@ -250,14 +295,15 @@ def draw_due(market: Market, server: int) -> list[Task]:
 
 
 def may_fetch_input(market: Market, offer_id: bytes, server: int) -> bool:
-    """Whether this server is to run or to audit the task."""
+    """Whether this server is to run, check or audit the task."""
     task = market.task(offer_id)
     if task is None:
         return False
+    if may_confirm(market, offer_id, server):
+        return True
     if task.state == TaskState.ASSIGNED:
         return task.executor == server
-    auditors = task.audit.auditors if task.audit is not None else ()
-    return task.state == TaskState.DONE and any(a.server == server and not a.closed for a in auditors)
+    return task.state == TaskState.DONE and any(a.server == server and not a.closed for a in task.auditors)
 
 
 def may_hold_result(market: Market, offer_id: bytes, executor: int) -> bool:

@@ -18,7 +18,7 @@ from typing import Self, TypeVar
 from msgspec.structs import replace
 
 from edgora.market import urgency
-from edgora.market.audits import admission, audit, channels, engines, verdicts
+from edgora.market.audits import admission, audit, channels, confirmations, engines, verdicts
 from edgora.market.mining import grants, rewards, work_rounds
 from edgora.market.model.execution import FORGIVE_MS, Execution
 from edgora.market.model.records import Conviction, Server, Task
@@ -329,6 +329,8 @@ class Market(MarketView):
             audit.file_result(self.execution, checked)
         elif isinstance(checked, checks.AuditFiling) and not dry:
             audit.file_audit(self.execution, checked)
+        elif isinstance(checked, checks.CheckerFiling) and not dry:
+            confirmations.file_confirmation(self.execution, checked)
         if not self.execution.rules.admission:
             return b""
         return FILING_COUNTS if self.execution.counts(self.execution.state.signers[sender]) else FILING_OF_STRANGER

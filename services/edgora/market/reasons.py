@@ -153,6 +153,8 @@ def _explain_audit(market: Market, task: Task, subject: str) -> Reason:
             owing = (task.executor,) if debts.is_owing(market.execution, task) else waiting
             return Reason("GRACE", subject, (audit.grace_ends_ms, *owing))
         return Reason("AUDIT" if waiting else "AUDIT_ENDS", subject, (audit.ends_ms, *waiting))
+    if checking := [each.server for each in market.execution.state.checkers_of(task.offer_id) if each.is_at_work]:
+        return Reason("AUDIT", subject, (audit.draw_by_ms, *checking))
     if audit.is_spared:  # the draw chose no audit; `draw_by_ms` is now the deadline for a dispute
         return Reason("DISPUTABLE", subject, (audit.draw_by_ms,))
     if audit.witness is None:  # the witness is the server that draws whether to audit; without one, a block hash does

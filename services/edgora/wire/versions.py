@@ -173,6 +173,15 @@ class RuleSet:
     large_batches: bool = False
     """Where gas has a price, a batch waits for thousands of tasks, or until no more fit."""
 
+    # ---- version 11
+
+    checkers: bool = False
+    """The block that assigns a verified task names f servers that run it too, so a verified call can be a short call."""
+    crashes_spare_stakes: bool = False
+    """Auditors' lack of an input costs no stake where silence hides no lie: in a verified task."""
+    faults_lower_reputation: bool = False
+    """A lost audit or a late task counts as slower than the server's own record, however slow that is."""
+
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
 
@@ -322,7 +331,17 @@ _TENTH = replace(
     prefers_source=True,
     large_batches=True,
 )
-_RULES = dict(enumerate((_FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH, _SIXTH, _SEVENTH, _EIGHTH, _NINTH, _TENTH), start=1))
+_ELEVENTH = replace(
+    _TENTH,
+    changes="The servers that check a verified task run it at the same time as its executor. "
+    "An executor that is down when a verified task is audited comes last, and is not fined. "
+    "A lost audit or a late task always lowers a server's reputation.",
+    checkers=True,
+    crashes_spare_stakes=True,
+    faults_lower_reputation=True,
+)
+_IN_ORDER = _FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH, _SIXTH, _SEVENTH, _EIGHTH, _NINTH, _TENTH, _ELEVENTH
+_RULES = dict(enumerate(_IN_ORDER, start=1))
 
 VERSIONS: Mapping[int, str] = {version: rules.changes for version, rules in _RULES.items()}
 """What each version changed."""

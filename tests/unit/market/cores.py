@@ -68,6 +68,10 @@ class Cores(World):
         assert code_name(self.file_audit(self.id, auditor, **filing).code) == "OK"
         return auditor
 
+    def miss_checkers(self) -> None:
+        """The checkers of the result stay silent for too long."""
+        self.run(self.task(self.id).audit.draw_by_ms + 1 - self.now_ms)
+
     def cancel(self, after_ms: int) -> str:
         return code_name(self.send(self.ue.key, Kind.CANCEL, Cancel(self.id), after_ms).code)
 

@@ -196,7 +196,13 @@ class Model:
         server = self.servers[number]
         server.late += 1
         self._halve(server, now)
-        self._counts(number, task.offer.desired_ms, 4 * task.offer.desired_ms)
+        self._counts_fault(number, task)
+
+    def _counts_fault(self, number: int, task: ModelTask, took: int = 0) -> None:
+        server, desired = self.servers[number], task.offer.desired_ms
+        usual = -(-desired * server.actual_ms // server.desired_ms) if server.desired_ms else 0
+        slowest = max(desired, usual, took) if self.market.version >= 11 else desired
+        self._counts(number, desired, min(slowest + 3 * desired, 2**30))
 
     def _halve(self, server: ModelServer, now: int) -> None:
         server.credit = max(self.market.params.probe, server.credit // 2)
@@ -226,8 +232,8 @@ class Model:
         task = self.tasks[event.offer_id]
         assert task.state == S.DONE
         assert task.offer.flags & OfferFlag.AUDITABLE
-        if not self._auditors(event.offer_id):
-            return  # in this very block the task left the state, or went back to OPEN
+        if not event.number or not self._auditors(event.offer_id):
+            return  # they are checkers, or in this very block the task left the state, or went back to OPEN
         for auditor in event.auditors:
             assert auditor.server != task.executor
             record = next(
@@ -241,7 +247,7 @@ class Model:
         return task.audit.auditors if task is not None and task.audit is not None else ()
 
     def on_AuditFiled(self, event: AuditFiled, now) -> None:
-        del self.tasks[event.offer_id].audits[event.auditor]
+        self.tasks[event.offer_id].audits.pop(event.auditor, None)  # a checker has none
 
     def on_AuditMissed(self, event: AuditMissed, now) -> None:
         del self.tasks[event.offer_id].audits[event.auditor]
@@ -267,6 +273,8 @@ class Model:
         for number in event.against:
             self.servers[number].disputed += 1
             self._halve(self.servers[number], now)
+            if self.market.version >= 11 and number != self.tasks[event.offer_id].executor:
+                self._counts_fault(number, self.tasks[event.offer_id], _measured_ms(self.tasks[event.offer_id]))
         self.fines[event.offer_id] += [from_u96(part.wei) for part in event.penalties]
 
     def on_ServerNotLive(self, event: ServerNotLive, now) -> None:
@@ -308,11 +316,11 @@ class Model:
         elif cause in {"BAD_INPUT", "BAD_MODULE", "NO_VERDICT", "AUDIT_OWED"}:
             self._counts(task.executor, desired, measured)
         elif cause == "LOST_DISPUTE":
-            self._counts(task.executor, desired, 4 * desired)
+            self._counts_fault(task.executor, task, measured)
         elif cause in {"NO_KEY", "NOT_REPEATABLE"}:
             self.servers[task.executor].disputed += 1
             self._halve(self.servers[task.executor], now)
-            self._counts(task.executor, desired, 4 * desired)
+            self._counts_fault(task.executor, task, measured)
         task.state, task.audits = S(event.state), {}
 
     def on_TaskRefunded(self, event: TaskRefunded, now) -> None:
@@ -364,6 +372,10 @@ class Model:
                 yield f"{offer_id.hex()[:8]}: {S(real[offer_id].state).name} there, {task.state.name} in the model"
             if task.state == S.ASSIGNED:
                 used[task.executor] += task.weight
+            if task.state in {S.ASSIGNED, S.DONE}:  # no event names them
+                for checker in self.market.execution.state.checkers_of(offer_id):
+                    assert checker.weight >= task.offer.fuel_limit if checker.is_at_work else not checker.weight
+                    used[checker.server] += checker.weight
             for number, weight in task.audits.items():
                 used[number] += weight
             if task.state not in {S.SETTLED, S.REFUNDED} and not task.lock_lane:

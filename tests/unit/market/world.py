@@ -244,9 +244,14 @@ class World:
         return self.send(seller.key, Kind.DRAW, seller.draw(self.market, self.height))
 
     def auditors(self, offer_id: bytes) -> list[int]:
-        """Who still has to file."""
+        """Who still has to file: the checkers of a result, until auditors are drawn."""
         audit = self.task(offer_id).audit
+        if audit is not None and not audit.number:
+            return self.checkers(offer_id)
         return [a.server for a in audit.auditors if not a.closed] if audit else []
+
+    def checkers(self, offer_id: bytes) -> list[int]:
+        return [checker.server for checker in self.market.execution.state.checkers_of(offer_id) if checker.is_at_work]
 
     def finish(self, offer_id: bytes, **fields: object) -> Task:
         """From ASSIGNED to FINAL: filed, drawn, audited by honest servers if the draw says so."""

@@ -32,7 +32,7 @@ def may_stay_near(
     is_decided = order.at_source or order.spread or order.desired_ms or platform.info.params.prefer
     is_open = order.is_resent and session.follows_nearest and not is_decided
     is_ready = source.terms.cores > 0 and not source.server.last and source.objection(offer) is None
-    return is_open and is_ready and is_short_call(offer, short_fuel(source, live))
+    return is_open and is_ready and is_short_call(offer, short_fuel(source, live), platform.rules)
 
 
 def can_afford(session: Session, platform: Listing, order: Order, wei: int) -> Flow[bool]:

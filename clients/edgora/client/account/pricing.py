@@ -10,7 +10,7 @@ from edgora.client.account.near_prices import short_fuel
 from edgora.client.account.orders import LOWEST, Order, draft_offer, exact_price
 from edgora.client.account.readers import members_or_all
 from edgora.client.account.sellers import Seller, members_among
-from edgora.client.account.session import Session
+from edgora.client.account.session import Listing, Session
 from edgora.client.amounts import format_money
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused, RuleRefused
@@ -27,7 +27,7 @@ _MAX_PRICE_FACTOR = 2
 
 
 def choose_price(
-    order: Order, offer: Offer, live: Sequence[Seller], source: Seller, slack_ms: int, validators: Sequence[bytes]
+    order: Order, offer: Offer, live: Sequence[Seller], source: Seller, platform: Listing, validators: Sequence[bytes]
 ) -> tuple[int, int]:
     """Return the fine price to offer, and the highest allowed.
 
@@ -37,9 +37,9 @@ def choose_price(
     Anybody can register servers, so strangers have a say only in an order that no other server can take.
     """
     if order.price is not None:
-        is_usual = order.usual_price is not None and not is_short_call(offer, short_fuel(source, live))
+        is_usual = order.usual_price is not None and not is_short_call(offer, short_fuel(source, live), platform.rules)
         return (exact_price((is_usual and order.usual_price) or order.price, "price"),) * 2
-    step = 1 if isinstance(offer, LongOffer) else FINE_PER_WHOLE
+    step, slack_ms = 1 if isinstance(offer, LongOffer) else FINE_PER_WHOLE, platform.info.params.slack_ms
 
     def total_price(fine_ask: int, forward: int) -> int:
         """Return an ask plus the fee for forwarding the input at `forward` wei per KiB, in whole steps."""

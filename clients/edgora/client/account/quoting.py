@@ -73,7 +73,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
         live = live_sellers(auditors_among(live, trust.validators))
     run_ms = (order.run_ms or _default_run_ms(order, live, members_or_all(session, live))) if is_long else 0
     unpriced = draft_offer(order, 0, run_ms, validators)
-    price, max_price = choose_price(order, unpriced, live, source, info.params.slack_ms, trust.validators)
+    price, max_price = choose_price(order, unpriced, live, source, platform, trust.validators)
     offer = draft_offer(order, price, run_ms, validators)
     takers, refusals = find_takers(offer, [source] if order.at_source and order.is_for_members else live, price)
     settling = settlement_fee(order, offer.price, trust.genesis, is_long=is_long, gas_cost=info.gas_cost)

@@ -40,6 +40,7 @@ from edgora.wire import errors, rest
 from edgora.wire.ledger.state_proof import StateProof
 from edgora.wire.market.state_records import ServerAdmission, account_key, admission_key, read_record
 from edgora.wire.market.transactions import Offer
+from edgora.wire.versions import WORKING_VERSION, RuleSet, rules_of
 
 __all__ = [
     "CACHE_TTL_MS",
@@ -83,6 +84,11 @@ class Listing(NamedTuple):
     """When the listing was fetched, by this machine's clock."""
     info: rest.Info
     servers: Sequence[rest.Server]
+
+    @property
+    def rules(self) -> RuleSet:
+        """A node's word, which may decide where a task runs, but not what it can cost."""
+        return rules_of(max(WORKING_VERSION, self.info.rules.version))
 
     def offers(self, runtime: str) -> bool:
         return any(seller.terms.engine(runtime) for seller in advertisers(self.servers))

@@ -13,12 +13,15 @@ const MAX_SHORT_BYTES = 2 ** 16;
 const NOTABLE_SHARE = 100n;
 export const NEAR_DESIRED_MS = 999; // the desired time with which an offer asks for its source
 
+/** From this version of the rules on, checkers run a verified task at the same time as its executor. */
+const CHECKERS_VERSION = 11;
+
 /** The most fuel of a short call. A source cannot raise it by boasting. @param {Seller} source @param {Seller[]} live */
 export const shortFuelOf = (source, live) => Math.min(source.advert.speed, median(live.map(({ advert }) => advert.speed)));
 
-/** Whether a task is unverified, has no files, a small input and at most a second of fuel. @param {Order} order @param {Preferences} preferences @param {number} shortFuel */
-export const isShortCall = ({ isChannel, files = [], plaintext, fuelLimit }, { verify }, shortFuel) =>
-  !(verify || isChannel || files.length) && plaintext.length <= MAX_SHORT_BYTES && fuelLimit <= shortFuel;
+/** Whether a task has no files, a small input and at most a second of fuel, and waits for no audit. @param {Order} order @param {Preferences} preferences @param {number} shortFuel @param {any} info */
+export const isShortCall = ({ isChannel, files = [], plaintext, fuelLimit }, { verify }, shortFuel, info) =>
+  !((verify && info.rules.version < CHECKERS_VERSION) || isChannel || files.length) && plaintext.length <= MAX_SHORT_BYTES && fuelLimit <= shortFuel;
 
 /**
  * Whether the ledger would keep a short call at its source if the price allowed it, and might send it far away otherwise.

@@ -103,7 +103,7 @@ export async function quoteOrders(session, orders, preferences, maxAgeMs, limitW
   return Promise.all(orders.map(async (order) => {
     const quoteAt = (/** @type {number | undefined} */ price) => computeQuote(session, order, { ...preferences, price }, info, servers, source);
     const { price, usualPrice } = preferences;
-    const isShort = isShortCall(order, preferences, shortFuel);
+    const isShort = isShortCall(order, preferences, shortFuel, info);
     const usual = { ...quoteAt(usualPrice === undefined || isShort ? price : usualPrice), shortFuel };
     const [ask, fine] = [source.terms.fineAsk, finePrice(usual.price)];
     const takers = live.filter(({ terms }) => terms.fineAsk <= fine);

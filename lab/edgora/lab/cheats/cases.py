@@ -49,14 +49,15 @@ class Cases:
                 raise Broken(f"without any deviation, no right result is paid for: {outcome.story[-1].strip()}")
 
     def _choose_task(self) -> None:
-        """Choose a task whose witness and holders are faulty, if they can be. A native one has only a verifier."""
+        """Choose a task whose witness or checker, and holders, are faulty, if they can be. A native one has only a verifier."""
         trials, reach = self._trials, list[tuple[bool, bool]]()
         best = True, True
         while not trials.scene.is_native and len(reach) < _MOST_SALTS and best not in reach:
             trials.salt = len(reach)
             outcome = trials.run((), Branch((True,) * trials.scene.tasks, rotation=0), until_drawn=True)
             reached, best = outcome.reached, self._best_reach(outcome)
-            reach.append((DRAW.name in reached, trials.scene.channel or HOLD.name in reached))  # a pack has no holders
+            is_judged = (AUDIT if trials.scene.verify else DRAW).name in reached  # a checker takes an auditor's steps
+            reach.append((is_judged, trials.scene.channel or HOLD.name in reached))  # a pack has no holders
         has_verifier = trials.scene.is_native and trials.scene.verify and trials.scene.executor != min(FAULTY)
         while has_verifier and len(reach) < _MOST_SALTS and (True, True) not in reach:  # it follows from the task's id
             trials.salt = len(reach)

@@ -109,7 +109,7 @@ def program(
     return made
 
 
-def short_call(kind: str, source: int, deadline_s: float | None, price: Decimal) -> Program:
+def short_call(kind: str, source: int, deadline_s: float | None, price: Decimal, *, verify: bool) -> Program:
     """Return the same as a short call, which has no files."""
     return Program(
         _MODULE,
@@ -121,6 +121,7 @@ def short_call(kind: str, source: int, deadline_s: float | None, price: Decimal)
         deadline=deadline_s,
         source=source,
         price=price,
+        verify=verify,
     )
 
 

@@ -90,7 +90,8 @@ SCENES: Mapping[str, Scene] = (
         ),
     }
     | {
-        f"{name}-ahead": Scene(*_ROLES[name], verify=False, is_ahead=True)
+        f"{name}-ahead{suffix}": Scene(*_ROLES[name], verify, is_ahead=True)
+        for suffix, verify in (("", False), ("-verified", True))
         for name in ("validator", "validator-forwards", "honest")
     }
 )

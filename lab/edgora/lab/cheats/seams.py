@@ -373,5 +373,5 @@ def offer_steps(script: Script, user: SimulatedClient, faulty: Sequence[FaultySe
                 script.offer(steps.AUDIT_STANDSTILL, USER, None)
                 involved = {task.executor, *(auditor.server for auditor in auditors)}
                 for server in faulty:
-                    if server.index in involved and event.number == 1:
+                    if server.index in involved and event.number <= 1:
                         server.advertise(steps.AUDIT_ADVERT)

@@ -261,7 +261,7 @@ class Trials:
 
 def _program_of(scene: Scene, kind: str, deadline_s: float | None) -> Program:
     if scene.is_ahead:
-        return short_call(kind, scene.source, deadline_s, _SHORT_PRICE)
+        return short_call(kind, scene.source, deadline_s, _SHORT_PRICE, verify=scene.verify)
     source = None if scene.named else scene.source
     return program(
         kind, source, deadline_s, verify=scene.verify, is_native=scene.is_native, for_members=scene.for_members

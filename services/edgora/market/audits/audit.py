@@ -17,11 +17,11 @@ The cases, where k is the parameter `auditors`:
     f+1 agree against the executor  -> DISPUTED; the executor is fined
     f+1 auditors complain (`debts`) -> the executor gets no work; the last draw, which has a grace
     all auditors done, no verdict   -> a second draw, then the last one
-    f+1 complain after the grace    -> DISPUTED; the executor is fined
+    f+1 complain after the grace    -> DISPUTED; the executor is fined, unless its silence can hide no lie
     no verdict after the grace      -> DISPUTED; auditors that stayed silent pay what their run would have cost
 
 The module `auditors` draws the auditors, `verdicts` counts their filings, and `stakes` computes and splits the fines.
-`slow_runs`, `engines` and `native` have the rest, and `wire.versions` says what earlier rules lack.
+`confirmations`, `slow_runs`, `engines` and `native` have the rest, and `wire.versions` says what earlier rules lack.
 
 - Only validators and admitted servers are witnesses and auditors. Any other executor is not among the f+1.
 - Two filings are equal only if their sealed results are equal and both servers proved that they ran the task.
@@ -30,13 +30,13 @@ The module `auditors` draws the auditors, `verdicts` counts their filings, and `
 - A UE that disputes a correct result pays the auditors from the rest of the task's reservation.
 - UNAVAILABLE also excludes the source, which did not forward the input. The new executor gets the source's fee.
 - A run that was stopped for its time or by a CANCEL is filed, audited and paid like one with a result.
-- A claim that a run was slow, and a result that its UE wants verified, are audited at once.
+- A claim that a run was slow is audited at once. So is a result that its UE wants verified, unless its checkers confirm it.
 - A server is not at fault for a deadline that left it less time than it may take, nor after a standstill of the ledger.
 """
 
 from msgspec.structs import replace
 
-from edgora.market.audits import slow_runs
+from edgora.market.audits import confirmations, slow_runs
 from edgora.market.audits.auditors import draw_auditors, hash_to_int, is_beyond_fines, may_have_a_friend, witness_of
 from edgora.market.audits.verdicts import close_auditors, evaluate_filings, file_audit, run_out_of_time
 from edgora.market.model.costs import auditable
@@ -145,8 +145,12 @@ def _handle_paid_code(execution: Execution, task: Task, executor: int) -> None:
         return
     task = replace(task, state=TaskState.DONE, audit=audit)
     execution.state.put_task(task)
+    if not slow_runs.is_verified(task):  # it was stopped
+        lifecycle.dismiss_checkers(execution, task)
     if audit is None:
         lifecycle.finalise(execution, task)
+    elif any(checker.is_current for checker in execution.state.checkers_of(task.offer_id)):
+        confirmations.await_checkers(execution, task)
     elif at_once:  # whoever picks this seed can pick at most f - 1 accomplices of the executor
         draw_auditors(execution, task, number=1, seed=keccak(execution.block_hash + task.offer_id), witness=None)
 
@@ -259,7 +263,7 @@ def _skip_audit(execution: Execution, task: Task, seed: bytes) -> None:
 def dispute(execution: Execution, task: Task) -> None:
     """Execute DISPUTE: start an audit at the UE's request. Does nothing if the task is already under audit."""
     assert task.audit is not None
-    if task.audit.number == 0:  # no auditors were drawn yet
+    if task.audit.number == 0 and not slow_runs.is_verified(task):  # no auditors were drawn yet
         execution.state.disputes.put(task.offer_id, DisputeRecord())
         execution.emit(events.ResultDisputed(task.offer_id))
         draw_auditors(execution, task, number=1, seed=keccak(execution.block_hash + task.offer_id), witness=None)
@@ -277,6 +281,8 @@ def handle_timeout(execution: Execution, task: Task) -> None:
         lifecycle.finalise(execution, task)
     elif audit.number != LAST_DRAW and execution.now_ms >= resolved_ms:
         run_out_of_time(execution, task)
+    elif audit.number == 0 and slow_runs.is_verified(task):  # a checker is silent
+        evaluate_filings(execution, task)
     elif audit.number == 0:  # no DRAW came, so the result is audited
         if audit.witness is None:
             assert task.executor is not None

@@ -154,7 +154,8 @@ def eligible_auditors(execution: Execution, task: Task, audit: Audit, number: in
         # A holder could read the result instead of running. Who has refused to hold it must not gain a paid run by that.
         asked = holders_in_order(execution, task.offer_id, task.executor)[: execution.f + 1]
         eligible.sort(key=lambda server: (server.id in asked, server.id in result.holders))
-    return sorted(eligible, key=lambda server: not execution.is_live(server))
+    checkers = {checker.server for checker in execution.state.checkers_of(task.offer_id)}
+    return sorted(eligible, key=lambda server: (not execution.is_live(server), server.id in checkers))
 
 
 def budget_ms_at(task: Task, speed: int) -> int:

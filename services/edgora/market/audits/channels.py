@@ -10,7 +10,17 @@ from edgora.market.model.rules import Refusal, require
 from edgora.market.tasks import lifecycle, standing
 from edgora.wire.encoding.codec import encode
 from edgora.wire.market.channels import Answered, ChannelOutput
-from edgora.wire.market.transactions import MAX_DEADLINE_MS, Code, Offer, Reason, Refute, ResultCode, Silent, TaskState
+from edgora.wire.market.transactions import (
+    MAX_DEADLINE_MS,
+    MAX_DESIRED_MS,
+    Code,
+    Offer,
+    Reason,
+    Refute,
+    ResultCode,
+    Silent,
+    TaskState,
+)
 
 __all__ = ["delete_old_reports", "is_abandoned", "refute", "report_silence"]
 
@@ -52,6 +62,8 @@ def refute(execution: Execution, proof: Refute, *, dry: bool) -> None:
     if repeat is None or not _certifies(repeat, proof) or proof.answers == proof.right_answers:
         raise Refusal(Code.NOT_REFUTED)
     require(execution.kind_of(proof.offer).is_repeatable, Code.NOT_REFUTED)
+    if execution.rules.faults_lower_reputation:  # the offer may be made up, to gain reputation by the fault
+        require(1 <= proof.offer.desired_ms <= MAX_DESIRED_MS, Code.NOT_REFUTED)
     offer_id = proof.offer.digest(execution.market_domain)
     signed = Answered(offer_id, proof.calls, proof.answers).digest(execution.ledger_domain)
     liar = execution.server_of(execution.recover(signed, proof.signature))

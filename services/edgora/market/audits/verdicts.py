@@ -21,6 +21,7 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import STOPPED_CODES, Reason, ResultCode, TaskState, audit_digest
 
 __all__ = [
+    "agrees_with_executor",
     "close_auditors",
     "end_at_restart",
     "end_without_verdict",
@@ -31,8 +32,12 @@ __all__ = [
     "run_out_of_time",
 ]
 
-_WRONG_RESULT_FACTOR = 4
-"""For the executor's reputation, a lost audit counts as having taken this many times the desired time."""
+
+def agrees_with_executor(execution: Execution, task: Task, digest: bytes, run_key: bytes) -> bool:
+    """Whether another server's digest and run key are the executor's. Only running the task yields that key."""
+    assert task.result is not None
+    expected_digest = audit_digest(task.result.filing.result_digest, task.result.cipher_digest or b"")
+    return digest == expected_digest and run_key == execution.state.run_proofs[task.offer_id].address
 
 
 def file_audit(execution: Execution, given: AuditFiling) -> None:
@@ -42,10 +47,7 @@ def file_audit(execution: Execution, given: AuditFiling) -> None:
     assert result is not None
     digest = payload.result_digest
     if given.run_key is not None:
-        # A run key is one that only running the task yields. Filings agree only if digests and run keys are equal.
-        expected_digest = audit_digest(result.filing.result_digest, result.cipher_digest or b"")
-        executor_key = execution.state.run_proofs[task.offer_id].address
-        agrees = digest == expected_digest and given.run_key == executor_key
+        agrees = agrees_with_executor(execution, task, digest, given.run_key)
         # Store the executor's digest for an agreeing filing, so that comparing `Filing`s is enough from here on.
         digest = result.filing.result_digest if agrees else keccak(digest + given.run_key)
     filing = Filing(payload.code, digest, payload.fuel_used)
@@ -136,7 +138,10 @@ def _go_on_with_grace(execution: Execution, task: Task) -> None:
     if len(complaints) > execution.f:
         lacked = any(filing.code == ResultCode.NO_KEY for filing in complaints.values())
         code = "NO_KEY" if lacked else "NOT_REPEATABLE"
-        fine_executor(execution, task, Reason(code, task.offer_id.hex(), (executor, len(complaints))))
+        reason = Reason(code, task.offer_id.hex(), (executor, len(complaints)))
+        # A verified result is neither delivered nor paid unconfirmed, so silence gains a liar nothing.
+        is_spared = lacked and slow_runs.is_verified(task) and execution.rules.crashes_spare_stakes
+        (_end_without_fine if is_spared else fine_executor)(execution, task, reason)
         return
     last = [a for a in audit.auditors if a.number == LAST_DRAW and _could_audit(execution, task, a.server)]
     silent = sorted(a.server for a in last if a.filing is None)
@@ -174,7 +179,9 @@ def run_out_of_time(execution: Execution, task: Task) -> None:
 
 def _draw_again(execution: Execution, task: Task, number: int) -> None:
     assert task.audit is not None
-    draw_auditors(execution, task, number, seed=keccak(task.audit.seed + execution.block_hash), witness=None)
+    # The draw after the checkers is the first, and has no seed before it.
+    entropy = execution.block_hash + task.offer_id if number == 1 else task.audit.seed + execution.block_hash
+    draw_auditors(execution, task, number, seed=keccak(entropy), witness=None)
 
 
 def fine_executor(execution: Execution, task: Task, reason: Reason, auditors: Sequence[int] = ()) -> None:
@@ -186,10 +193,25 @@ def fine_executor(execution: Execution, task: Task, reason: Reason, auditors: Se
     lifecycle.end_unpaid(execution, task, TaskState.DISPUTED, reason)
 
 
+def _lost_audit_ms(execution: Execution, task: Task, server: int) -> int:
+    """The run's own time shows how slow the hosts are, even if this server has no record yet."""
+    return lifecycle.fault_ms(execution, task, server, 0 if task.result is None else lifecycle.measured_ms(task))
+
+
+def _end_without_fine(execution: Execution, task: Task, reason: Reason) -> None:
+    """The task is free, and its executor loses all that a lost audit costs but the fine."""
+    executor = task.executor
+    assert executor is not None
+    task = _release_auditors(execution, task)
+    lifecycle.lose_dispute(execution, executor)
+    lifecycle.update_reputation(execution, task, executor, _lost_audit_ms(execution, task, executor))
+    lifecycle.end_unpaid(execution, task, TaskState.DISPUTED, reason)
+
+
 def fine_server(execution: Execution, task: Task, server: int, auditors: Sequence[int] = ()) -> None:
     lifecycle.lose_dispute(execution, server)
     fines = stakes.split_fine(execution, task, server, auditors) if execution.rules.deterrent_fines else ()
-    lifecycle.update_reputation(execution, task, server, _WRONG_RESULT_FACTOR * task.offer.desired_ms, penalties=fines)
+    lifecycle.update_reputation(execution, task, server, _lost_audit_ms(execution, task, server), penalties=fines)
 
 
 def _count_without_key(execution: Execution, audit: Audit) -> int:
@@ -290,6 +312,8 @@ def _apply_verdict(
     upheld = executor in agreeing
     for server in sorted(against):
         lifecycle.lose_dispute(execution, server)
+        if server != executor and execution.rules.faults_lower_reputation:
+            lifecycle.update_reputation(execution, task, server, _lost_audit_ms(execution, task, server))
     execution.emit(
         events.Verdict(
             task.offer_id,
@@ -310,7 +334,7 @@ def _apply_verdict(
         if _ue_asked(execution, task):
             lifecycle.pay_auditors(execution, task, auditors)
     else:
-        counted_ms = _WRONG_RESULT_FACTOR * task.offer.desired_ms
+        counted_ms = _lost_audit_ms(execution, task, executor)
         lifecycle.update_reputation(execution, task, executor, counted_ms, penalties=tuple(penalties))
         lifecycle.end_unpaid(
             execution, task, TaskState.DISPUTED, Reason("LOST_DISPUTE", task.offer_id.hex(), (executor,))

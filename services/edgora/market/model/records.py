@@ -29,6 +29,9 @@ __all__ = [
     "Ban",
     "BanCauses",
     "BatchRecord",
+    "Checker",
+    "Checkers",
+    "Confirmation",
     "Conviction",
     "DisputeRecord",
     "DroppedEngines",
@@ -294,10 +297,40 @@ class RunProof(_Record, frozen=True):
     address: B20
 
 
+class Confirmation(NamedTuple):
+    """What a checker has filed."""
+
+    code: U8
+    digest: B32
+    """Its `audit_digest`."""
+    fuel_used: U48
+    run_key: B20
+    spent: U48
+
+
+class Checker(_Record, frozen=True):
+    server: U16
+    weight: U48
+    """The room that the check occupies on it, until it has filed or is no longer needed."""
+    confirmation: Confirmation | None = None
+    is_current: bool = True
+    """False once it is no longer needed. It is remembered, because its confirmation may still be on its way."""
+
+    @property
+    def is_at_work(self) -> bool:
+        return self.is_current and self.confirmation is None
+
+
+class Checkers(_Record, frozen=True):
+    """The servers that run a verified task beside its executor."""
+
+    named: tuple[Checker, ...]
+
+
 class Auditor(_Record, frozen=True):
     server: U16
     number: U8
-    """The draw that selected this auditor: 1, 2 or `LAST_DRAW`."""
+    """The draw that selected this auditor: 1, 2 or `LAST_DRAW`. 0 for a checker that has confirmed the result."""
     by_ms: U48  # the deadline for its filing
     weight: U48  # the room that the audit occupies on the auditor
     filing: Filing | None = None
@@ -311,7 +344,7 @@ class Audit(_Record, frozen=True):
     witness: U16 | None
     """The server whose random number (a DRAW) decides on the audit. None if none was eligible: a block hash decides."""
     draw_by_ms: U48
-    """The deadline for the DRAW; once `is_spared` is true, for a dispute; in the last draw, the end of the grace."""
+    """The deadline for the DRAW or the checkers; once `is_spared` is true, for a dispute; in the last draw, the end of the grace."""
     number: U8 = 0
     """The latest draw of auditors: 1, 2 or `LAST_DRAW`; 0 before the first."""
     seed: B32 = bytes(32)
@@ -404,6 +437,10 @@ class Task(_Record, frozen=True):
         """The server that gets the source's share of the pay: the source, or the executor if the input was withheld."""
         assert self.executor is not None
         return self.executor if self.input_withheld else self.offer.source
+
+    @property
+    def auditors(self) -> tuple[Auditor, ...]:
+        return () if self.audit is None else self.audit.auditors
 
     @property
     def code(self) -> ResultCode | None:

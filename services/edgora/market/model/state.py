@@ -139,6 +139,7 @@ class State:
         self._end = bytes_keyed_table("E", EndScheduled)
         self.recent_fines = int_keyed_table("C", 2, records.RecentFines)
         self._restart = bytes_keyed_table("Z", records.Restart)
+        self.checkers = bytes_keyed_table("K", records.Checkers)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
         self._reset_indexes()
@@ -349,9 +350,13 @@ class State:
     def delete_task(self, offer_id: bytes) -> None:
         self._index_task(self.tasks[offer_id], None)
         self.tasks.delete(offer_id)
-        for table in (self.disputes, self.run_proofs, self.samples, self.repayments):
+        for table in (self.disputes, self.run_proofs, self.samples, self.repayments, self.checkers):
             if offer_id in table:
                 table.delete(offer_id)
+
+    def checkers_of(self, offer_id: bytes) -> tuple[records.Checker, ...]:
+        checkers = self.checkers.get(offer_id)
+        return () if checkers is None else checkers.named
 
     def put_lock(self, key: bytes, lock: records.Lock) -> None:
         if key in self.locks:

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from edgora.market.model import gas
 from edgora.market.model.costs import MAX_WEI, auditable, gwei_down, gwei_up, is_paid_by_lock
 from edgora.market.model.execution import U48_MAX, Execution
-from edgora.market.model.records import Auditor, Server, Task
+from edgora.market.model.records import Auditor, Checker, Confirmation, Server, Task
 from edgora.market.model.rules import Refusal, ceil_div, require, run_ms
 from edgora.market.tasks import ending, full_table
 from edgora.market.tasks.permits import may_sell
@@ -74,6 +74,7 @@ __all__ = [
     "AUDIT_RUN_FACTOR",
     "AuditFiling",
     "CheckedOffer",
+    "CheckerFiling",
     "ExecutorFiling",
     "advert",
     "audit_time_ms",
@@ -344,6 +345,14 @@ class AuditFiling(NamedTuple):
     spent: int = 0
 
 
+class CheckerFiling(NamedTuple):
+    """A checker's RESULT_HASH that passed its checks."""
+
+    task: Task
+    checker: Checker
+    confirmation: Confirmation
+
+
 def sender_server(execution: Execution, sender: bytes) -> Server:
     server = execution.server_of(sender)
     if server is None:
@@ -432,7 +441,7 @@ def tasks_awaiting_draw(execution: Execution, server_id: int) -> list[Task]:
 # ---- RESULT_HASH -----------------------------------------------------------------------------------------------------
 
 
-def result(execution: Execution, sender: bytes, filing: ResultHash) -> ExecutorFiling | AuditFiling:
+def result(execution: Execution, sender: bytes, filing: ResultHash) -> ExecutorFiling | AuditFiling | CheckerFiling:
     """Check a RESULT_HASH. The executor may file while the task is ASSIGNED, an auditor until its own deadline."""
     server = sender_server(execution, sender)
     task = execution.state.tasks.get(filing.offer_id)
@@ -450,6 +459,15 @@ def result(execution: Execution, sender: bytes, filing: ResultHash) -> ExecutorF
             filing = replace(filing, code=ResultCode.SLOW)  # see `filed_code`
     if task.executor == server.id:
         return _check_executor_filing(execution, server, task, filing)._replace(spent=spent)
+    unheard = (each for each in execution.state.checkers_of(task.offer_id) if each.confirmation is None)
+    checker = next((each for each in unheard if each.server == server.id), None)
+    if checker is not None and filing.code in PAID_CODES:
+        run_key = _recover_run_key(execution, server, filing)
+        if run_key is None or filing.cipher_digest is not None or len(filing.held) != 1:
+            raise Refusal(Code.AUDIT_FORM)
+        return CheckerFiling(
+            task, checker, Confirmation(filing.code, filing.result_digest, filing.fuel_used, run_key, spent)
+        )
     return _check_audit_filing(execution, server, task, filing)._replace(spent=spent)
 
 

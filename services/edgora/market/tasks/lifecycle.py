@@ -4,7 +4,7 @@ A task is paid by a voucher on its UE's deposit, or from a lock: money locked on
 reserves money from OPEN until it is SETTLED or REFUNDED.
 
 A server's room is the fuel that it can still take on. A task occupies `weight` of it on its executor while ASSIGNED,
-and on its auditors while DONE. A server's credit limits its room. Credit grows with paid work, and a fault halves it.
+on its checkers until they file, and on its auditors while DONE. A server's credit limits its room. Credit grows with paid work, and a fault halves it.
 
     OPEN -> ASSIGNED -> DONE -> FINAL -> CERTIFIED -> SETTLED
     OPEN -> EXPIRED | CANCELLED           ASSIGNED -> OPEN | LATE | FAILED | CANCELLED        DONE -> DISPUTED | OPEN
@@ -19,7 +19,7 @@ from edgora.market.mining.reputation import record_latency
 from edgora.market.model import gas
 from edgora.market.model.costs import is_paid_by_lock, price_of, spare_fuel, split
 from edgora.market.model.execution import FORGIVE_MS, U48_MAX, Execution
-from edgora.market.model.records import DisputeRecord, Entry, LongTask, RunRecord, Server, Task, with_run
+from edgora.market.model.records import Checkers, DisputeRecord, Entry, LongTask, RunRecord, Server, Task, with_run
 from edgora.market.model.rules import pair_ok, room_of
 from edgora.market.model.work_records import LatencySample
 from edgora.market.tasks import audit_pay, fine_limits, standing
@@ -27,7 +27,7 @@ from edgora.wire.chain.settlement import MAX_PENALTIES, lock_key
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.market import events, times
 from edgora.wire.market.transactions import Offer, Reason, TaskState, VoucherPart
-from edgora.wire.units import Wei
+from edgora.wire.units import Wei, ceil_div
 
 __all__ = [
     "ask_to_stop",
@@ -39,8 +39,10 @@ __all__ = [
     "certify",
     "count_late",
     "delete_old_tasks",
+    "dismiss_checkers",
     "end_cancelled",
     "end_unpaid",
+    "fault_ms",
     "fetch_again",
     "finalise",
     "free_room",
@@ -67,8 +69,10 @@ MAX_RETENTION_MS = 60_000
 
 The time is short because every block hashes parts of the state.
 """
-_LATE_FACTOR = 4
-"""For a server's reputation, a late task counts as having taken this many times the desired time."""
+_FAULT_FACTOR = 4
+"""For a server's reputation, a late task or a lost audit counts as having taken at least this many times the desired time."""
+_MAX_FAULT_MS = 2**30
+"""A batch must have room for it: its sums stay below 2**31."""
 _U56_MAX = 2**56 - 1
 _U32_MAX = 2**32 - 1
 
@@ -148,13 +152,25 @@ def update_reputation(
         mark_not_live(execution, fined, "FINED", task.offer_id.hex())
 
 
+def fault_ms(execution: Execution, task: Task, server_id: int, took_ms: int = 0) -> int:
+    """The time that a fault counts for in a server's reputation: clearly more than its usual time, and than `took_ms`.
+
+    On a slow host every task takes longer than desired, so a multiple of the desired time alone could be a gain.
+    """
+    server, desired_ms = execution.state.servers[server_id], task.offer.desired_ms
+    if not execution.rules.faults_lower_reputation:
+        return _FAULT_FACTOR * desired_ms
+    usual_ms = max(desired_ms, took_ms, ceil_div(desired_ms * server.actual_ms, max(1, server.desired_ms)))
+    return min(usual_ms + (_FAULT_FACTOR - 1) * desired_ms, _MAX_FAULT_MS)
+
+
 def count_late(
     execution: Execution, task: Task, server_id: int, reason: str, penalties: tuple[events.PenaltyPart, ...] = ()
 ) -> None:
     """Penalise a late server: halve its credit, and lower its reputation."""
     server = execution.state.servers[server_id]
     _store_credit(execution, _halve_credit(execution, replace(server, late=server.late + 1)), reason)
-    update_reputation(execution, task, server_id, _LATE_FACTOR * task.offer.desired_ms, penalties=penalties)
+    update_reputation(execution, task, server_id, fault_ms(execution, task, server_id), penalties=penalties)
 
 
 def lose_dispute(execution: Execution, server_id: int) -> None:
@@ -167,6 +183,17 @@ def lose_dispute(execution: Execution, server_id: int) -> None:
 def free_room(execution: Execution, server_id: int, weight: int) -> None:
     server = execution.state.servers[server_id]
     execution.state.put_server(replace(server, used=server.used - weight))
+
+
+def dismiss_checkers(execution: Execution, task: Task, *, keeps_filed: bool = False) -> None:
+    """Free the room of a task's checkers. Their confirmations are forgotten, unless `keeps_filed`."""
+    if checkers := execution.state.checkers_of(task.offer_id):
+        for checker in checkers:
+            if checker.weight:
+                free_room(execution, checker.server, checker.weight)
+        unheard = tuple(replace(each, weight=0, is_current=False) for each in checkers if each.confirmation is None)
+        kept = (*unheard, *(each for each in checkers if keeps_filed and each.is_current and each.confirmation))
+        execution.state.checkers.put(task.offer_id, Checkers(kept) if kept else None)
 
 
 # ---- money -----------------------------------------------------------------------------------------------------------
@@ -342,6 +369,7 @@ def take_back(execution: Execution, task: Task, reason: str) -> None:
     """ASSIGNED or DONE -> OPEN, without consequences for the executor. No auditor may be at work."""
     executor = task.executor
     assert executor is not None
+    dismiss_checkers(execution, task)
     if task.state == TaskState.DONE:
         task = replace(task, result=None, audit=None)
         execution.state.samples.delete(task.offer_id)
@@ -359,6 +387,7 @@ def ask_to_stop(execution: Execution, task: Task) -> None:
     """Execute the CANCEL of an ASSIGNED task. Unless its executor files in time, the task ends without pay."""
     executor = task.executor
     assert executor is not None
+    dismiss_checkers(execution, task, keeps_filed=True)  # nobody might pay for the rest of their runs
     file_by_ms = execution.now_ms + execution.params.slack_ms + execution.params.file_ms
     task = with_run(task, replace(task.run, cancel_ms=execution.now_ms))
     execution.state.put_task(replace(task, file_by_ms=file_by_ms))
@@ -378,6 +407,7 @@ def end_cancelled(execution: Execution, task: Task) -> None:
 def end_unpaid(execution: Execution, task: Task, state: TaskState, reason: Reason) -> None:
     """End the task without pay. It becomes REFUNDED at once, or stays in `state` until the chain refunds its lock."""
     offer = task.offer
+    dismiss_checkers(execution, task)
     execution.emit(events.TaskEnded(task.offer_id, state, reason))
     if is_paid_by_lock(offer):
         refunded = lock_key(offer.ue, task.offer_id) not in execution.state.locks
@@ -400,6 +430,7 @@ def finalise(execution: Execution, task: Task, penalties: tuple[events.PenaltyPa
     """DONE -> FINAL: the task is to be paid, and its executor's credit grows by the fuel paid for."""
     executor = task.executor
     assert executor is not None
+    dismiss_checkers(execution, task)
     server = execution.state.servers[executor]
     credit = min(server.credit + task.charged_fuel, U48_MAX)
     server = replace(server, done=server.done + 1)

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from edgora.market.model import rules
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import RoundRecord, Task, Voter
-from edgora.market.tasks import packs, soonest, sweeps, turns
+from edgora.market.tasks import checkers, packs, soonest, sweeps, turns
 from edgora.market.tasks.lifecycle import assign
 from edgora.market.tasks.permits import may_sell
 from edgora.market.tasks.placements import PlacementCache
@@ -410,6 +410,8 @@ def close_round(execution: Execution, round_cache: RoundCache) -> None:
         i = table.place[server]
         task = execution.state.tasks[table.instance.tasks[j].offer_id]
         assign(execution, task, server, round_.instance.round, table.weight[j][i], table.T[j][i])
+    for j, _ in winner.plan.pairs:  # checkers get the room that the plan leaves
+        checkers.name(execution, execution.state.tasks[table.instance.tasks[j].offer_id])
     for server in execution.state.voters.ordered():
         execution.state.voters.delete(server)
     execution.state.round = None

@@ -68,7 +68,7 @@ class Loads:
 
     def __init__(self, execution: Execution, sellers: Sequence[LiveServer], measure: Sequence[LiveServer]) -> None:
         """The others' adverts are believed as far as those of `measure` go. Without any, only faults count."""
-        self._ban_causes = execution.state.ban_causes
+        self._ban_causes, self._rules = execution.state.ban_causes, execution.rules
         self._sellers = {seller.id: seller for seller in sellers}
         self._believed = _believed(execution, sellers, measure) if measure else {}
         self._prefers_source = execution.rules.prefers_source and bool(measure)
@@ -112,7 +112,7 @@ class Loads:
     def is_preferred(self, offer: Offer, seller: LiveServer) -> bool:
         """Whether the seller gets the task if it is among the soonest."""
         is_source = self._prefers_source and seller.id == offer.source and seller.cores > 0
-        return is_source and offer.desired_ms == NEAR_DESIRED_MS and is_short_call(offer, seller.speed)
+        return is_source and offer.desired_ms == NEAR_DESIRED_MS and is_short_call(offer, seller.speed, self._rules)
 
     def _without_slow_strangers(self, task: OpenTask, takers: Sequence[LiveServer]) -> Sequence[LiveServer]:
         if not self._strangers:

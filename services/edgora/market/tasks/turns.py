@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from edgora.market.model import rules
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import RoundRecord, Task
-from edgora.market.tasks import packs, soonest, sweeps
+from edgora.market.tasks import checkers, packs, soonest, sweeps
 from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.market import times
 from edgora.wire.market.transactions import LiveServer, Offer, OpenTask, RoundInstance
@@ -209,7 +209,7 @@ class _Line:
     def _hold(self, offer: Offer, seller: LiveServer, weight: int) -> None:
         """Slots are rounded, because a server's credit grows, and like tasks must still count alike."""
         slot = self._slots[seller.id]
-        self._held[offer.ue] += max(1, (weight + slot // 2) // slot)
+        self._held[offer.ue] += max(1, (weight + slot // 2) // slot) * (1 + checkers.wanted_for(self._execution, offer))
         self._of_long_runs[seller.id] += weight * _is_long(offer, seller)
 
 

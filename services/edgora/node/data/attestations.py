@@ -2,7 +2,7 @@
 
 Each validator that has executed a small block with a result signs that block's `executed_header`, and sends the
 signature to the task's source. Among distant servers a later block takes long, so they sign large blocks too. A proof also
-needs the receipt of the TASK, so the block that opened the task is signed as well if no header certifies it yet.
+needs the receipts of the TASK and of the confirmations, so their blocks are signed as well if no header certifies them yet.
 
 Nothing depends on this: a later block certifies the same receipts in any case.
 """
@@ -29,7 +29,7 @@ from edgora.wire.ledger.blocks import (
     executed_header,
     quorum,
 )
-from edgora.wire.market.events import ResultFiled, TaskOpened
+from edgora.wire.market.events import AuditFiled, ResultFiled
 from edgora.wire.tasks import peer
 
 __all__ = ["Attestations"]
@@ -113,14 +113,14 @@ class Attestations:
             or member.clock.now_ms() - header.time_ms > _MAX_AGE_MS
         ):
             return
-        filed = (member.market.task(one.event.offer_id) for one in applied.events if isinstance(one.event, ResultFiled))
-        sources = {task.offer_id: task.offer.source for task in filed if task is not None}
-        if not sources:
-            return
-        for block in earlier:  # these go first, so a source that has the result's signatures need not wait for more
-            opened = (one.event.offer_id for one in block.events if isinstance(one.event, TaskOpened))
-            self._attest(block.stored, {sources[task] for task in opened if task in sources}, self._sending)
-        self._attest(applied.stored, set(sources.values()), self._sending)
+        filed = {one.event.offer_id for one in applied.events if isinstance(one.event, (ResultFiled, AuditFiled))}
+        sources = defaultdict[int, set[int]](set)
+        for task in filter(None, map(member.follower.archive.tasks.get, sorted(filed))):
+            if header.height in {task.filed_height, task.confirmed_height}:
+                for height in member.follower.proven_heights(task):
+                    sources[height].add(task.offer.source)
+        for block in self._uncertified:  # oldest first, so a source that has the last signatures waits for no more
+            self._attest(block.stored, sources[block.stored.block.header.height], self._sending)
 
     def _attest(self, stored: StoredBlock, sources: set[int], sending: asyncio.TaskGroup) -> None:
         member, header = self._member, stored.block.header

@@ -18,7 +18,7 @@ from edgora.market.audits.auditors import holders_in_order
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.early_results import EarlyResults
 from edgora.node.data.file_reader import HeldFiles
-from edgora.node.data.peers import Peers
+from edgora.node.data.peers import Peers, decode_answer, opened_input
 from edgora.node.data.quota import Owner
 from edgora.node.data.records import InputRecord, ResultRecord, bare_log, misfit
 from edgora.node.data.snippets import SnippetCache
@@ -31,6 +31,7 @@ from edgora.timeouts import shielded
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import TooMany, Unavailable, WireError
 from edgora.wire.market.transactions import MAX_MODULE, Held, HeldPart, LongOffer, Offer, OfferFlag
+from edgora.wire.tasks import peer
 
 __all__ = ["Bulk", "has_stated_size"]
 
@@ -225,6 +226,17 @@ class Bulk:
         record = await self._peers.first_of(self._other_servers(servers), fetch_from, offer.input_octets)
         with contextlib.suppress(TooMany):  # the caller has the input; the stored copy only serves other servers
             await self.put(StorageArea.INPUTS, offer_id, encode(record), durable=durable)
+        return record
+
+    async def pushed_input(self, offer_id: bytes, offer: Offer, answer: bytes, sender: bytes) -> InputRecord:
+        """Return the whole input that a source has sent unasked, and keep it for auditors. Raises Unavailable."""
+        if not isinstance(whole := decode_answer(answer), peer.InputAnswer):
+            raise Unavailable("its source sent no input")
+        record = InputRecord(offer, *opened_input(whole, whole.data, offer.input_digest))
+        if part := await self._misfit(record):
+            raise Unavailable(f"its source sent an input whose {part} is not the offer's")
+        with contextlib.suppress(TooMany):
+            await self.put(StorageArea.INPUTS, offer_id, encode(record), durable=False, owner=sender)
         return record
 
     async def sealed_calls(self, offer_id: bytes, offer: Offer, executor: int) -> bytes:

@@ -135,7 +135,7 @@ class Deliveries:
         prover = Proofs(self._follower, attestations.certified) if attestations else self._proofs
         proofs = prover.of_task(resources.hex_of(offer_id))
         result = None
-        is_confirmed = record.confirmed_height <= self._follower.certified_height
+        is_confirmed = not (record.confirming_txs and self._uncertified(record, attestations))
         if is_confirmed and any(proof.name == "RESULT_HASH" for proof in proofs.items):
             with contextlib.suppress(Conflict, NotFound, Unavailable):  # the client asks another node
                 result = await self.sealed_result(record)
@@ -145,14 +145,14 @@ class Deliveries:
         """Wait for a signature or a block. Ask for a block if nothing else is going to certify the filed result."""
         follower = self._follower
         change = follower.wait_for_block if attestations is None else attestations.wait_for_change
-        if record.filed_height <= follower.certified_height:  # it waits for confirmations
+        if self._queries.awaits_confirmation(record) or not (missing := self._uncertified(record, attestations)):
             await change()
             return
         is_attested = (
             attestations is not None
             and attestations.come_here(record.offer.source)
-            # The TASK's signatures are sent first, so those that are missing after the result's will not come.
-            and attestations.certified(record.filed_height) is None
+            # Signatures for earlier blocks are sent first, so those that are still missing then will not come.
+            and max(follower.proven_heights(record)) in missing
         )
         try:
             async with asyncio.timeout(_ATTESTATION_WAIT_S if is_attested else BLOCK_WAIT_S):
@@ -183,16 +183,10 @@ class Deliveries:
     def _is_certified(self, record: TaskRecord, attestations: Attestations | None) -> bool:
         """Return whether a quorum has certified the blocks in which the task's result was filed and confirmed."""
         is_filed = record.result_tx is not None and self._queries.state(record) not in _UNFILED
-        if not is_filed or self._queries.awaits_confirmation(record):
-            return False
+        return is_filed and not (self._queries.awaits_confirmation(record) or self._uncertified(record, attestations))
+
+    def _uncertified(self, record: TaskRecord, attestations: Attestations | None) -> set[int]:
+        """Return the blocks of a task's proof that neither a later header nor a round of signatures certifies yet."""
         follower = self._follower
-        if record.confirmed_height > follower.certified_height:
-            return False
-        if record.filed_height <= follower.certified_height:
-            return True
-        if attestations is None or attestations.certified(record.filed_height) is None or record.tx_hash is None:
-            return False
-        opening = follower.receipt(record.tx_hash)  # a saved proof needs this one too
-        if opening is None:
-            return False
-        return opening.height <= follower.certified_height or attestations.certified(opening.height) is not None
+        recent = (height for height in follower.proven_heights(record) if height > follower.certified_height)
+        return {height for height in recent if attestations is None or attestations.certified(height) is None}

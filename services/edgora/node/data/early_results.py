@@ -48,7 +48,7 @@ class EarlyResults:
         source, now_ms = member.market.server(caller), member.ledger_ms()
         if source is None or source.advert is None or not member.market.execution.is_trusted(caller):
             return None
-        is_own_call = offer.source == caller and is_short_call(offer, source.advert.speed)
+        is_own_call = offer.source == caller and is_short_call(offer, source.advert.speed, member.market.rules)
         is_whole = request.offset == 0 and len(request.data) == request.total <= EARLY_BYTES
         is_new = not (offer_id in self._kept or self._is_known(offer_id))
         if not (

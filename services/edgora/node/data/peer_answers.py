@@ -87,6 +87,7 @@ class PeerAnswers:
         self.progress_of: Callable[[bytes], peer.Progress] = _no_progress
         """Says how far one of this server's runs is, or raises NotFound. Set by the runs, which are built later."""
         self.take_pushed: Callable[[int, peer.PushInput], None] = lambda _server, _push: None
+        self.check_ahead: Callable[[int, peer.CheckAhead], None] = lambda _server, _request: None
         self.take_attestation: Callable[[int, peer.Attestation], None] = lambda _server, _attestation: None
         self.file_head: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
         self.self_test: Callable[[peer.TestedPart], Awaitable[peer.Timing]] = _no_self_test
@@ -126,11 +127,8 @@ class PeerAnswers:
                 return await self._serve_input(caller, request)
             case peer.GetCalls():
                 return await self._serve_calls(caller, request)
-            case peer.PushInput():
-                self.take_pushed(caller, request)
-                return peer.Chunk(0, b"")
-            case peer.Attestation():
-                self.take_attestation(caller, request)
+            case peer.PushInput() | peer.Attestation() | peer.CheckAhead():
+                self._take(caller, request)
                 return peer.Chunk(0, b"")
             case peer.HoldAhead():
                 return await self._hold_ahead(caller, request)
@@ -147,6 +145,15 @@ class PeerAnswers:
                     raise Unavailable("this server has no replica")
                 status = await self._consensus.status()
                 return peer.Prepared(max(status.committed_height, status.prepared_height))
+
+    def _take(self, caller: int, request: peer.PushInput | peer.Attestation | peer.CheckAhead) -> None:
+        match request:
+            case peer.PushInput():
+                self.take_pushed(caller, request)
+            case peer.Attestation():
+                self.take_attestation(caller, request)
+            case peer.CheckAhead():
+                self.check_ahead(caller, request)
 
     async def _do_favour(
         self, caller: int, request: peer.GetDocuments | peer.CallBack | peer.WantHead | peer.SelfTest
@@ -188,6 +195,11 @@ class PeerAnswers:
         member, offer_id = self._member, request.offer_id
         reason = f"server {caller} has neither an assignment nor an audit of this task"
         await self._wait_until(lambda: duties.may_fetch_input(member.market, offer_id, caller), reason)
+        return await self.input_for(caller, request)
+
+    async def input_for(self, caller: int, request: peer.GetInputShared) -> peer.InputAnswer:
+        """Answer without asking the ledger whether that server may have the input."""
+        offer_id = request.offer_id
         record = self._outgoing_inputs.pop((offer_id, caller), None)
         if record is None or request.offset == 0:
             record = await self._load_record(StorageArea.INPUTS, offer_id, InputRecord, "input")

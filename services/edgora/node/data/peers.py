@@ -23,10 +23,10 @@ from edgora.ports.consensus import Consensus
 from edgora.wire.encoding.codec import decode, decode_with, encode
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Unavailable, WireError
-from edgora.wire.market.transactions import MAX_INPUT, MAX_MODULE, MAX_OUTPUT, LongOffer
+from edgora.wire.market.transactions import MAX_INPUT, MAX_MODULE, MAX_OUTPUT, LongOffer, Offer
 from edgora.wire.tasks import peer
 
-__all__ = ["MAX_MODULE", "MAX_SEALED_RESULT", "Peers", "decode_answer", "decode_request"]
+__all__ = ["MAX_MODULE", "MAX_SEALED_RESULT", "Peers", "decode_answer", "decode_request", "opened_input"]
 
 T = TypeVar("T")
 Part = TypeVar("Part", peer.Chunk, peer.InputAnswer, peer.ResultAnswer)
@@ -57,6 +57,17 @@ def decode_answer(data: bytes) -> peer.Answer:
         return decode_with(_answer_decoder, data, "a peer's answer")
     except WireError as error:
         raise Unavailable(error.detail) from None
+
+
+def opened_input(first: peer.InputAnswer, ciphertext: bytes, input_digest: bytes) -> tuple[Envelope, bytes]:
+    """Return an input's envelope, and the key (SPKI) for the result. Raises Unavailable if it is not that input."""
+    try:
+        envelope = msgspec.structs.replace(decode(first.head, Envelope), ciphertext=ciphertext)
+    except WireError as error:
+        raise Unavailable(f"a server's input: {error.detail}") from None
+    if envelope.cipher_digest != input_digest:
+        raise Unavailable(f"a server sent an input that does not match {input_digest.hex()}")
+    return envelope, first.result_key
 
 
 @dataclass(frozen=True)
@@ -97,6 +108,9 @@ class Peers:
 
     async def push_input(self, server: int, offer_id: bytes, answer: bytes) -> None:
         await self._call(server, peer.PushInput(offer_id, answer), peer.Chunk)
+
+    async def check_ahead(self, server: int, offer: Offer, answer: peer.InputAnswer) -> None:
+        await self._call(server, peer.CheckAhead(encode(offer), encode(answer)), peer.Chunk)
 
     async def attest(self, server: int, attestation: peer.Attestation) -> None:
         await self._call(server, attestation, peer.Chunk)
@@ -171,13 +185,7 @@ class Peers:
         first, ciphertext = await self._download(
             server, lambda offset: peer.GetInputShared(offer_id, offset), peer.InputAnswer, MAX_INPUT
         )
-        try:
-            envelope = msgspec.structs.replace(decode(first.head, Envelope), ciphertext=ciphertext)
-        except WireError as error:
-            raise Unavailable(f"server {server}: {error.detail}") from None
-        if envelope.cipher_digest != input_digest:
-            raise Unavailable(f"server {server} sent an input that does not match {input_digest.hex()}")
-        return envelope, first.result_key
+        return opened_input(first, ciphertext, input_digest)
 
     async def hold(
         self, server: int, result: ResultRecord, log: bytes = b"", ahead: LongOffer | None = None

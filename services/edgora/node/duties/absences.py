@@ -59,7 +59,10 @@ class AbsenceDuty:
     def _busy(self) -> set[int]:
         state = self._member.market.execution.state
         tasks = (state.tasks[offer_id] for offer_id in state.assigned)
-        return {task.executor for task in tasks if task.executor is not None}
+        checkers = (each for offer_id in state.assigned | state.done for each in state.checkers_of(offer_id))
+        return {task.executor for task in tasks if task.executor is not None} | {
+            checker.server for checker in checkers if checker.is_at_work
+        }
 
     def _absent_without_vote(self, status: ConsensusStatus) -> list[int]:
         """Return the watched servers that are no validators, and have had no link for too long."""

@@ -22,7 +22,7 @@ from edgora.ports.blobs import StorageArea
 from edgora.wire.market.short_calls import is_short_call
 from edgora.wire.market.transactions import LongOffer, Offer
 
-__all__ = ["MAX_GUESS_S", "Guess", "Guesses"]
+__all__ = ["MAX_GUESS_S", "Guess", "GuessLimits", "Guesses", "may_run_ahead"]
 
 MAX_GUESS_S = 2.0
 _MAX_GUESSES, _MAX_OF_ACCOUNT = 16, 2
@@ -60,52 +60,79 @@ class Guess:
         self.on_assigned(duty)
 
 
-class Guesses:
-    """The guesses that the ledger has not decided yet, and what the wrong ones have cost."""
+def may_run_ahead(member: Member, runner: TaskRunner, offer: Offer) -> bool:
+    """Compiling has no bound. Native work is paid by the ledger's clock, which would not count its start."""
+    own, kind = member.own_record, offer.runtime_kind
+    if own is None or own.advert is None or not isinstance(offer, LongOffer):
+        return False
+    is_short = is_short_call(offer, own.advert.speed, member.market.rules)
+    is_metered = kind.is_repeatable and not kind.is_paid_by_time
+    return is_short and is_metered and runner.has_module(offer.module_digest, offer.runtime)
 
-    def __init__(self, member: Member, bulk: Bulk, runner: TaskRunner) -> None:
-        self._member, self._bulk, self._runner = member, bulk, runner
-        self.open: dict[bytes, Guess] = {}
+
+class GuessLimits:
+    """Counts the open guesses, and what the wrong ones have cost."""
+
+    def __init__(self, member: Member) -> None:
+        self._member = member
+        self._accounts: dict[bytes, bytes] = {}
+        """The account of each open guess, by offer id."""
         self._repaid_ms = 0
         """When the time that wrong guesses have used will have been made up for."""
         self._paused_ms = BoundedMap[bytes, int](_REMEMBERED)
         """By account or offer id, until when it gets no guess."""
 
+    def take(self, offer_id: bytes, ue: bytes) -> bool:
+        """Open a guess if the limits allow it."""
+        now_ms = self._member.clock.now_ms()
+        is_allowed = (
+            len(self._accounts) < _MAX_GUESSES
+            and sum(account == ue for account in self._accounts.values()) < _MAX_OF_ACCOUNT
+            and self._repaid_ms - now_ms < _WASTE_SHARE * _MAX_WASTE_MS
+            and all(self._paused_ms.get(key, 0) <= now_ms for key in (offer_id, ue))
+        )
+        if is_allowed:
+            self._accounts[offer_id] = ue
+        return is_allowed
+
+    def win(self, offer_id: bytes) -> None:
+        del self._accounts[offer_id]
+
+    def lose(self, offer_id: bytes, run_s: float) -> None:
+        """A run counts by the clock, since not every run tells its processor time when stopped."""
+        ue, now_ms = self._accounts.pop(offer_id), self._member.clock.now_ms()
+        wasted_ms = _LEAST_WASTE_MS + round(1000 * max(0, run_s))
+        self._repaid_ms = max(now_ms, self._repaid_ms) + _WASTE_SHARE * wasted_ms
+        was_ordered = self._member.market.task(offer_id) is not None
+        self._paused_ms[offer_id if was_ordered else ue] = now_ms + _PAUSE_MS
+
+
+class Guesses:
+    """A source's guesses that the ledger has not decided yet."""
+
+    def __init__(self, member: Member, bulk: Bulk, runner: TaskRunner) -> None:
+        self._member, self._bulk, self._runner = member, bulk, runner
+        self.open: dict[bytes, Guess] = {}
+        self._limits = GuessLimits(member)
+
     def make(self, offer_id: bytes, offer: Offer) -> Guess | None:
         """Return a new guess for a task that has passed this node's checks, or None if it should wait for the ledger."""
-        member, own = self._member, self._member.own_record
-        if own is None or own.advert is None or not self._is_worthwhile(offer, own.advert.speed):
-            return None
-        if offer_id in self.open or not self._is_allowed(offer_id, offer):
+        member = self._member
+        if offer_id in self.open or offer.source != member.index or not self._bulk.needs_distant_holder:
             return None
         has_copy = not offer.runtime_kind.has_module or self._bulk.has(StorageArea.MODULES, offer.module_digest)
-        if not (has_copy and self._runner.has_module(offer.module_digest, offer.runtime)):  # compiling has no bound
+        if not (has_copy and may_run_ahead(member, self._runner, offer)):
             return None
-        if (duty := likely_run(member.market, offer_id, offer, member.index, member.ledger_ms())) is None:
+        duty = likely_run(member.market, offer_id, offer, member.index, member.ledger_ms())
+        if duty is None or not self._limits.take(offer_id, offer.ue):
             return None
         guess = self.open[offer_id] = Guess(duty, asyncio.get_running_loop().time() + MAX_GUESS_S)
         return guess
 
+    def win(self, duty: RunDuty) -> None:
+        self._limits.win(duty.offer_id)
+        self.open.pop(duty.offer_id).confirm(duty)
+
     def lose(self, offer_id: bytes) -> None:
-        """Close a wrong guess. Its run counts by the clock, since not every run tells its processor time when stopped."""
-        guess, now_ms = self.open.pop(offer_id), self._member.clock.now_ms()
-        offer, ended_s = guess.duty.offer, min(guess.run_ended_s, asyncio.get_running_loop().time())
-        wasted_ms = _LEAST_WASTE_MS + round(1000 * max(0, ended_s - guess.run_began_s))
-        self._repaid_ms = max(now_ms, self._repaid_ms) + _WASTE_SHARE * wasted_ms
-        was_ordered = self._member.market.task(offer_id) is not None
-        self._paused_ms[offer_id if was_ordered else offer.ue] = now_ms + _PAUSE_MS
-
-    def _is_worthwhile(self, offer: Offer, speed: int) -> bool:
-        """Native work is paid by the ledger's clock, which would not count its start."""
-        is_own = offer.source == self._member.index and isinstance(offer, LongOffer)
-        is_metered = offer.runtime_kind.is_repeatable and not offer.runtime_kind.is_paid_by_time
-        return is_own and is_metered and is_short_call(offer, speed) and self._bulk.needs_distant_holder
-
-    def _is_allowed(self, offer_id: bytes, offer: Offer) -> bool:
-        now_ms = self._member.clock.now_ms()
-        return (
-            len(self.open) < _MAX_GUESSES
-            and sum(guess.duty.offer.ue == offer.ue for guess in self.open.values()) < _MAX_OF_ACCOUNT
-            and self._repaid_ms - now_ms < _WASTE_SHARE * _MAX_WASTE_MS
-            and all(self._paused_ms.get(key, 0) <= now_ms for key in (offer_id, offer.ue))
-        )
+        guess = self.open.pop(offer_id)
+        self._limits.lose(offer_id, min(guess.run_ended_s, asyncio.get_running_loop().time()) - guess.run_began_s)

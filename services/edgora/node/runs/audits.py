@@ -18,9 +18,6 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
-from edgora.crypto.results import proof_of_run
 from edgora.market.duties import AuditDuty, audits_owed, draw_due
 from edgora.node.data.bulk import Bulk
 from edgora.node.data.file_reader import HeldFiles
@@ -28,7 +25,7 @@ from edgora.node.data.records import InputRecord
 from edgora.node.duties.audit_chain import AuditChains
 from edgora.node.duties.workers import TaskWorkers
 from edgora.node.runs.control import AuditControl
-from edgora.node.runs.native_time import spent_of
+from edgora.node.runs.repeats import filing_of, what_it_needs
 from edgora.node.runs.task_run import NO_DIGEST, RunOutcome, TaskRunner
 from edgora.node.view.engines import has_engine
 from edgora.node.view.member import Member
@@ -46,15 +43,7 @@ from edgora.wire.market.events import (
     TaskEnded,
     Verdict,
 )
-from edgora.wire.market.transactions import (
-    DETERMINISTIC_CODES,
-    Code,
-    Draw,
-    ResultCode,
-    ResultHash,
-    audit_digest,
-    code_name,
-)
+from edgora.wire.market.transactions import DETERMINISTIC_CODES, Code, Draw, ResultCode, code_name
 
 __all__ = ["Audits", "Draws"]
 
@@ -190,16 +179,11 @@ class Audits:
             if not duty.grace_ends_ms:
                 return
             result = RunOutcome(ResultCode.UNAVAILABLE)
-        filing = ResultHash(offer_id, int(result.code), result.digest, result.fuel_used)
-        # A proof of a run is a signature by a key that only running the task reveals; it travels in `held`. If the
-        # executor gave one, so do we, and our digest also covers the sealed (encrypted) result.
-        if duty.needs_proof and result.sealed_output is not None and result.proof_key is not None:
-            proof = proof_of_run(result.proof_key, offer_id, index, self._member.genesis.ledger_domain())
-            proof = replace(proof, seen_ms=spent_of(duty.offer, result.cpu_ms, duty.speed) if duty.budget_ms else 0)
-            filing = replace(
-                filing, result_digest=audit_digest(result.digest, result.sealed_output.cipher_digest), held=(proof,)
-            )
+        filing = filing_of(self._member, duty, result)
         receipt = await self._member.submit_tx(Kind.RESULT_HASH, filing, offer_id=offer_id)
+        owed = {(each.offer_id, each.by_ms) for each in audits_owed(self._member.market, index)}
+        if not receipt.code and (offer_id, duty.by_ms) in owed:  # a checker's first filing can only confirm
+            receipt = await self._member.submit_tx(Kind.RESULT_HASH, filing, offer_id=offer_id)
         while receipt.code == Code.GRACE_RUNS:  # our clock is ahead of the ledger's
             await asyncio.sleep(RETRY_S)
             receipt = await self._member.submit_tx(Kind.RESULT_HASH, filing, offer_id=offer_id)
@@ -267,19 +251,16 @@ class Audits:
     def _earlier_auditors(self, duty: AuditDuty) -> list[int]:
         """Those who have run the task. Their copies are checked against the offer, like anybody's."""
         task = self._member.market.task(duty.offer_id)
-        auditors = task.audit.auditors if task is not None and task.audit is not None else ()
-        return [each.server for each in auditors if each.filing is not None and each.filing.code != ResultCode.NO_KEY]
+        if task is None:
+            return []
+        checkers = self._member.market.execution.state.checkers_of(duty.offer_id)
+        filed = (each for each in task.auditors if each.filing is not None and each.filing.code != ResultCode.NO_KEY)
+        return [*(each.server for each in filed), *(each.server for each in checkers if each.confirmation)]
 
     async def _fetch(self, duty: AuditDuty, control: AuditControl, pins: AsyncExitStack) -> _Fetched:
         offer = duty.offer
         holders = list(dict.fromkeys((duty.executor, offer.source, *self._earlier_auditors(duty))))
         record = await self._bulk.sealed_input(duty.offer_id, offer, holders)
         await control.prepare(record)
-        async with AsyncExitStack() as attempt:
-            files = await attempt.enter_async_context(self._bulk.files_of(offer, holders))
-            wasm = None
-            if not self._runner.has_module(offer.module_digest, offer.runtime):
-                servers = list(dict.fromkeys((*holders, *(server.id for server in self._member.market.servers()))))
-                wasm = await self._bulk.fetch_module(offer.module_digest, servers, offer.module_bytes)
-            pins.push_async_exit(attempt.pop_all())
-        return _Fetched(record, files, wasm)
+        needs = what_it_needs(self._member, self._bulk, self._runner, offer, holders)
+        return _Fetched(record, *await pins.enter_async_context(needs))

@@ -156,6 +156,7 @@ class Runs:
         """For each offer id, when the task was assigned and how many times we have started it since."""
         self._guesses: Guesses | None = None
         """Set while the duty runs."""
+        self.on_start_ahead: Callable[[bytes, Offer], None] = lambda _offer_id, _offer: None
 
     @property
     def running(self) -> int:
@@ -217,6 +218,7 @@ class Runs:
         ):
             self._start(guess.duty, RunControl(guess.duty.budget_ms, guess.duty.promised_ms), guess)
             asyncio.get_running_loop().call_at(guess.ends_s + _TICK_S, self._alarm.set)
+            self.on_start_ahead(offer_id, offer)
 
     def _start(self, duty: RunDuty, control: RunControl, guess: Guess | None = None) -> None:
         control.speed = duty.speed
@@ -230,9 +232,9 @@ class Runs:
             task, duty = member.market.task(offer_id), owed.get(offer_id)
             if duty is not None and guess.fits(duty) and offer_id in self._workers:
                 self._claim_start(duty)
-                guesses.open.pop(offer_id).confirm(duty)
+                guesses.win(duty)
             elif task is not None and task.executor == member.index and task.result is not None:  # filed already
-                guesses.open.pop(offer_id).confirm(guess.duty)
+                guesses.win(guess.duty)
             elif guess.awaits_receipt:
                 continue
             elif now_s >= guess.ends_s or (task is not None and task.state is not TaskState.OPEN):

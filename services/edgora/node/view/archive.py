@@ -494,10 +494,10 @@ def _outcome(event: events.ResultFiled | events.AuditFiled) -> tuple[int, bytes,
 
 
 def _confirms(task: TaskRecord, filing: ResultHash) -> bool:
-    """Whether this is the filing by which one of `task.confirmed_by` agreed."""
+    """Whether this is the filing by which one of `task.confirmed_by` agreed, or a checker's that may yet be."""
     result = task.result
     if result is None or result.cipher_digest is None:
-        return False
+        return task.state == TaskState.ASSIGNED and bool(filing.held)
     is_same = filing.result_digest == audit_digest(result.result_digest, result.cipher_digest)
     return is_same and any(part.server in task.confirmed_by for part in filing.held)
 

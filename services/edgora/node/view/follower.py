@@ -29,6 +29,7 @@ from edgora.market.model.records import Server
 from edgora.market.obstacles import with_causes
 from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.archive import Archive, ArchivedEvent, decode_event
+from edgora.node.view.archive_records import TaskRecord
 from edgora.node.view.gap_repair import note_gap
 from edgora.node.view.recent_blocks import RecentBlocks
 from edgora.ports.archive_store import ArchiveStore
@@ -135,6 +136,11 @@ class Follower:
             return self.market.precheck(tx)
         finally:
             execution.now_ms = ledger_ms
+
+    def proven_heights(self, task: TaskRecord) -> set[int]:
+        """Return the blocks that hold the transactions of a task's proof: its TASK, its result and its confirmations."""
+        receipts = (self.receipt(tx) for tx in (task.tx_hash, *task.confirming_txs) if tx is not None)
+        return {task.filed_height, *(receipt.height for receipt in receipts if receipt is not None)}
 
     def lanes_of(self, sender: bytes) -> list[tuple[int, int]]:
         """Return (lane, next sequence number) for each lane of a sender."""

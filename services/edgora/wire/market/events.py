@@ -320,7 +320,7 @@ class AuditDrawn(WireEvent, frozen=True):
 
     offer_id: B32
     number: U8
-    """1 for the first draw, 2 for the second, 3 for the last, which has a grace and may follow the first."""
+    """0 for the checkers of a verified task, 1 for the first draw, 2 for the second, 3 for the last, which has a grace and may follow the first."""
     witness: U16 | None
     """The server that made the draw, or None if a block hash decided it."""
     audited: bool

@@ -1,6 +1,7 @@
 """What counts as a short call, for which the way to another server would take longer than the run (market.md 4)."""
 
 from edgora.wire.market.transactions import Offer, OfferFlag
+from edgora.wire.versions import RuleSet
 
 __all__ = ["MAX_SHORT_BYTES", "NEAR_DESIRED_MS", "is_short_call"]
 
@@ -12,7 +13,8 @@ No client has ever chosen less than a second by itself.
 """
 
 
-def is_short_call(offer: Offer, speed: int) -> bool:
-    """Whether a task is unverified, has no files, a small input, and at most a second of fuel at `speed`."""
-    is_plain = not (offer.flags & OfferFlag.VERIFY.value or offer.is_channel or offer.files)
+def is_short_call(offer: Offer, speed: int, rules: RuleSet) -> bool:
+    """Whether a task has no files, a small input, and at most a second of fuel at `speed`, and waits for no audit."""
+    awaits_audit = offer.flags & OfferFlag.VERIFY.value and not (rules.checkers and offer.runtime_kind.is_repeatable)
+    is_plain = not (awaits_audit or offer.is_channel or offer.files)
     return is_plain and offer.input_octets <= MAX_SHORT_BYTES and offer.fuel_limit <= speed

@@ -19,6 +19,7 @@ __all__ = [
     "Attestation",
     "CallBack",
     "CalledBack",
+    "CheckAhead",
     "Chunk",
     "Describe",
     "Description",
@@ -135,6 +136,15 @@ class PushInput(msgspec.Struct, frozen=True, array_like=True, tag=15, forbid_unk
     answer: bytes
 
 
+class CheckAhead(msgspec.Struct, frozen=True, array_like=True, tag=24, forbid_unknown_fields=True):
+    """A source gives a likely checker the input of a short call that is being ordered. Answered by an empty Chunk."""
+
+    offer: bytes
+    """The encoded `LongOffer`."""
+    answer: bytes
+    """The encoded InputAnswer, with the whole input."""
+
+
 class Attestation(msgspec.Struct, frozen=True, array_like=True, tag=16, forbid_unknown_fields=True):
     """A validator's signature over `blocks.Executed`, for the source of a task. Answered by an empty Chunk."""
 
@@ -170,7 +180,7 @@ class SelfTest(msgspec.Struct, frozen=True, array_like=True, tag=22, forbid_unkn
     part: TestedPart
 
 
-_Push = Attestation | PushInput
+_Push = Attestation | PushInput | CheckAhead
 _OfFollower = GetDocuments | CallBack | WantHead
 Request = (
     _Push

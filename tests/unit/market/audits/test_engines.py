@@ -94,6 +94,7 @@ def test_one_that_must_be_verified_runs_again_instead():
     w.start(flags=OfferFlag.AUDITABLE | OfferFlag.VERIFY)
     w.sell(1, 2, 3, runtimes=NEW)
     w.ends(fuel_used=7_000)
+    w.miss_checkers()
     assert (w.state(), w.task(w.id).executor) == (TaskState.ASSIGNED, 1)
     w.ends(fuel_used=8_000)
     w.confirm(fuel_used=8_000)

@@ -168,7 +168,7 @@ def test_an_auditor_against_the_verdict_pays_and_the_remainder_is_burnt():
     fines = sorted((p.to if p.to is not None else -1, from_u96(p.wei)) for p in verdict.penalties)
     assert fines == sorted([(honest[0], 500), (honest[1], 500), (-1, 2 * 10**12 + 1)])
     assert w.server(liar).disputed == 1
-    assert w.server(liar).actual_ms == 0  # it was not its task
+    assert w.server(liar).actual_ms == 4 * w.server(liar).desired_ms > 0
     assert code(w.file_audit(w.id, honest[2])) == "AUDIT_CLOSED"
 
 

@@ -47,3 +47,8 @@ def test_whatever_it_says_the_ledger_goes_on_and_the_chain_takes_the_fine(fields
     assert {penalty.server for penalty in decode_payload(w.market.batch().record.payload, 4).penalties} == {3}
     w.settle()
     assert list(w.market.queue()) == []
+
+
+@pytest.mark.parametrize(("desired_ms", "answer"), [(0, "NOT_REFUTED"), (3_600_000, "OK"), (3_600_001, "NOT_REFUTED")])
+def test_it_may_desire_only_what_a_task_may(desired_ms, answer):
+    assert refute_made_up(Cores(), desired_ms=desired_ms) == answer

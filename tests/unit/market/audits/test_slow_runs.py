@@ -235,10 +235,11 @@ def test_a_much_slower_auditor_is_drawn_last_and_does_not_give_up_too_soon():
     w = Cores()
     w.sell(1, 2, speed=100 * M)
     for _ in range(4):
-        w.start(run_ms=2_000, flags=VERIFY)
+        w.start(run_ms=2_000)
         w.ends(**RUN)
+        w.dispute()
         assert w.confirm(code=ResultCode.UNAVAILABLE, fuel_used=0) == 3
-        assert audits_owed(w.market, 1)[0].budget_ms == 4 * 10 * 2_000
+        assert audits_owed(w.market, w.auditors(w.id)[0])[0].budget_ms == 4 * 10 * 2_000
         w.confirm(**RUN)
 
 
@@ -246,6 +247,7 @@ def test_an_audit_lasts_long_enough_to_fetch_the_files():
     w = Cores()
     w.start(files=(FileRef(bytes(32), 2 * 10**9),), run_ms=1_000, flags=VERIFY)
     w.ends()
+    w.miss_checkers()
     (duty,) = audits_owed(w.market, w.auditors(w.id)[0])
     assert duty.by_ms - w.now_ms == 1_001_000, "where two auditors need 400 s at 10 MB/s"
 
@@ -358,8 +360,8 @@ def test_a_wrong_result_is_never_verified():
     w = Cores()
     w.start(flags=VERIFY)
     w.ends(**RUN, output=b"lie")
-    w.confirm(**RUN)
-    w.confirm(**RUN)
+    for _ in range(3):  # the checker, and two auditors
+        w.confirm(**RUN)
     assert (w.state(), w.faults()) == (TaskState.DISPUTED, [0])
 
 

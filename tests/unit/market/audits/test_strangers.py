@@ -119,7 +119,7 @@ def test_a_verified_task_goes_to_no_stranger(admitted, executor):
 def test_a_waiting_verified_task_goes_to_a_server_as_soon_as_it_is_admitted():
     w = world()
     w.sell(0, 1, 2, 3, fine_ask=50, slots=1)
-    for _ in range(4):
+    for _ in range(2):  # each takes the slot of a checker too
         run(w, flags=VERIFY)
     waiting = w.submit(w.ue, flags=VERIFY)
     w.run(1_000)

@@ -256,7 +256,7 @@ def test_latency_sums_of_a_batch_stay_below_2_to_the_31():
     blocker = final(w)
     w.run(60_000)
     assert w.task(blocker).batch == 1
-    per_task = 3_600_000  # 4 x this for each late one: 149 of them fit below 2^31
+    per_task = 3_600_000  # each late one counts 4 x this or more, so at most 149 of them fit below 2^31
     ids = []
     for k in range(160):
         ids.append(w.submit(w.ue, source=3, flags=0, desired_ms=per_task, deadline_ms=w.now_ms + 300_000))
@@ -266,10 +266,10 @@ def test_latency_sums_of_a_batch_stay_below_2_to_the_31():
     for x in ids:
         w.file(x, code=ResultCode.WALL, fuel_used=0)
     w.settle()
-    payload = decode_payload(w.market.batch().record.payload, 4)
+    payload, left = decode_payload(w.market.batch().record.payload, 4), list(w.market.queue())
     row = next(server for server in payload.servers if server.actual_ms)
-    assert row.actual_ms == (2**31 - 1) // (4 * per_task) * 4 * per_task
-    assert len(list(w.market.queue())) == 160 - row.actual_ms // (4 * per_task)
+    assert row.actual_ms < 2**31 <= row.actual_ms + left[0].actual_ms
+    assert len(left) == 160 - row.desired_ms // per_task
 
 
 # ---- certification -------------------------------------------------------------------------------------------------------

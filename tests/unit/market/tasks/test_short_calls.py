@@ -31,7 +31,7 @@ def executor(w, **fields):
         ({"fuel_limit": 10**9 + 1}, 0),
         ({"input_octets": MAX_SHORT_BYTES + 1}, 0),
         ({"files": (FileRef(bytes(32), 1),)}, 0),
-        ({"flags": OfferFlag.AUDITABLE | OfferFlag.VERIFY}, 0),
+        ({"flags": OfferFlag.AUDITABLE | OfferFlag.VERIFY}, 3),
         ({"fine_price": 49}, 0),
         ({"desired_ms": 1_000}, 0),
         ({"desired_ms": 500}, 0),

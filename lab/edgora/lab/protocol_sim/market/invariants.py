@@ -90,19 +90,26 @@ def check(market: Market) -> list[str]:
     """Return the violations in the current state."""
     tasks = list(market.tasks())
     servers = {server.id: server for server in market.servers()}
-    violations = [*_check_rooms(tasks, servers), *_check_reservations(market, tasks), *_check_queue(market, tasks)]
+    violations = [
+        *_check_rooms(market, tasks, servers),
+        *_check_reservations(market, tasks),
+        *_check_queue(market, tasks),
+    ]
     violations += _check_memory(market, tasks)
     for task in tasks:
         violations += [f"{_label(task)}: {violation}" for violation in _check_task(market, task)]
     return violations
 
 
-def _check_rooms(tasks: Sequence[Task], servers: Mapping[int, Server]) -> Iterator[str]:
-    """J2: a server's used room, the fuel that it has taken on, equals the total weight of its tasks and audits."""
+def _check_rooms(market: Market, tasks: Sequence[Task], servers: Mapping[int, Server]) -> Iterator[str]:
+    """J2: a server's used room, the fuel that it has taken on, equals the total weight of its tasks, checks and audits."""
     used = dict.fromkeys(servers, 0)
     for task in tasks:
         if task.state == S.ASSIGNED and task.executor is not None:
             used[task.executor] += task.weight
+        if task.state in {S.ASSIGNED, S.DONE}:
+            for checker in market.execution.state.checkers_of(task.offer_id):
+                used[checker.server] += checker.weight
         if task.state == S.DONE and task.audit is not None:
             for auditor in task.audit.auditors:
                 used[auditor.server] += 0 if auditor.closed else auditor.weight

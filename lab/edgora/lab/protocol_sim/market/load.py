@@ -265,7 +265,7 @@ class MarketLoad:
                 continue
             if filing is not None:
                 yield _order(seller, Kind.RESULT_HASH, filing, result_lane(run.offer_id))
-        for audit in duties.audits_owed(market, seller.id):
+        for audit in (*duties.checks_owed(market, seller.id), *duties.audits_owed(market, seller.id)):
             if rng.random() < 0.4:
                 filing = self._fleet.audit(seller, audit) if audit.budget_ms else self._build_audit(seller, audit)
                 if filing is not None:

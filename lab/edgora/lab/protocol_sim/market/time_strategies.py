@@ -165,7 +165,8 @@ class _CoresRun(MarketRun):
                     output=_output(outcome),
                     spent=outcome.spent,
                 )
-        for audit in duties.audits_owed(self.market, seller.id):
+        checks = (duty for duty in duties.checks_owed(self.market, seller.id) if duty.offer_id in self._filed)
+        for audit in (*checks, *duties.audits_owed(self.market, seller.id)):
             outcome = self._audit(seller, audit)
             yield seller.audit(
                 audit.offer_id, code=outcome.code, fuel_used=outcome.fuel, output=_output(outcome), spent=outcome.spent

@@ -86,6 +86,10 @@ const STAGE_BUILDERS = {
   // The draw decides whether the result is audited. The witness is the server that draws.
   AuditDrawn(event, add) {
     const { audited, auditors, witness, number } = event.data;
+    if (number === 0) {
+      add(`drawn-${event.id}`, "Checked alongside", event.time_ms, { height: event.height, notes: [`It runs on ${serverList(auditors.map((auditor) => auditor.server))} at the same time.`] });
+      return;
+    }
     const drawnBy = witness === null ? "by a block's hash" : `by server ${witness}`;
     add(`drawn-${event.id}`, audited ? `Drawn for audit${number > 1 ? " again" : ""}` : "Drawn: no audit", event.time_ms, {
       height: event.height, notes: [audited ? `Drawn ${drawnBy}: ${serverList(auditors.map((auditor) => auditor.server))} re-execute it.` : `Drawn ${drawnBy}: it becomes final without one, unless its user disputes it.`],

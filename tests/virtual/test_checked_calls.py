@@ -1,0 +1,99 @@
+"""Among servers 50 ms apart, a verified task takes no longer than an unverified one, and survives its checker."""
+
+import asyncio
+import dataclasses
+import json
+import statistics
+from contextlib import asynccontextmanager
+
+import pytest
+from wasmtime import wat2wasm
+
+from edgora import Program
+from virtual.distant import USUAL_ASKS, Distant, now_s
+from virtual.test_nearest_node import in_virtual_time
+
+SOURCE = 1
+EMPTY = bytes(wat2wasm('(module (memory (export "memory") 1) (func (export "_start")))'))
+
+
+@asynccontextmanager
+async def user_of(**how):
+    async with Distant(50, **how) as platform:
+        user = platform.user(SOURCE)
+        await user.fund(10**18)
+        await asyncio.sleep(4)
+        yield platform, user
+
+
+async def multiply(user, number):
+    """Return the seconds that a verified call takes, and the servers that vouch for it."""
+    began_s = now_s()
+    result = await user.run("matmul", b'{"a": [[%d]], "b": [[3]]}' % number, verify=True)
+    assert json.loads(result.content)["c"] == [[3 * number]]
+    return now_s() - began_s, set(result.parts[0].servers)
+
+
+@pytest.mark.parametrize(("asks", "vouching"), [(USUAL_ASKS, 2), ((*USUAL_ASKS, *USUAL_ASKS[:3]), 3)], ids=["4", "7"])
+@pytest.mark.slow
+@in_virtual_time
+async def test_a_short_call_waits_for_seven_messages(asks, vouching):
+    async with user_of(asks=asks) as (_, user):
+        calls = [await multiply(user, number) for number in range(30)]
+        assert {len(servers) for _, servers in calls} == {vouching}
+        assert statistics.median(seconds for seconds, _ in calls[20:]) <= 0.375  # each checker first compiles it
+
+
+@pytest.mark.slow
+@in_virtual_time
+async def test_a_long_run_is_waited_for_once():
+    async with user_of(asks=USUAL_ASKS) as (platform, user):
+        times = []
+        for number, platform.run_s in enumerate([0, 0, 10, 10, 10]):  # the first two bring the module to its servers
+            began_s = now_s()
+            result = await user.run(Program(EMPTY, b"%d" % number, fuel_limit=4 * 10**10), verify=True)
+            times.append(now_s() - began_s)
+            assert len(set(result.check().servers)) == 2
+        assert statistics.median(times[2:]) <= 10.75
+
+
+@pytest.mark.parametrize("liar", range(4))
+@pytest.mark.slow
+@in_virtual_time
+async def test_no_lie_of_one_server_reaches_the_user_and_no_other_server_loses_an_audit(liar):
+    async with user_of() as (platform, user):  # at equal asks, all take turns to check
+        for number in range(8):
+            await multiply(user, number)
+        runner, lies = platform.runners[liar], []
+        honest = runner.run
+
+        async def lie(job):
+            result = await honest(job)
+            lies.append(job)
+            return dataclasses.replace(result, output=result.output[:-1] + b"\x7f")
+
+        runner.run = lie
+        for number in range(12):
+            assert liar not in (await multiply(user, number))[1]
+        assert lies
+        assert {server.id for server in platform.ledger.market.servers() if server.disputed or server.late} <= {liar}
+
+
+@pytest.mark.slow
+@in_virtual_time
+async def test_calls_go_on_when_a_checker_dies():
+    async with user_of(asks=USUAL_ASKS) as (platform, user):
+        checkers = [(await multiply(user, number))[1] - {SOURCE} for number in range(12)]
+        dead = max(set().union(*checkers))
+        await platform.kill(dead)
+        calls = [await multiply(user, number) for number in range(12)]
+        assert all(len(servers - {dead}) == 2 for _, servers in calls)
+        assert max(seconds for seconds, _ in calls) < 10
+
+
+@pytest.mark.slow
+@in_virtual_time
+async def test_under_version_10_the_check_follows_the_run():
+    async with user_of(asks=USUAL_ASKS, version=10) as (_, user):
+        calls = [await multiply(user, number) for number in range(6)]
+        assert all(seconds > 0.7 and len(servers) == 2 for seconds, servers in calls)
