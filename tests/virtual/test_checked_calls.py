@@ -81,6 +81,35 @@ async def test_no_lie_of_one_server_reaches_the_user_and_no_other_server_loses_a
 
 @pytest.mark.slow
 @in_virtual_time
+async def test_a_checker_that_is_drawn_as_an_auditor_drops_its_check():
+    """Else the check, which may end elsewhere, could be filed second, and would then be held against it."""
+    async with user_of(asks=USUAL_ASKS) as (platform, user):
+        [checker] = [await multiply(user, number) for number in range(8)][-1][1] - {SOURCE}
+        lying, slow, seen = platform.runners[SOURCE], platform.runners[checker], []
+        run_of_liar, run_of_checker = lying.run, slow.run
+
+        async def lie(job):
+            result = await run_of_liar(job)
+            return dataclasses.replace(result, output=result.output[:-1] + b"\x7f")
+
+        async def hang_once(job):
+            if not seen:
+                seen.append("check begins")
+                try:
+                    await asyncio.Event().wait()
+                finally:
+                    seen.append("check ends")
+            result = await run_of_checker(job)
+            seen.append("audit ends")
+            return result
+
+        lying.run, slow.run = lie, hang_once
+        await multiply(user, 9)
+        assert seen[:3] == ["check begins", "check ends", "audit ends"]
+
+
+@pytest.mark.slow
+@in_virtual_time
 async def test_calls_go_on_when_a_checker_dies():
     async with user_of(asks=USUAL_ASKS) as (platform, user):
         checkers = [(await multiply(user, number))[1] - {SOURCE} for number in range(12)]

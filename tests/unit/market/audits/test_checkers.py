@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from edgora.market.duties import audits_owed, checks_owed
+from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import AuditDrawn
 from edgora.wire.market.transactions import OfferFlag, ResultCode, TaskState, code_name
 from unit.market.cores import CORES_PARAMS, Cores, M
@@ -97,8 +98,16 @@ def test_one_dissent_does_not_wait_for_the_other_checker():
 def test_a_checker_that_copies_the_digest_confirms_nothing():
     w, [checker] = started()
     w.ends(**RUN)
-    assert code_name(w.file_audit(w.id, checker, proven=False, **RUN).code) == "AUDIT_FORM"
-    assert w.state() == TaskState.DONE
+    seller = w.seller(checker)
+    right = seller.audit(w.id, **RUN)
+
+    def file(*proofs):
+        return code_name(w.send(seller.key, Kind.RESULT_HASH, replace(right, held=proofs)).code)
+
+    assert file() == "AUDIT_FORM"
+    assert file(w.seller(0).run_proof(w.id, b"output")) == "AUDIT_FORM"
+    assert file(seller.run_proof(w.id, b"a guess")) == "OK"
+    assert (w.state(), draws(w)) == (TaskState.DONE, [0, 1])
 
 
 def test_a_silent_checker_is_awaited_for_a_second_and_half_of_the_run_and_still_counts_later():
