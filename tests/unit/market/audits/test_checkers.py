@@ -150,6 +150,7 @@ def test_a_task_that_runs_again_forgets_the_confirmations_of_its_first_run():
     check(w, checker)
     w.ends(code=ResultCode.BAD_INPUT, fuel_used=0)
     w.until_state(w.id, TaskState.ASSIGNED)
+    assert 0 not in w.checkers(w.id), "it is the source, but has failed this task"
     w.ends(**RUN)
     assert w.state() == TaskState.DONE
     w.confirm(**RUN)
