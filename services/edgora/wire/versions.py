@@ -177,10 +177,14 @@ class RuleSet:
 
     checkers: bool = False
     """The block that assigns a verified task names f servers that run it too, so a verified call can be a short call."""
+    few_verify_natively: bool = False
+    """f + 1 servers of a variant suffice to verify a native task. If so few differ, it is free."""
     crashes_spare_stakes: bool = False
     """Auditors' lack of an input costs no stake where silence hides no lie: in a verified task."""
     faults_lower_reputation: bool = False
     """A lost audit or a late task counts as slower than the server's own record, however slow that is."""
+    private_modules: bool = False
+    """A user's module serves only accounts that have uploaded it. Nodes of 0.9.0 could not fetch it, or would give it away."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -334,11 +338,15 @@ _TENTH = replace(
 _ELEVENTH = replace(
     _TENTH,
     changes="The servers that check a verified task run it at the same time as its executor. "
+    "Two alike servers of four can verify a native task. "
     "An executor that is down when a verified task is audited comes last, and is not fined. "
-    "A lost audit or a late task always lowers a server's reputation.",
+    "A lost audit or a late task always lowers a server's reputation. "
+    "A user's own module goes only to servers that have a duty for it, and runs only for accounts that have uploaded it.",
     checkers=True,
+    few_verify_natively=True,
     crashes_spare_stakes=True,
     faults_lower_reputation=True,
+    private_modules=True,
 )
 _IN_ORDER = _FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH, _SIXTH, _SEVENTH, _EIGHTH, _NINTH, _TENTH, _ELEVENTH
 _RULES = dict(enumerate(_IN_ORDER, start=1))
