@@ -48,6 +48,21 @@ class TestUe:
         self.sealing = sealing_key("ue")
         self.address = "0x" + self.key.address.hex()
         self.nonce = 0
+        self.sources: set[int] = set()
+        """The servers to which it has uploaded `WASM`."""
+
+    def signed(self, content: bytes) -> str:
+        """The query that makes an upload this device's."""
+        return Wallet(self.key, self.sealing).upload_query(self.platform.genesis.ledger_domain(), content)
+
+    async def put_module(self, server: int, wasm: bytes = WASM) -> httpx2.Response:
+        path = f"/v1/modules/0x{keccak(wasm).hex()}?{self.signed(keccak(wasm))}"
+        return await self.platform.clients[server].put(path, content=wasm)
+
+    async def bring_module(self, server: int) -> None:
+        if server not in self.sources:
+            self.sources.add(server)
+            await self.put_module(server)
 
     def sealed(self, *, source: int = 0, data: bytes = b"hello", args: bytes = b"", **fields: Any) -> "Draft":
         """An offer with its sealed input: 10 Mfuel at 100 gwei/Mfuel, deadline in 10 minutes."""
@@ -118,12 +133,12 @@ class Draft:
 
     async def upload(self, body: dict[str, Any] | None = None, *, signed: bool = False) -> httpx2.Response:
         """signed: as clients do now. Those of earlier releases do not."""
-        source = self.platform.clients[self.offer.source if self.offer.source < 4 else 0]
+        source = self.offer.source if self.offer.source < 4 else 0
+        await self.ue.bring_module(source)
         url = f"/v1/inputs/0x{self.offer.input_digest.hex()}"
         if signed:
-            wallet, domain = Wallet(self.ue.key, self.ue.sealing), self.platform.genesis.ledger_domain()
-            url += f"?offer=0x{self.id.hex()}&{wallet.upload_query(domain, self.id)}"
-        return await source.put(url, json=body or self.upload_json())
+            url += f"?offer=0x{self.id.hex()}&{self.ue.signed(self.id)}"
+        return await self.platform.clients[source].put(url, json=body or self.upload_json())
 
     def voucher(
         self, *, cap: int | None = None, until_s: int | None = None, key: SigningKey | None = None

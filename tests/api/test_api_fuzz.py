@@ -40,7 +40,11 @@ def test_a_generated_client_uploads_a_module_and_reads_tasks(node: Service, tmp_
     with generated_client(node, tmp_path) as api:
         stored = api.call("PUT", "/v1/modules/{digest}", digest=digest, body=api.types.File(io.BytesIO(wasm)))
         assert (stored.status_code, stored.parsed.digest) == (201, digest)
-        assert api.call("GET", "/v1/modules/{digest}", digest=digest).parsed.payload.read() == wasm
+        assert api.call("GET", "/v1/modules/{digest}", digest=digest).parsed.code == "not_found"
+        kernel = kernels.load("spin")
+        public = f"0x{kernel.digest.hex()}"
+        api.call("PUT", "/v1/modules/{digest}", digest=public, body=api.types.File(io.BytesIO(kernel.wasm)))
+        assert api.call("GET", "/v1/modules/{digest}", digest=public).parsed.payload.read() == kernel.wasm
         (task,) = api.call("GET", "/v1/tasks", limit=1).parsed.items
         assert api.call("GET", "/v1/tasks/{id}", id=task.id).parsed.state == "SETTLED"
         assert api.call("GET", "/v1/tasks/{id}", id=digest).parsed.code == "not_found"

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from api.devices import Draft, TestUe
 from api.world import Platform
+from edgora import kernels
 from edgora.crypto.sign import SigningKey
 from edgora.lab.platform_sim.echo_runner import WASM
 from edgora.node.host.settings import LimitSettings
@@ -243,6 +244,7 @@ async def put(draft: Draft, body: dict[str, Any], node: int = 0, digest: str | N
 
 async def test_an_input_is_checked_before_it_is_stored(platform: Platform) -> None:
     ue = TestUe(platform)
+    await ue.bring_module(0)
     draft = ue.sealed(data=b"x" * 50)
     whole = draft.upload_json()
 
@@ -285,14 +287,16 @@ async def test_an_input_is_checked_before_it_is_stored(platform: Platform) -> No
 
 
 async def test_modules(platform: Platform) -> None:
-    client, name = platform.clients[0], "0x" + keccak(WASM).hex()
-    assert (await client.get(f"/v1/modules/{name}")).content == WASM
+    client, kernel = platform.clients[0], kernels.load("spin").wasm
+    name = "0x" + keccak(kernel).hex()
+    assert (await client.put(f"/v1/modules/{name}", content=kernel)).status_code == 201
+    assert (await client.get(f"/v1/modules/{name}")).content == kernel
     known = await client.get(f"/v1/modules/{name}", headers={"If-None-Match": f'"{name}"'})
     assert (known.status_code, known.content) == (304, b"")
     head = await client.head(f"/v1/modules/{name}")
     assert (head.status_code, head.content) == (200, b"")
     assert (await client.head(f"/v1/modules/{ZERO}")).status_code == 404
-    assert (await client.put(f"/v1/modules/{name}", content=WASM)).status_code == 200
+    assert (await client.put(f"/v1/modules/{name}", content=kernel)).status_code == 200
     refused(await client.get(f"/v1/modules/{ZERO}"), 404, "not_found", "digest")
     refused(await client.get(f"/v1/modules/{ZERO}", headers={"If-None-Match": f'"{ZERO}"'}), 404, "not_found", "digest")
     refused(await client.put(f"/v1/modules/{name}", content=WASM + b"\0"), 400, "bad_request", "digest")
@@ -361,8 +365,10 @@ async def test_a_refusal_names_the_value_and_what_to_send_instead(platform: Plat
 
 
 async def test_a_head_is_a_get_without_its_body(platform: Platform) -> None:
-    client = platform.clients[0]
-    for path in ("/healthz", "/v1/blocks/1", f"/v1/modules/0x{keccak(WASM).hex()}", f"/v1/tasks/{ZERO}"):
+    client, kernel = platform.clients[0], kernels.load("matmul")
+    module = f"/v1/modules/0x{kernel.digest.hex()}"
+    await client.put(module, content=kernel.wasm)
+    for path in ("/healthz", "/v1/blocks/1", module, f"/v1/tasks/{ZERO}"):
         head, whole = await client.head(path), await client.get(path)
         assert (head.status_code, head.content) == (whole.status_code, b"")
         assert head.headers["content-length"] == str(len(whole.content))

@@ -102,4 +102,6 @@ class Platform(SimulatedPlatform):
         assert answer.status_code == 200, answer.text
         await self.until(lambda: (a := self.ledger.market.account(ue.key.address)) is not None and a.balance >= wei)
         await self.until(lambda: all(n.follower.market.account(ue.key.address) for n in self.nodes))
+        for server in range(len(self.clients)):
+            await ue.bring_module(server)
         return ue

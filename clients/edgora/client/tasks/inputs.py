@@ -72,13 +72,14 @@ def upload_options(session: Session, *, is_retry: bool) -> dict[str, Any]:
 
 
 def upload_module_to(session: Session, order: Order, node: str, *, is_retry: bool) -> Flow[None]:
-    """Upload the order's module to the server at the URL `node`, unless that has it."""
+    """Upload the order's module to the server at the URL `node`, unless that has it for this account."""
     name = module_name(order)
     if not kind_of(order.runtime).has_module or (node, name) in session.stored_modules:
         return
     path = f"/v1/modules/{name}"
     try:
-        yield from ask(session, "HEAD", path, node=node, **upload_options(session, is_retry=is_retry))
+        asked = f"{path}?account={hex0x(session.wallet.address)}"
+        yield from ask(session, "HEAD", asked, node=node, **upload_options(session, is_retry=is_retry))
     except NotFound:
         trust, _ = session.known()
         options, query = upload_options(session, is_retry=is_retry), ""

@@ -86,7 +86,7 @@ async function uploadModule(session, { module, runtime }, node, { timeoutMs, sin
   const digest = moduleDigest(module);
   const path = `/v1/modules/${hex0x(digest)}`;
   if (!module.length || session.storedModules.has(node + path)) return; // a model has no module
-  const isThere = module.length > LARGE_MODULE_BYTES && await session.ask("HEAD", path, { node, timeoutMs, singlePass }).then(() => true, (error) => {
+  const isThere = module.length > LARGE_MODULE_BYTES && await session.ask("HEAD", `${path}?account=${session.address}`, { node, timeoutMs, singlePass }).then(() => true, (error) => {
     if (error instanceof EdgoraError && error.code === "not_found") return false;
     throw error;
   });

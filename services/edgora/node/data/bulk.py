@@ -18,6 +18,7 @@ from edgora.market.audits.auditors import holders_in_order
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.early_results import EarlyResults
 from edgora.node.data.file_reader import HeldFiles
+from edgora.node.data.module_access import ModuleAccess
 from edgora.node.data.peers import Peers, decode_answer, opened_input
 from edgora.node.data.quota import Owner
 from edgora.node.data.records import InputRecord, ResultRecord, bare_log, misfit
@@ -29,11 +30,11 @@ from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
 from edgora.timeouts import shielded
 from edgora.wire.encoding.codec import decode, encode
-from edgora.wire.errors import TooMany, Unavailable, WireError
+from edgora.wire.errors import NotFound, TooMany, Unavailable, WireError
 from edgora.wire.market.transactions import MAX_MODULE, Held, HeldPart, LongOffer, Offer, OfferFlag
 from edgora.wire.tasks import peer
 
-__all__ = ["Bulk", "has_stated_size"]
+__all__ = ["Bulk", "has_stated_size", "no_module"]
 
 T = TypeVar("T")
 
@@ -68,6 +69,14 @@ def has_stated_size(offer: Offer, module_bytes: int) -> bool:
     return stated == module_bytes or not (stated or offer.runtime) or max(stated, module_bytes) <= MAX_LINK_MODULE
 
 
+def no_module(digest: bytes) -> NotFound:
+    return NotFound(
+        f"this node does not have module 0x{digest.hex()}, or may not give it to you",
+        field="digest",
+        fix="ask another node, or PUT it; a user's own module goes only to servers that have a duty for it",
+    )
+
+
 class Bulk:
     """Reads, fetches and stores bulk data."""
 
@@ -84,6 +93,7 @@ class Bulk:
         self._member, self._storage, self._peers, self._files = member, storage, peers, files
         self.builds: dict[bytes, Path] = {}
         """The builds of installed runtimes that other members may fetch like modules, by digest."""
+        self.module_access = ModuleAccess(member, storage)
         self.snippets = SnippetCache()
         self.early_results = EarlyResults(member, storage)
         self._slow_until_ms: dict[int, int] = {}
@@ -130,6 +140,14 @@ class Bulk:
             return blobs.get(area, key)
         async with self._large_reads:
             return await asyncio.to_thread(blobs.get, area, key)
+
+    async def check_module_reader(self, digest: bytes, server: int | None, offer_id: bytes | None) -> None:
+        """Raise NotFound unless a module is here, and that server may have it for that task."""
+        if digest in self.builds:
+            return
+        is_here = self._storage.blobs.has(StorageArea.MODULES, digest)
+        if not (is_here and await self.module_access.may_read(digest, server, offer_id)):
+            raise no_module(digest)
 
     async def module_part(self, digest: bytes, offset: int, count: int) -> tuple[int, bytes] | None:
         """Return a local module's size and up to `count` of its bytes, without reading the rest. None if it is not here."""
@@ -186,27 +204,40 @@ class Bulk:
             self._storage.claim(area, key, owner)
         return is_new
 
-    async def fetch_module(self, digest: bytes, servers: Sequence[int], size: int = 0) -> bytes:
-        """Return a module from the local store, or else from the first of `servers` that has it. Raises Unavailable.
+    def may_use_module(self, offer: Offer) -> bool:
+        """Whether this server may run an offer with a copy that it has, or has compiled, perhaps for another account."""
+        return self.module_access.may_use(offer.module_digest, offer.ue)
 
-        `size` is what the offer states, or 0 if it states none.
+    def has_module(self, offer: Offer) -> bool:
+        """Whether an offer's module is stored here for its account, so that other servers can fetch it for the task."""
+        return self.may_use_module(offer) and self.has(StorageArea.MODULES, offer.module_digest)
+
+    async def fetch_module(self, offer: Offer, servers: Sequence[int]) -> bytes:
+        """Return a task's module from the local store, or else from the first of `servers` that gives it.
+
+        Raises Unavailable.
         """
-        local = await self.get(StorageArea.MODULES, digest)
-        if local is not None:
+        access, digest, size = self.module_access, offer.module_digest, offer.module_bytes
+        if self.may_use_module(offer) and (local := await self.get(StorageArea.MODULES, digest)) is not None:
             return local
+        # Before version 11, the other server may run 0.9.0, which knows no request that names a task.
+        offer_id = offer.digest(self._member.genesis.market_domain()) if access.is_enforced else None
 
         async def fetch_from(server: int) -> bytes:
             if size > MAX_LINK_MODULE:
+                query = "" if offer_id is None else access.download_query(offer_id, server)
                 try:
-                    return await self.files.downloads.module(server, digest, size)
+                    return await self.files.downloads.module(server, digest, size, query)
                 except Unavailable:
                     if size > MAX_MODULE:  # below it, the links still serve where servers cannot reach each other's API
                         raise
-            return await self._peers.module(server, digest)
+            return await self._peers.module(server, digest, offer_id)
 
         wasm = await self._peers.first_of(self._other_servers(servers), fetch_from, size)
         with contextlib.suppress(TooMany):
-            await self.put(StorageArea.MODULES, digest, wasm)
+            await access.grant(digest, offer.ue, offer.ue)
+            if not self.has(StorageArea.MODULES, digest):
+                await self.put(StorageArea.MODULES, digest, wasm)
         return wasm
 
     async def sealed_input(

@@ -196,16 +196,16 @@ class Downloads:
         except (Conflict, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             raise Unavailable(f"server {server} sends a malformed log") from None
 
-    async def module(self, server: int, digest: bytes, size: int) -> bytes:
-        """Fetch a module in pieces, so that the sender never holds more than one. Raises Unavailable."""
-        buffer = BytesIO()
+    async def module(self, server: int, digest: bytes, size: int, query: str = "") -> bytes:
+        """Fetch a module in pieces, so that the sender never holds more than one. Raises Unavailable.
+
+        A private module needs the `query` that shows this server's duty.
+        """
+        buffer, path = BytesIO(), f"/v1/modules/0x{digest.hex()}{query}"
         try:
             for start in range(0, size, CHUNK_BYTES):
                 span = f"bytes={start}-{min(start + CHUNK_BYTES, size) - 1}"
-                piece = await self._get(
-                    server, f"/v1/modules/0x{digest.hex()}", CHUNK_BYTES, _CHUNK_TIMEOUT_S, Range=span
-                )
-                buffer.write(piece)
+                buffer.write(await self._get(server, path, CHUNK_BYTES, _CHUNK_TIMEOUT_S, Range=span))
         except (Unavailable, Conflict) as error:
             raise Unavailable(f"server {server} gives no module: {error.detail}") from None
         wasm = buffer.getvalue()

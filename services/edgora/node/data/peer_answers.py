@@ -2,6 +2,7 @@
 
 Rule 1: an input or result is handed out only if the ledger authorizes it, through an assignment, a drawn audit or a
         filed result. This node may be a few blocks behind the caller, so it waits briefly for the authorization.
+        `module_access` has the rules for modules.
 Rule 2: an input's content key is resealed to the caller's certified RSA key and to no other key.
 Rule 3: `Held`, this server's statement that it has a copy of a result, is signed only after the copy is on disk.
         A copy is taken from the task's executor, or before that from its source (`early_results`).
@@ -17,7 +18,7 @@ import msgspec
 from edgora.crypto.results import is_reference
 from edgora.crypto.seal import Envelope, SealError, SharedKey
 from edgora.market import duties
-from edgora.node.data.bulk import Bulk
+from edgora.node.data.bulk import Bulk, no_module
 from edgora.node.data.call_backs import CallBacks
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.directory import Directory
@@ -122,7 +123,7 @@ class PeerAnswers:
             case peer.GetDocuments() | peer.CallBack() | peer.WantHead() | peer.SelfTest():
                 return await self._do_favour(caller, request)
             case peer.GetModule():
-                return await self._serve_module(request)
+                return await self._serve_module(caller, request)
             case peer.GetInputShared():
                 return await self._serve_input(caller, request)
             case peer.GetCalls():
@@ -185,10 +186,12 @@ class PeerAnswers:
             raise NotFound(f"the {label} of task 0x{offer_id.hex()} is not here")
         return record
 
-    async def _serve_module(self, request: peer.GetModule) -> peer.Chunk:
+    async def _serve_module(self, caller: int, request: peer.GetModule) -> peer.Chunk:
+        offer_id = request.offer_id if isinstance(request, peer.GetModuleFor) else None
+        await self._bulk.check_module_reader(request.digest, caller, offer_id)
         part = await self._bulk.module_part(request.digest, request.offset, peer.CHUNK)
         if part is None:
-            raise NotFound(f"module 0x{request.digest.hex()} is not here")
+            raise no_module(request.digest)
         return peer.Chunk(*part)
 
     async def _serve_input(self, caller: int, request: peer.GetInputShared) -> peer.InputAnswer:

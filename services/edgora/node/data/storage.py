@@ -5,8 +5,9 @@ stranger. Each storage area (modules, inputs, results, logs) has a quota, and al
 When a quota is full, the least recently used blobs are evicted, except those that an unfinished task needs. An evicted
 module is fetched again from a server that has it.
 
-A module's key is its digest; any other blob's key is its task's offer id, to which a further copy of a result adds its
-cipher digest. An owner is an account's address (bytes) or a stranger's network address (str).
+A module's key is its digest, to which a grant (`module_access`) adds an account. Any other blob's key is its task's
+offer id, to which a further copy of a result adds its cipher digest. An owner is an account's address (bytes) or a
+stranger's network address (str).
 """
 
 import asyncio
@@ -23,7 +24,7 @@ from edgora.wire.errors import TooMany
 from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.transactions import TaskState
 
-__all__ = ["EARLY_BYTES", "EARLY_MS", "Storage", "task_of"]
+__all__ = ["EARLY_BYTES", "EARLY_MS", "Storage", "grant_key", "task_of"]
 
 STRANGER_DIVISOR = 16
 """All strangers together get 1/STRANGER_DIVISOR of each quota."""
@@ -41,6 +42,10 @@ _WRITE_MS, _BYTES_PER_MS = 50, 5_000
 def task_of(key: bytes) -> bytes:
     """Return the offer id in a blob's key."""
     return key[:32]
+
+
+def grant_key(module: bytes, account: bytes) -> bytes:
+    return module + account
 
 
 class Storage:
@@ -61,7 +66,7 @@ class Storage:
         self._worked_ms = 0
         """How long all writes so far would have taken on a modest disk."""
         self._needed_modules = frozenset[bytes]()
-        """The modules of unfinished tasks, as of `_modules_height`."""
+        """The keys of the modules and grants of unfinished tasks, as of `_modules_height`."""
         self._modules_height = -1
         self._expected_ms: dict[bytes, int] = {}
         """The tasks whose result is here already, each with the ledger time after which it cannot come."""
@@ -88,14 +93,22 @@ class Storage:
         If `owner` is None, the blob is charged to the UE of its task, or to NOBODY if there is no such task. A write
         that has started completes even if the caller is cancelled.
         """
-        owner = self._payer(key) if owner is None else owner
+        self._charge(area, key, len(data), self._payer(key) if owner is None else owner)
+        await shielded(self._write_serialized(area, key, data, durable))
+
+    def put_empty(self, area: StorageArea, key: bytes, owner: Owner) -> None:
+        """Like `put`, for a caller that cannot wait. What it evicts is deleted with the next `put`."""
+        self._charge(area, key, 0, owner)
+        self._evicted.discard((area, key))
+        self.blobs.put(area, key, b"")
+
+    def _charge(self, area: StorageArea, key: bytes, octets: int, owner: Owner) -> None:
         accounts, strangers = self._account_quotas[area], self._stranger_quotas[area]
         if isinstance(owner, bytes):  # an account, not a stranger
-            self._evicted |= {(area, victim) for victim in accounts.add(owner, key, len(data))}
+            self._evicted |= {(area, victim) for victim in accounts.add(owner, key, octets)}
             strangers.drop(key)
         elif key not in accounts:  # a blob that an account pays for stays with that account
-            self._evicted |= {(area, victim) for victim in strangers.add(owner, key, len(data))}
-        await shielded(self._write_serialized(area, key, data, durable))
+            self._evicted |= {(area, victim) for victim in strangers.add(owner, key, octets)}
 
     def reserve(self, area: StorageArea, key: bytes, octets: int) -> None:
         """Set space aside for a task's blob, whose `put` is then not refused. Raises TooMany, and keeps what it had."""
@@ -188,6 +201,7 @@ class Storage:
                 self._expected_ms.pop(item.event.offer_id, None)
                 self.claim(StorageArea.INPUTS, item.event.offer_id, offer.ue)
                 self.claim(StorageArea.MODULES, offer.module_digest, offer.ue)
+                self.claim(StorageArea.MODULES, grant_key(offer.module_digest, offer.ue), offer.ue)
 
     def _payer(self, key: bytes) -> bytes:
         """Return the UE of the task whose offer id is `key`, or NOBODY if there is no such task."""
@@ -202,10 +216,10 @@ class Storage:
         task = self._member.market.task(key)
         return task is not None and task.state in {TaskState.ASSIGNED, TaskState.DONE}
 
-    def _is_module_in_use(self, module: bytes) -> bool:
+    def _is_module_in_use(self, key: bytes) -> bool:
         height = self._member.follower.height
         if self._modules_height != height:
-            tasks = self._member.market.tasks(*UNFINISHED)
-            self._needed_modules = frozenset(task.offer.module_digest for task in tasks)
+            uses = {(task.offer.module_digest, task.offer.ue) for task in self._member.market.tasks(*UNFINISHED)}
+            self._needed_modules = frozenset(key for use in uses for key in (use[0], grant_key(*use)))
             self._modules_height = height
-        return module in self._needed_modules
+        return key in self._needed_modules

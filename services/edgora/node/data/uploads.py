@@ -218,12 +218,12 @@ class Uploads:
             if module != module_digest(b""):
                 detail = f"the runtime {offer.runtime} takes no module"
                 raise Refused(detail, field="offer.module_digest", fix="give the keccak-256 of no bytes")
-        elif offer.source == member.index and not self._bulk.has(StorageArea.MODULES, module):
+        elif offer.source == member.index and not self._bulk.has_module(offer):
             raise RuleRefused(
-                f"this source does not have module 0x{module.hex()}",
+                f"this source does not have module 0x{module.hex()} from account 0x{offer.ue.hex()}",
                 rule="MODULE_UNKNOWN",
                 field="offer.module_digest",
-                fix=f"PUT /v1/modules/0x{module.hex()} here first",
+                fix=f"PUT /v1/modules/0x{module.hex()} here first, with that account's signature",
             )
         if offer.source == member.index:
             size = self._bulk.size_of(StorageArea.MODULES, module) if offer.runtime_kind.has_module else 0
@@ -235,6 +235,7 @@ class Uploads:
             offer.input_octets, partial(_check_content, member, record, key, is_owners=owner == offer.ue)
         )
         is_new = await self._bulk.store_upload(StorageArea.INPUTS, offer_id, encode(record), owner)
+        self._bulk.module_access.inherit(offer, owner)  # version 11 may begin before the task is ordered
         member.record_span(
             offer_id, Stage.STORE, start_ms, source=member.index, input_octets=offer.input_octets, fresh=is_new
         )

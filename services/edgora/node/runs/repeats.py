@@ -24,9 +24,9 @@ async def what_it_needs(
     """Yield a task's files, which stay on disk meanwhile, and its module unless that is compiled. Raises Unavailable."""
     async with bulk.files_of(offer, holders) as files:
         wasm = None
-        if not runner.has_module(offer.module_digest, offer.runtime):
+        if not (runner.has_module(offer.module_digest, offer.runtime) and bulk.may_use_module(offer)):
             servers = list(dict.fromkeys((*holders, *(server.id for server in member.market.servers()))))
-            wasm = await bulk.fetch_module(offer.module_digest, servers, offer.module_bytes)
+            wasm = await bulk.fetch_module(offer, servers)
         yield files, wasm
 
 

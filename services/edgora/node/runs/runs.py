@@ -437,14 +437,14 @@ class Runs:
             await asyncio.sleep(FETCH_RETRY_S)
 
     async def _fetched_or_brought(
-        self, duty: RunDuty, area: StorageArea, key: bytes, fetch: Callable[[], Awaitable[T]]
+        self, duty: RunDuty, is_here: Callable[[], bool], fetch: Callable[[], Awaitable[T]]
     ) -> T:
         if not duty.input_withheld:
             return await fetch()
         # The UE may bring it meanwhile, which a source that sends it slowly must not hide.
         from_source = asyncio.ensure_future(fetch())
         try:
-            while not from_source.done() and not self._bulk.has(area, key):
+            while not from_source.done() and not is_here():
                 await asyncio.wait([from_source], timeout=FETCH_RETRY_S)
             return from_source.result() if from_source.done() else await fetch()
         finally:
@@ -455,7 +455,8 @@ class Runs:
         offer = duty.offer
         # Auditors may ask for it after a power cut, and the source need not help out.
         fetch_input = partial(self._bulk.sealed_input, duty.offer_id, offer, [offer.source], durable=auditable(offer))
-        record = await self._fetched_or_brought(duty, StorageArea.INPUTS, duty.offer_id, fetch_input)
+        has_input = partial(self._bulk.has, StorageArea.INPUTS, duty.offer_id)
+        record = await self._fetched_or_brought(duty, has_input, fetch_input)
 
         def report_files(have: int, total: int) -> None:
             work.advance(have, total)
@@ -467,18 +468,19 @@ class Runs:
             return await self._runner.give_up(record, error.detail)
         # The module comes last: while files are fetched, the runner may forget one that it had compiled.
         owes_module = auditable(offer) and offer.runtime_kind.has_module
-        lacks_copy = owes_module and not self._bulk.has(StorageArea.MODULES, offer.module_digest)
+        has_copy = partial(self._bulk.has_module, offer)
+        lacks_copy = not (has_copy() if owes_module else self._bulk.may_use_module(offer))
         wasm = None
         if lacks_copy or not self._runner.has_module(offer.module_digest, offer.runtime):
             servers = [offer.source, *(s.id for s in self._member.market.servers() if s.id != offer.source)]
-            fetch_module = partial(self._bulk.fetch_module, offer.module_digest, servers, offer.module_bytes)
-            wasm = await self._fetched_or_brought(duty, StorageArea.MODULES, offer.module_digest, fetch_module)
+            fetch_module = partial(self._bulk.fetch_module, offer, servers)
+            wasm = await self._fetched_or_brought(duty, has_copy, fetch_module)
         # Who files a result and cannot hand its auditors the task is fined.
-        if auditable(offer) and not self._bulk.has(StorageArea.INPUTS, duty.offer_id):
+        if auditable(offer) and not has_input():
             return await self._runner.give_up(record, "there is no disk space to keep the input for auditors")
         if owes_module:
             size = self._bulk.size_of(StorageArea.MODULES, offer.module_digest)
-            if size is None:
+            if size is None or not has_copy():
                 return await self._runner.give_up(record, "there is no disk space to keep the module for auditors")
             if not has_stated_size(offer, size):
                 return await self._runner.give_up(record, f"the module has {size} bytes, not {offer.module_bytes}")

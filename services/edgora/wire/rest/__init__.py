@@ -40,7 +40,7 @@ tasks.py: a task from its sealed input to its proofs
     POST   /v1/tasks/{id}/dispute         CancelOrder -> Task
     POST   /v1/tasks/{id}/refute          RefuteOrder -> Task
     PUT    /v1/modules/{digest}           application/wasm -> Module (201; 200 if already stored)
-    GET    /v1/modules/{digest}           application/wasm; HEAD and Range too
+    GET    /v1/modules/{digest}           application/wasm; HEAD and Range too. Only kernels and runtimes are public
 
 kernels.py: the bundled kernels
 

@@ -11,6 +11,7 @@ from typing import Literal
 import msgspec
 
 from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U48
+from edgora.wire.encoding.eip712 import Typed
 
 __all__ = [
     "CHUNK",
@@ -24,11 +25,13 @@ __all__ = [
     "Describe",
     "Description",
     "Documents",
+    "Download",
     "GetCalls",
     "GetDocuments",
     "GetHistory",
     "GetInputShared",
     "GetModule",
+    "GetModuleFor",
     "GetPrepared",
     "GetProgress",
     "GetResult",
@@ -64,10 +67,25 @@ class Describe(msgspec.Struct, frozen=True, array_like=True, tag=0, forbid_unkno
 
 
 class GetModule(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unknown_fields=True):
-    """Asks for a kernel's WASM module. Answered by Chunk."""
+    """Asks for a public WASM module. Answered by Chunk."""
 
     digest: B32
     offset: U32
+
+
+class GetModuleFor(GetModule, frozen=True, tag=25):
+    """Asks for the module of a task that the caller is to run, check or audit. Since version 11 of the rules."""
+
+    offer_id: B32
+
+
+class Download(Typed, frozen=True, array_like=True, forbid_unknown_fields=True):
+    """What a server signs to ask the same over HTTP."""
+
+    TYPE = "Download(bytes32 task,uint16 holder)"
+    task: B32
+    holder: U16
+    """The server that is asked. It could otherwise show the signature to one that has the module."""
 
 
 class HoldResult(msgspec.Struct, frozen=True, array_like=True, tag=3, forbid_unknown_fields=True):
@@ -187,6 +205,7 @@ Request = (
     | _OfFollower
     | HoldWithLog
     | HoldAhead
+    | GetModuleFor
     | GetHistory
     | SelfTest
     | (Describe | GetCalls | GetModule | GetInputShared | HoldResult | GetResult | GetProgress | GetPrepared)

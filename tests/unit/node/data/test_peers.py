@@ -21,7 +21,12 @@ async def test_a_damaged_input_is_missing(monkeypatch: pytest.MonkeyPatch) -> No
     monkeypatch.setattr("edgora.market.duties.may_fetch_input", lambda *_: True)
     blobs = SimpleNamespace(size_of=lambda *_: 3, get=lambda *_: b"cut")
     member, storage = (
-        cast(Any, SimpleNamespace(market=None, follower=SimpleNamespace(listen=lambda _: None))),
+        cast(
+            Any,
+            SimpleNamespace(
+                market=SimpleNamespace(tasks=lambda *_: ()), follower=SimpleNamespace(listen=lambda _: None)
+            ),
+        ),
         cast(Any, SimpleNamespace(blobs=blobs, touch=lambda *_: None)),
     )
     answers = PeerAnswers(member, cast(Any, None), Bulk(member, storage, cast(Any, None)), cast(Any, None))
@@ -36,7 +41,8 @@ async def test_a_large_result_is_read_once_for_all_its_chunks(monkeypatch: pytes
     own, stored, reads = SealingKey.generate(), {}, []
     blobs = SimpleNamespace(size_of=lambda *_: 3, get=lambda _, key: reads.append(key) or stored[key])
     follower = SimpleNamespace(archive=SimpleNamespace(tasks={}), listen=lambda _: None)
-    member: Any = SimpleNamespace(market=SimpleNamespace(task=lambda _: None), follower=follower)
+    market = SimpleNamespace(task=lambda _: None, tasks=lambda *_: ())
+    member: Any = SimpleNamespace(market=market, follower=follower)
     storage: Any = SimpleNamespace(blobs=blobs, touch=lambda *_: None)
     answers = PeerAnswers(member, cast(Any, None), Bulk(member, storage, cast(Any, None)), cast(Any, None))
     peers = Peers(cast(Any, SimpleNamespace(call=lambda _server, request, _ms: answers.answer(3, request))))

@@ -29,13 +29,14 @@ _SCOPE_KEY = "edgora.uploader"
 class Uploader(NamedTuple):
     """The sender of a request.
 
-    `address` is the client's network address. If an account that the ledger knows signed the upload, `account` is that
-    account and `signed_digest` is the digest that it signed.
+    `address` is the client's network address. If the upload is signed, `signer` has signed `signed_digest`. `account`
+    is that signer if the ledger knows it.
     """
 
     address: str
     account: bytes | None = None
     signed_digest: bytes = b""
+    signer: bytes | None = None
 
     @property
     def owner(self) -> Owner:
@@ -45,6 +46,10 @@ class Uploader(NamedTuple):
     def owner_of(self, digest: bytes) -> Owner:
         """Return the owner to charge for storing `digest`: the account if it signed that digest, else the address."""
         return self.owner if digest == self.signed_digest else self.address
+
+    def signer_of(self, digest: bytes) -> bytes | None:
+        """Return who has signed `digest`. A new account uploads its first module before its deposit."""
+        return self.signer if digest == self.signed_digest else None
 
 
 class UploadAuthenticator:
@@ -68,8 +73,8 @@ class UploadAuthenticator:
         if not (_HASH.fullmatch(digest) and _SIGNATURE.fullmatch(signature)):
             return Uploader(address)
         signed = bytes.fromhex(digest[2:])
-        account = recover(Upload(signed).digest(self._domain), bytes.fromhex(signature[2:]))
-        return Uploader(address, account, signed) if self._follower.executor.knows(account) else Uploader(address)
+        signer = recover(Upload(signed).digest(self._domain), bytes.fromhex(signature[2:]))
+        return Uploader(address, signer if self._follower.executor.knows(signer) else None, signed, signer)
 
 
 def uploader_of(scope: Scope) -> Uploader:

@@ -13,7 +13,7 @@ from edgora.node.api.middleware.problems import errors, extra_response
 from edgora.node.api.middleware.uploaders import UPLOADER_PARAMETERS, uploader_of
 from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.api.routes.parameters import DEFAULT_TIMEOUT_MS, Hash, TimeoutMs
-from edgora.node.data.bulk import Bulk
+from edgora.node.data.bulk import Bulk, no_module
 from edgora.node.data.deliveries import Deliveries
 from edgora.node.data.uploads import Uploads
 from edgora.node.limits.threads import to_thread_if_large
@@ -43,6 +43,15 @@ _WASM_RESPONSES: dict[int | str, dict[str, Any]] = {
     304: {"description": "the client has it already"},
 }
 _Runtime = Annotated[str, Query(max_length=64, description="the runtime that the module is for")]
+_Task = Annotated[str | None, Query(pattern="^0x[0-9a-f]{64}$", description="the task that a server needs it for")]
+_Signature = Annotated[
+    str | None,
+    Query(
+        pattern="^0x[0-9a-f]{130}$",
+        description="that server's signature of Download(bytes32 task,uint16 holder) in the ledger's domain",
+    ),
+]
+_Account = Annotated[rest.Hex20 | None, Query(description="the account that wants to run it")]
 _RANGE = re.compile("bytes=([0-9]{1,12})-([0-9]{1,12})")
 
 
@@ -116,10 +125,12 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         """Upload a WASM module. The node validates and stores it, and compiles it if a known account signed.
 
         A module for a named runtime is not compiled here, because that may take minutes.
+        Only the account that signs can run it, unless it is a kernel.
         """
         wasm = await request.body()
         expected = resources.unhex(digest, "digest")
-        owner = uploader_of(request.scope).owner_of(expected)
+        uploader = uploader_of(request.scope)
+        owner = uploader.owner_of(expected)
         _check_runtime(runtime, len(wasm))
         if (actual := await to_thread_if_large(len(wasm), keccak_large, wasm)) != expected:
             raise Refused(
@@ -136,13 +147,22 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
             error.field = error.field or "body"
             raise
         is_new = await bulk.store_upload(StorageArea.MODULES, expected, wasm, owner)
+        if (signer := uploader.signer_of(expected)) is not None:
+            await bulk.module_access.grant(expected, signer, owner)
         response.status_code = 201 if is_new else 200
         return resources.build(rest.Module, info, digest=digest)
 
     @routes.get("/modules/{digest}", responses=_WASM_RESPONSES | errors(404), response_class=Response)
-    async def get_module(digest: Hash, request: Request) -> Response:
-        """Download a module. Modules never change, so a request with the digest in If-None-Match gets a 304."""
-        key = resources.unhex(digest, "digest")
+    async def get_module(digest: Hash, request: Request, task: _Task = None, signature: _Signature = None) -> Response:
+        """Download a kernel or a runtime. A user's own module goes only to a server that has a duty for its task.
+
+        Modules never change, so a request with the digest in If-None-Match gets a 304.
+        """
+        key, offer_id, server = resources.unhex(digest, "digest"), None, None
+        if task is not None and signature is not None:
+            offer_id = resources.unhex(task, "task")
+            server = bulk.module_access.downloader(offer_id, resources.unhex(signature, "signature"))
+        await bulk.check_module_reader(key, server, offer_id)
         if digest in request.headers.get("if-none-match", "") and bulk.has(StorageArea.MODULES, key):
             return Response(status_code=304, headers={"ETag": f'"{digest}"'})
         if span := _RANGE.fullmatch(request.headers.get("range", "")):  # any other form gets the whole module
@@ -153,15 +173,18 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
                 return Response(part, 206, headers, WASM_MEDIA_TYPE)
         wasm = await bulk.get(StorageArea.MODULES, key)
         if wasm is None:
-            raise _no_module(digest)
+            raise no_module(key)
         return Response(wasm, media_type=WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"'})
 
     @routes.head("/modules/{digest}", responses={200: {"description": "stored"}, 404: {"description": "not stored"}})
-    async def head_module(digest: Hash) -> Response:
-        """Whether this node has a module."""
-        octets = bulk.size_of(StorageArea.MODULES, resources.unhex(digest, "digest"))
-        if octets is None:
-            raise _no_module(digest)
+    async def head_module(digest: Hash, account: _Account = None) -> Response:
+        """Whether this node has a module that `account` may run, so that the account need not upload it."""
+        key = resources.unhex(digest, "digest")
+        # Clients of 0.9.0 name no account. They upload a module only if they are told that it is missing.
+        may_use = bulk.module_access.may_use(key, resources.unhex(account, "account")) if account else False
+        octets = bulk.size_of(StorageArea.MODULES, key)
+        if octets is None or not (may_use or bulk.module_access.is_public(key)):
+            raise no_module(key)
         return Response(media_type=WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"', "Content-Length": str(octets)})
 
     return routes
@@ -176,7 +199,3 @@ def _check_runtime(runtime: str, size: int) -> None:
         raise TooLarge(
             f"the body has more than {limit} bytes", field="body", fix=f"send at most {limit} bytes to this path"
         )
-
-
-def _no_module(digest: str) -> NotFound:
-    return NotFound(f"this node does not have module {digest}", field="digest", fix="ask another node, or PUT it")
