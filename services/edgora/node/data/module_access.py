@@ -1,4 +1,4 @@
-"""Decides for whose tasks this server may use a module, and to which servers it gives one (market.md 5).
+"""Decides for whose tasks this server may use a module, and to which servers it gives one (protocol.md 3).
 
 Kernels and the builds of runtimes are public. From version 11 of the rules on, every other module is private.
 
