@@ -234,7 +234,8 @@ def _check_duty(market: Market, task: Task, server: int) -> AuditDuty:
     assert advert is not None
     assert task.executor is not None
     by_ms, budget_ms = offer.deadline_ms + market.params.file_ms, _CHECK_BUDGETS * budget_ms_at(task, advert.speed)
-    return AuditDuty(task.offer_id, offer, task.executor, by_ms, True, task.run.engine, advert.speed, budget_ms)
+    duty = AuditDuty(task.offer_id, offer, task.executor, by_ms, True, task.run.engine, advert.speed, budget_ms)
+    return duty if task.result is None else duty._replace(code=task.code, fuel=task.result.filing.fuel_used)
 
 
 def audits_owed(market: Market, server: int) -> list[AuditDuty]:

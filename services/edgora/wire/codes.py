@@ -184,7 +184,11 @@ class Code(_ReceiptCode):
         "a native task has {0} fuel for each ms of runMs, and flag 1 only with flag 4",
         "set runMs to {1}, and check the flags",
     )
-    NATIVE_FEW = 78, "{0} servers could run this native task, {1} are needed to verify it", "clear flags 1 and 4"
+    NATIVE_FEW = (
+        78,
+        "{0} servers could run this native task, {1} are needed to verify it",
+        "clear flags 1 and 4, as verify=False does",
+    )
     NATIVE_FUEL = 79, "fuel_used {0} is not the signed {1}, which a native run files whatever it used"
 
     # Proposals in a round, which allocates the open tasks to servers.

@@ -116,6 +116,7 @@ SENTENCES = {
     "NOT_REPEATABLE": "disputed: {1} auditors gave up its run after several times the processor time that server {0} had",
     "UNVERIFIABLE": "too few servers still have the engine of server {0} to verify its result, so it runs again",
     "OUTVOTED": "other servers agree on another native result than that of server {0}, so it runs again",
+    "RESULTS_DIFFER": "disputed: its native result differs between server {0} and the few others that can run it, nobody is charged",
     "STOP_REFUTED": "disputed: server {0} stopped it as slow, and the auditors found that it is not",
     "NOTHING_FILED": "late: server {0} filed nothing in time",
     "OVERDUE": "server {0} filed nothing in the time that it needed",

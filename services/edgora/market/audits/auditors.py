@@ -67,7 +67,7 @@ def holders_in_order(execution: Execution, offer_id: bytes, executor: int | None
     """The servers whose confirmation counts, in the order in which the executor asks them to hold its result.
 
     The source comes first, because the UE asks there. The rest are rotated by the offer id to spread the load. Under
-    rules that count strangers, those come last.
+    rules that count strangers, those come last. So do the checkers of a native task, which could copy its result.
     """
     registered = (server.id for server in execution.state.servers.values() if server.registered)
     servers = [server for server in registered if server != executor and execution.counts(server)]
@@ -75,7 +75,9 @@ def holders_in_order(execution: Execution, offer_id: bytes, executor: int | None
     task = execution.state.tasks.get(offer_id)
     source = None if task is None else task.offer.source
     rotated = servers[start:] + servers[:start]
-    return sorted(rotated, key=lambda server: (not execution.is_trusted(server), server != source))
+    is_native = task is not None and not execution.kind_of(task.offer).is_repeatable
+    checkers = {each.server for each in execution.state.checkers_of(offer_id) if is_native and each.is_current}
+    return sorted(rotated, key=lambda server: (not execution.is_trusted(server), server in checkers, server != source))
 
 
 def _can_repeat(execution: Execution, server: Server, task: Task) -> bool:

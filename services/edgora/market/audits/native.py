@@ -4,11 +4,12 @@
     f + 1 agree against it           OPEN once more, without that executor; the second time FINAL without a result, and
                                      these are paid. Since version 6 a task that cannot be opened again is free
     2f + 1 have run it, and differ   FINAL without a result; they share the price of f + 1 runs
+    fewer can run it, and differ     DISPUTED, and free, because one of them may have lied
     fewer have run it in two draws   DISPUTED, and free. No task can keep an honest server from filing
 
 Among 2f + 1 servers, f + 1 are honest. So the third case proves that the task does not repeat, and no liar can cause it.
 
-Under measured time a verifier files the executor's fuel, and its own time beside that. The price of a run is the
+A verifier, which is a checker or an auditor, files the executor's fuel and its own time. The price of a run is the
 executor's time as far as f verifiers back it. One verifier's low figure only makes the ledger wait for the others,
 and those that are busy or away have the grace for that.
 """
@@ -23,7 +24,7 @@ from edgora.market.model.records import LAST_DRAW, Task, with_run
 from edgora.market.tasks import debts, lifecycle
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
-from edgora.wire.market.transactions import PAID_CODES, Reason, TaskState
+from edgora.wire.market.transactions import PAID_CODES, Reason, ResultCode, TaskState
 from edgora.wire.tasks.environments import backed_fuel
 
 __all__ = ["evaluate"]
@@ -43,8 +44,15 @@ def evaluate(execution: Execution, task: Task, *, is_draw_over: bool, is_out_of_
     is_decided = agreeing and not awaits_timing
     if not (is_decided or is_draw_over):
         return
-    if not is_decided and audit.number == 1 and not is_out_of_time:
-        draw_auditors(execution, task, 2, seed=keccak(audit.seed + execution.block_hash), witness=None)
+    all_have_run = (
+        execution.rules.few_verify_natively
+        and len(runs) > execution.f
+        and not eligible_auditors(execution, task, audit, LAST_DRAW, audit.seed)
+    )
+    if not (is_decided or all_have_run or is_out_of_time) and audit.number < 2:
+        # The draw after the checkers is the first, and has no seed before it.
+        entropy = audit.seed + execution.block_hash if audit.number else execution.block_hash + task.offer_id
+        draw_auditors(execution, task, audit.number + 1, seed=keccak(entropy), witness=None)
         return
     task = _dismiss_auditors(execution, task)
     if awaits_timing and _may_be_timed_later(execution, task):
@@ -58,7 +66,9 @@ def evaluate(execution: Execution, task: Task, *, is_draw_over: bool, is_out_of_
     elif len(runs) > 2 * execution.f:
         _pay(execution, task, list(runs), charge)
     else:
-        _end_free(execution, task)
+        # If only a slow server has met a limit, another attempt may well succeed.
+        all_have_ended = all_have_run and all(run.code in {ResultCode.OK, ResultCode.TRAP} for run in runs.values())
+        _end_free(execution, task, "RESULTS_DIFFER" if all_have_ended else "NO_VERDICT")
 
 
 def _may_be_timed_later(execution: Execution, task: Task) -> bool:
@@ -78,14 +88,14 @@ def _outvote(execution: Execution, task: Task, verifiers: Sequence[int], charge:
         reason = Reason("OUTVOTED", task.offer_id.hex(), (executor,)) if frees_first else None
         lifecycle.take_back(execution, replace(task, reopened=True, excluded=excluded, reason=reason), "OUTVOTED")
     elif frees_first and task.reason is None and not task.run.cancel_ms:
-        _end_free(execution, task)
+        _end_free(execution, task, "NO_VERDICT")
     else:
         _pay(execution, task, verifiers, charge)
 
 
-def _end_free(execution: Execution, task: Task) -> None:
+def _end_free(execution: Execution, task: Task, code: str) -> None:
     assert task.executor is not None
-    reason = Reason("NO_VERDICT", task.offer_id.hex(), (task.executor,))
+    reason = Reason(code, task.offer_id.hex(), (task.executor,))
     lifecycle.end_unpaid(execution, task, TaskState.DISPUTED, reason)
 
 

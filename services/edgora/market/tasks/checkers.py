@@ -18,9 +18,9 @@ __all__ = ["choose", "name", "wanted_for"]
 
 
 def wanted_for(execution: Execution, offer: Offer) -> int:
-    """How many checkers a task should have. A pack's calls, and a native run's time, are known only afterwards."""
+    """How many checkers a task should have. A pack's calls are known only afterwards."""
     is_verified = execution.rules.checkers and offer.flags & OfferFlag.VERIFY.value
-    return execution.f if is_verified and not offer.is_channel and execution.kind_of(offer).is_repeatable else 0
+    return execution.f if is_verified and not offer.is_channel else 0
 
 
 def choose(execution: Execution, task: Task, executor: int) -> list[Checker]:

@@ -65,7 +65,7 @@ from edgora.wire.market.transactions import (
     TaskState,
     VoucherPart,
 )
-from edgora.wire.tasks.environments import FUEL_PER_MS, MAX_CORES, signed_ms
+from edgora.wire.tasks.environments import FUEL_PER_MS, MAX_CORES, servers_to_verify, signed_ms
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES
 from edgora.wire.units import ZERO_ADDRESS, whole_price
 
@@ -196,9 +196,10 @@ def _check_signed_time(execution: Execution, offer: LongOffer) -> None:
     is_verified, time_ms = bool(offer.flags & OfferFlag.VERIFY), signed_ms(offer.fuel_limit, cores)
     is_in_form = offer.run_ms == time_ms and offer.fuel_limit >= FUEL_PER_MS and auditable(offer) == is_verified
     require(is_in_form, Code.NATIVE_FORM, FUEL_PER_MS, time_ms)
-    if is_verified:  # with fewer, a lie could not be told from a task that does not repeat
+    if is_verified:
         able = sum(execution.can_run(server, offer, offer.runtime) for server in execution.live())
-        require(able > 2 * execution.f, Code.NATIVE_FEW, able, 2 * execution.f + 1)
+        needed = servers_to_verify(execution.rules, execution.f)
+        require(able >= needed, Code.NATIVE_FEW, able, needed)
 
 
 def _check_settlement_lag(execution: Execution) -> None:

@@ -3,6 +3,9 @@
 A checker files only a confirmation: a result that every server must get. If anything goes wrong here it stays silent,
 which costs nothing, and the ledger draws auditors.
 
+A native run's fuel is its time, which differs from server to server. Clients of all releases count only equal filings,
+so its checker waits for the executor's and files that fuel. Its own time travels beside it, and bounds the charge.
+
 Among distant servers, the source of a short call sends the input before the ledger has ordered the task. The checker
 then works ahead within the same bounds as a source (`ahead`).
 """
@@ -11,7 +14,7 @@ import asyncio
 import logging
 from collections import defaultdict
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import inf
 
 from edgora.market.duties import AuditDuty, checks_owed, likely_check, may_confirm
@@ -69,6 +72,8 @@ class Checks:
         self._tried: set[bytes] = set()
         """The checks that were started and that the ledger still lists. None is started twice."""
         self._guesses: dict[bytes, _Guess] = {}
+        self._awaited_fuel: dict[bytes, asyncio.Future[int]] = {}
+        """For each native check that has ended, the fuel that its executor is going to file."""
         self._limits = defaultdict[int, GuessLimits](lambda: GuessLimits(member))
         """By source. No user has signed what it sends ahead, so a faulty one must not use up the others' share."""
         self._is_running = False
@@ -93,6 +98,8 @@ class Checks:
                     if offer_id not in self._tried and offer_id not in self._workers:
                         self._tried.add(offer_id)
                         self._workers.start(offer_id, self._check(duty))
+                    if duty.code is not None and (fuel := self._awaited_fuel.get(offer_id)) and not fuel.done():
+                        fuel.set_result(duty.fuel)
                 self.says = f"{len(self._workers)} checks in progress" if self._workers else "no check to run"
                 await self._alarm.wait()
         finally:
@@ -131,7 +138,19 @@ class Checks:
 
     async def _check(self, duty: AuditDuty) -> None:
         with suppress(Unavailable):
-            await self._file(duty, await self._run(duty))
+            outcome = await self._run(duty)
+            if duty.offer.runtime_kind.is_paid_by_time:
+                outcome = replace(outcome, fuel_used=await self._filed_fuel(duty.offer_id))
+            await self._file(duty, outcome)
+
+    async def _filed_fuel(self, offer_id: bytes) -> int:
+        fuel = self._awaited_fuel[offer_id] = asyncio.Future[int]()
+        self._alarm.set()  # it may have been filed already
+        try:
+            return await fuel
+        finally:
+            if self._awaited_fuel.get(offer_id) is fuel:
+                del self._awaited_fuel[offer_id]
 
     async def _check_ahead(self, guess: _Guess, answer: bytes) -> None:
         duty, loop = guess.duty, asyncio.get_running_loop()

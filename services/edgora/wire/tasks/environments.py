@@ -15,10 +15,12 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from edgora.wire.tasks.runtimes import ENVIRONMENT_PREFIX
+from edgora.wire.versions import RuleSet
 
 __all__ = [
     "DIGEST_LENGTH",
     "FUEL_PER_MS",
+    "LOG_APART",
     "MAX_CORES",
     "NAME",
     "PREFIX",
@@ -30,6 +32,7 @@ __all__ = [
     "backed_fuel",
     "is_environment",
     "plausible_fuel",
+    "servers_to_verify",
     "signed_ms",
 ]
 
@@ -41,7 +44,9 @@ FUEL_PER_MS: Final = 4_000_000
 """Native code has no fuel, so an offer's fuel stands for time. This is the pace of the sandbox's clock."""
 MAX_CORES: Final = 64
 REPEATABLE: Final = "EDGORA_REPEATABLE"
-"""The variable by which a task asks for clocks and random numbers that are the same on every server."""
+"""The variable by which a task asks that chance, its process id and its libraries' clocks are alike on every server."""
+LOG_APART: Final = "EDGORA_LOG_APART=1"
+"""The variable by which a task asks for a long log, and that no standard error becomes a part of its output."""
 STACK_HEADING: Final = "It stood at (most recent call last):"
 """Begins the end of the standard error of a run that was blocked."""
 _LINE_LENGTH: Final = 512
@@ -52,6 +57,11 @@ _PIN: Final = re.compile(r"([a-z0-9-]+)=([\w.+!]+)", re.ASCII)
 
 def is_environment(runtime: str) -> bool:
     return runtime.startswith(PREFIX)
+
+
+def servers_to_verify(rules: RuleSet, f: int) -> int:
+    """Return how many servers of one variant a verified task needs. Only 2f + 1 can tell a lie from chance."""
+    return f + 1 if rules.few_verify_natively else 2 * f + 1
 
 
 def signed_ms(fuel_limit: int, cores: int = 1) -> int:

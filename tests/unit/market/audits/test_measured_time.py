@@ -5,7 +5,7 @@ import pytest
 from edgora.market.model.records import LAST_DRAW
 from edgora.wire.market.transactions import OfferFlag, ResultCode, TaskState, code_name
 from edgora.wire.tasks.environments import FUEL_PER_MS
-from unit.market.tasks.test_several_cores import CLASS, RUNTIMES, market
+from unit.market.tasks.test_several_cores import CLASS, RUNTIMES, SCIENCE, market, task
 
 MS = 100 * FUEL_PER_MS
 """The wei of one core's millisecond."""
@@ -69,3 +69,56 @@ def test_one_low_time_counts_only_after_the_others_have_had_the_grace(others_ret
         w.confirm(fuel_used=8_000 * FUEL_PER_MS, spent=8_000 * FUEL_PER_MS)
     w.run_until(lambda: w.state() != TaskState.DONE, most_ms=3_600_000)
     assert w.bill() == pytest.approx(2 * paid_ms * MS, rel=0.001)
+
+
+VERIFY = OfferFlag.AUDITABLE | OfferFlag.VERIFY
+FILED = {"fuel_used": 8_000 * FUEL_PER_MS}
+
+
+@pytest.mark.parametrize(
+    ("timings_ms", "paid_ms"),
+    [([6_000], 8_000), ([100, 100], 400), ([0, 8_000], 8_000)],
+    ids=["backed", "dawdled", "low"],
+)
+def test_a_checkers_time_bounds_the_charge_like_an_auditors(timings_ms, paid_ms):
+    w = running(9_000, flags=VERIFY, version=11)
+    (checker,) = w.checkers(w.id)
+    w.ends(**FILED)
+    w.file_audit(w.id, checker, proven=True, spent=timings_ms[0] * FUEL_PER_MS, **FILED)
+    for ms in timings_ms[1:]:
+        assert w.confirm(spent=ms * FUEL_PER_MS, **FILED) != checker
+    assert w.state() == TaskState.FINAL
+    assert w.bill() == pytest.approx(2 * paid_ms * MS, rel=0.001)
+
+
+def test_a_silent_checker_is_followed_by_an_auditor():
+    w = running(9_000, flags=VERIFY, version=11)
+    w.ends(**FILED)
+    w.miss_checkers()
+    w.confirm(spent=8_000 * FUEL_PER_MS, **FILED)
+    assert w.state() == TaskState.FINAL
+
+
+def with_alike(servers, version):
+    w = market(version)
+    w.sell(*range(servers, 4), cores=4000, runtimes=tuple(sorted(SCIENCE.approval.items())))
+    return w
+
+
+@pytest.mark.parametrize(
+    ("version", "servers", "answer"), [(10, 2, "NATIVE_FEW"), (10, 3, "OK"), (11, 1, "NATIVE_FEW"), (11, 2, "OK")]
+)
+def test_the_alike_servers_that_a_verified_task_needs(version, servers, answer):
+    assert with_alike(servers, version).refusal(**task(1, VERIFY)) == answer
+
+
+@pytest.mark.parametrize(
+    ("code", "reason"), [(ResultCode.OK, "RESULTS_DIFFER"), (ResultCode.OUT_OF_FUEL, "NO_VERDICT")]
+)
+def test_two_servers_that_differ_end_the_task_at_once_and_free(code, reason):
+    w = with_alike(2, 11)
+    w.start(**task(1, VERIFY))
+    w.ends(code=code, fuel_used=FUEL_PER_MS)
+    for _ in ("as its checker", "as its auditor"):
+        w.file_audit(w.id, 1, proven=True, output=b"other", fuel_used=FUEL_PER_MS)
+    assert (w.state(), w.ending().reason.code, w.penalties(), w.faults()) == (TaskState.DISPUTED, reason, [], [])
