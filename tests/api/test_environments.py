@@ -285,8 +285,9 @@ def test_validators_approve_without_running_and_no_real_node_takes_its_own_users
         platform.simulated.settings["development"] = True
         platform.run(platform.simulated.reboot(2, seconds=1))
         assert edge.plan(program).servers == 1
-        with pytest.raises(NoLiveRuntime, match=r"3 servers must run .* and 1 do"):
+        with pytest.raises(NoLiveRuntime, match=r"2 servers must run .* and 1 do") as refusal:
             edge.limited(verify=True).plan(program, patience_ms=0)
+        assert "verify=False" in refusal.value.fix
 
 
 def test_a_node_offers_an_environment_only_after_it_has_run_a_task_there(science):

@@ -97,6 +97,8 @@ class RunResult:
     """For a native run whose model began: the fuel of a whole run. However this one ended, another can have been stopped
     with any fuel up to that.
     """
+    is_log_apart: bool = False
+    """Whether its standard error must stay out of a pack's output, which servers compare."""
 
 
 @dataclass(slots=True)

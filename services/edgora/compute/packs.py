@@ -28,6 +28,9 @@ from edgora.wire.units import Fuel, Millis, Octets
 
 __all__ = ["RunProgress", "run_pack"]
 
+_TAIL_BYTES, _APART_BYTES = 2**14, 2**21
+"""So much of standard error is kept apart for one run, and for all runs."""
+
 
 class RunProgress(Progress):
     """The progress of one run, which it passes on as that of its pack."""
@@ -57,6 +60,8 @@ def run_pack(
     runs: list[PackedRun] = []
     shares: list[ShareOutput] = []
     logs: list[RunLog] = []
+    apart: list[bytes] = []  # the standard error of each run, if that is no part of the output
+    apart_room = _APART_BYTES
     fuel = size = cpu_us = peak_memory = pages = 0
     trace, started_s = hashlib.sha256(), time.monotonic()
     tariff_fuel = 0  # the most with which another server can have been stopped in a native run so far
@@ -131,12 +136,15 @@ def run_pack(
         if result.log.memory_wanted:  # it may have given up, and would get more as a task by itself
             return ending(ResultCode.MEMORY, result.log)
         is_ok, log = result.code is ResultCode.OK, result.log
+        if result.is_log_apart:
+            apart.append(log.stderr[max(0, len(log.stderr) - min(_TAIL_BYTES, apart_room)) :])
+            log, apart_room = structs.replace(log, stderr=b""), apart_room - len(apart[-1])
         runs.append(PackedRun(is_ok, START_FUEL + result.fuel_used, result.output, log.exit_status, log.stderr))
         size += len(result.output) + len(log.stderr)
         if size > limits.output_octets:
             return too_much_output(size)
     output = output_of(shares) if shares else PackOutput(tuple(runs)).pack()
-    log = RunLog(stderr=encode(tuple(logs))) if shares else RunLog()
+    log = RunLog(stderr=encode(tuple(logs or apart))) if logs or any(apart) else RunLog()
     return ending(ResultCode.OK, log, output) if len(output) <= limits.output_octets else too_much_output(len(output))
 
 

@@ -516,6 +516,8 @@ class Attempts:
             return ending._replace(is_lost=is_certain, most=0 if is_certain else attempt.reserve)
         if attempt.is_given_up and error.reason == "CANCELLED":
             error.given_up(attempt.cause)
+        if error.reason == "RESULTS_DIFFER":  # the same few servers would differ again
+            return ending
         if not (attempt.is_given_up or is_lost(error.reason) or (yield from self._is_strangers_claim(error))):
             return ending
         if (refusal := (yield from compile_error(session, ticket, error))) is not None:

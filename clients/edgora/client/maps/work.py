@@ -1,6 +1,7 @@
 """What a map asks of a kind of work, and what the kinds that run programs have in common."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Literal, NamedTuple, Protocol, TypeVar
 
@@ -16,10 +17,11 @@ from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, Result, limit_met, result_of
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.ticket import Ticket
-from edgora.wire.errors import Refused
+from edgora.wire.encoding.codec import decode
+from edgora.wire.errors import Refused, WireError
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import RunLog
-from edgora.wire.tasks.packs import PackInput, PackOutput
+from edgora.wire.tasks.packs import PackedRun, PackInput, PackOutput
 from edgora.wire.units import Wei
 
 __all__ = ["Computation", "Draft", "Form", "ProgramWork", "TaskFailed", "only", "unpacked_results"]
@@ -129,6 +131,14 @@ def only(outcomes: Sequence[T | Exception]) -> T:
     return outcome
 
 
+def _stderr_of(runs: Sequence[PackedRun], log: RunLog | None) -> Sequence[bytes]:
+    """A verified native pack has its runs' standard error in its log, where servers do not compare it."""
+    with suppress(WireError):
+        if log is not None and log.stderr and len(apart := decode(log.stderr, tuple[bytes, ...])) == len(runs):
+            return apart
+    return [run.stderr for run in runs]
+
+
 def unpacked_results(count: int, ticket: Ticket, delivery: Delivery) -> Sequence[Result]:
     """Return the result of each run of a task for `count` units. Each has its share of the cost."""
     if "packed" not in ticket.fields:
@@ -139,7 +149,7 @@ def unpacked_results(count: int, ticket: Ticket, delivery: Delivery) -> Sequence
     if not 1 <= len(runs) <= count:
         raise Refused(f"server {delivery.executor} gave {len(runs)} results for {count} items", field="result")
     results, fuel, whole = [], 0, max(1, sum(run.fuel for run in runs))
-    for run in runs:
+    for run, stderr in zip(runs, _stderr_of(runs, delivery.log), strict=True):
         cost = delivery.cost * (fuel + run.fuel) // whole - delivery.cost * fuel // whole
         fuel += run.fuel
         own = replace(
@@ -148,7 +158,7 @@ def unpacked_results(count: int, ticket: Ticket, delivery: Delivery) -> Sequence
             output=run.output,
             fuel_used=run.fuel,
             cost=Wei(cost),
-            log=RunLog("", run.exit_status, run.stderr),
+            log=RunLog("", run.exit_status, stderr),
         )
         results.append(result_of(ticket, own))
     return results

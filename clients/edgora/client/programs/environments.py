@@ -14,7 +14,14 @@ from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.tasks.classes import short_name
-from edgora.wire.tasks.environments import MAX_CORES, NAME, SCIENCE, Environment, approved_environments
+from edgora.wire.tasks.environments import (
+    MAX_CORES,
+    NAME,
+    SCIENCE,
+    Environment,
+    approved_environments,
+    servers_to_verify,
+)
 
 __all__ = [
     "NATIVE",
@@ -71,7 +78,7 @@ def choose_class(
     engines = {runtime.name: runtime.engine for runtime in platform.info.runtimes if runtime.engine}
     fitting = _fitting(approved_environments(engines), wanted)
     sellers = [s for s in auditors_among(advertisers(platform.servers), validators) if s.server.live and s.terms.cores]
-    needed = 2 * max_faulty(len(validators)) + 1 if verify or session.spot_checks else 1
+    needed = servers_to_verify(platform.rules, max_faulty(len(validators))) if verify or session.spot_checks else 1
     if cores > 1:
         sellers = _with_cores([s for s in sellers if any(_classes(each, [s]) for each in fitting)], cores)
     classes = [(each, name, count) for each in fitting for name, count in _classes(each, sellers) if name in engines]
@@ -82,11 +89,11 @@ def choose_class(
     )
     if count < needed:
         detail = f"no live server runs the environment {environment.name}"
+        fix = f"ask the operators to run `edgora runtime serve {environment.name}`"
         if count:
             detail = f"to verify a result, {needed} servers must run {short_name(runtime)}, and {count} do"
-        raise NoLiveRuntime(
-            detail, field="runtime", fix=f"ask the operators to run `edgora runtime serve {environment.name}`"
-        )
+            fix += " on more servers with alike processors, or take one server's word with verify=False"
+        raise NoLiveRuntime(detail, field="runtime", fix=fix)
     return environment, runtime
 
 

@@ -1,6 +1,8 @@
 """A program of the user's own with its arguments, files and limits. All that can be checked offline is checked here."""
 
 import os
+import secrets
+import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
 from hashlib import sha256
@@ -22,7 +24,7 @@ from edgora.user_files import read_file
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.market.transactions import MAX_FILES, MAX_INPUT, MAX_RUN_MS
-from edgora.wire.tasks.environments import REPEATABLE
+from edgora.wire.tasks.environments import LOG_APART, REPEATABLE
 from edgora.wire.tasks.files import chunk_count
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.tasks.module import Form, ModuleInfo, inspect, module_digest, strip_custom_sections
@@ -281,13 +283,17 @@ class Program:
 
     def plaintext(self, keys: Sequence[bytes] | None = None, *, may_be_verified: bool = False) -> bytes:
         """Return the input to seal, given the key of each of `files`. Without keys it only has the right size."""
-        env = self.env
+        env, salt, time_ms = self.env, self.salt, self.time_ms
         if self.wanted is not None:
             env += (f"{REPEATABLE}={bool(self.verify or may_be_verified):d}",)
-        if self.salt is not None:
-            env += (f"EDGORA_SALT={0 if keys is None else self.salt:016x}",)
-        if self.time_ms is not None:
-            env += (f"EDGORA_TIME_MS={0 if keys is None else self.time_ms:015d}",)
+            if self.verify or may_be_verified:
+                env += (LOG_APART,)
+                if salt is None:  # a script, each run of which must still get its own chance and today's date
+                    salt, time_ms = secrets.randbits(64), time.time_ns() // 10**6
+        if salt is not None:
+            env += (f"EDGORA_SALT={0 if keys is None else salt:016x}",)
+        if time_ms is not None:
+            env += (f"EDGORA_TIME_MS={0 if keys is None else time_ms:015d}",)
         if keys is None:
             keys = [b"" if file.public else bytes(_KEY_BYTES) for file in self.files]
         paths = [path for index, (names, file) in enumerate(self._named) for path in _placed(index, tuple(names), file)]

@@ -12,8 +12,8 @@ from edgora.client.network.nodes import connect
 from edgora.client.network.steps import Flow, ReadJournal
 from edgora.client.programs.environments import ONE_SERVERS_WORD
 from edgora.client.programs.ladder import Limit, Needs
-from edgora.client.programs.records import as_text
-from edgora.client.tasks.delivery import Delivery, deliver, longest_wait_ms
+from edgora.client.programs.records import as_text, split_prints
+from edgora.client.tasks.delivery import DIFFERED, DIFFERENCE_FIX, Delivery, deliver, longest_wait_ms
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.transactions import Offer, ResultCode
@@ -107,7 +107,8 @@ class ProgramFailed(EdgoraError):
     code = "program_failed"
 
     def __init__(self, result: Result) -> None:
-        text = result.stderr.decode(errors="replace").replace("\x1e\n", "")  # see `Printed` of a function's guest
+        text = split_prints(result.stderr)[0].decode(errors="replace")
+        text = text.replace("\x1e\n", "")  # see `Printed` of a function's guest
         lines = ["".join(filter(str.isprintable, line.expandtabs())) for line in as_text(text).splitlines()]
         last_lines = lines[lines.index(STACK_HEADING) :] if STACK_HEADING in lines else lines[-5:]
         first_line = "; ".join(filter(None, (result.reason, result.fix)))
@@ -154,7 +155,7 @@ def result_of(ticket: Ticket, delivery: Delivery) -> Result:
         stderr=log.stderr,
         files={file.path: file.content for file in written.files},
         reason=_reason(ticket.offer, delivery, written.exit_status),
-        fix="if it gave up for that, allow more with --memory (memory=)" if _is_said_to_lack_memory(delivery) else "",
+        fix=_fix(delivery),
         fuel_used=delivery.fuel_used,
         cost=delivery.cost,
         servers=(delivery.executor, *delivery.confirmed_by),
@@ -191,6 +192,12 @@ def needs_of_run(
         used_ms = offer.run_ms if met == "fuel" else min(log.cpu_ms or offer.run_ms // 2, offer.run_ms)
         return Needs(used_ms * offer.cores * FUEL_PER_MS, memory, output, used_ms, 0, too_little)
     return Needs(fuel, memory, output, log.cpu_ms, spent, too_little)
+
+
+def _fix(delivery: Delivery) -> str:
+    if delivery.log is not None and delivery.log.reason == DIFFERED:
+        return DIFFERENCE_FIX
+    return "if it gave up for that, allow more with --memory (memory=)" if _is_said_to_lack_memory(delivery) else ""
 
 
 def _is_said_to_lack_memory(delivery: Delivery) -> bool:

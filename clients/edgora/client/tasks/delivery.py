@@ -57,6 +57,8 @@ from edgora.wire.tasks.shares import index_of, shares_in
 from edgora.wire.units import OfferId, Wei
 
 __all__ = [
+    "DIFFERED",
+    "DIFFERENCE_FIX",
     "Delivery",
     "NoResult",
     "Share",
@@ -83,6 +85,12 @@ _HELD_WITH_STANDBY_MS = 3_000
 """A node that hangs is noticed only after its poll is due."""
 _AFTER_DEADLINE_MS = 120_000
 """How long after an attempt's deadline its end is still awaited."""
+DIFFERED = "its servers got different results, and their runs are paid"
+DIFFERENCE_FIX = (
+    "the result probably depends on the time, on the order in which threads run, on the address of an object (as its "
+    "default repr and the order of a set do) or on memory that was never set; leave that out of the result, or take "
+    "one server's word with verify=False"
+)
 
 
 class Share(NamedTuple):
@@ -126,6 +134,8 @@ class NoResult(Refused):
         fix = "nothing was charged; submit it again"
         super().__init__(f"the task ended without a result: {state.why}", field="task", fix=fix)
         self.reason = None if state.reason is None else state.reason.code
+        if self.reason == "RESULTS_DIFFER":
+            self.fix = DIFFERENCE_FIX
         self.executor = state.executor
         self.doubts_source = state.executor != state.offer.source and (
             self.reason == "UNAVAILABLE" or state.reopened > 0
@@ -319,11 +329,7 @@ def _disagreed(
     ticket: Ticket, certified: CertifiedResult, sealed: rest.SealedResult, proofs: rest.TaskProofs
 ) -> Delivery:
     """Return the end of a native task that is paid although it is not verified. Its output is not opened."""
-    log = RunLog(
-        "its servers got different results, and their runs are paid; to be verified, a result must not depend on "
-        "datetime.now(), on the addresses of objects or on memory that was never set"
-    )
-    cost = Wei(ticket.offer.runs * ticket.offer.cost(certified.fuel_used))
+    log, cost = RunLog(DIFFERED), Wei(ticket.offer.runs * ticket.offer.cost(certified.fuel_used))
     return Delivery(
         ticket.task, ResultCode.TRAP, b"", certified.fuel_used, cost, certified.executor, certified, sealed, proofs, log
     )

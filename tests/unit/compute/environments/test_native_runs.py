@@ -343,11 +343,14 @@ def test_a_task_finds_nothing_of_the_service_or_of_an_earlier_task(science):
         assert (found, Path(folder).is_relative_to("/dev/shm")) == (["False", "False"], True)
 
 
-def test_chance_and_clocks_repeat_only_if_the_result_is_verified(science):
+def test_chance_and_the_process_id_repeat_only_if_the_result_is_verified(science):
     text = (
         "import asyncio, numpy, random, uuid; asyncio.run(asyncio.sleep(0.01))\n"
         "print(random.random(), random.Random().random(), numpy.random.rand(), numpy.random.default_rng().random(),"
-        " uuid.uuid4(), time.time(), time.perf_counter_ns())"
+        " uuid.uuid4(), os.getpid())"
     )
     assert set(printed(science, text).split()).isdisjoint(printed(science, text).split())
-    assert printed(science, text, verify=True) == printed(science, text, verify=True)
+    program = script(text, verify=True)
+    assert science.run(program).output != science.run(program).output, "each task has chance of its own"
+    program.salt = 1
+    assert science.run(program).output == science.run(program).output

@@ -385,6 +385,8 @@ class Function:
             names, items = [*names, *(("effects", "lasting") if self.offload_choices else ("channel",)), "states"], []
         elif calls > 1:
             names += "packs", "states"
+        if is_native and not is_resident:
+            names.append("prints")
         common = [each for stage in stages for each in stage.stream if isinstance(each, InMemory)]
         own = [item.values for item in items if isinstance(item, LargeItem)]
         pieces = (*(each for stage in stages for each in stage.stream if isinstance(each, bytes)), *items)

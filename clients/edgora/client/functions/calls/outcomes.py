@@ -13,7 +13,7 @@ from edgora.client.functions.array_uses import lacks_numpy
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
 from edgora.client.functions.values import Sent, decode, malformed
 from edgora.client.programs.program import Program
-from edgora.client.programs.records import CONTROL, pieces_of
+from edgora.client.programs.records import CONTROL, pieces_of, split_prints
 from edgora.client.programs.results import Result
 from edgora.client.raising import add_note, fix_shown
 from edgora.wire.errors import Refused
@@ -39,6 +39,9 @@ class Outcome(NamedTuple):
 
     save: Callable[[], None] | None = None
     """Saves the files of its task, unless another call of that task has done so."""
+
+    def with_printed(self, stdout: str, stderr: str) -> "Outcome":
+        return self._replace(stdout=self.stdout + stdout, stderr=self.stderr + stderr)
 
     def show(self) -> None:
         """Print what the call printed, and log what it logged. A terminal gets no control characters."""
@@ -108,10 +111,14 @@ class Batch(NamedTuple):
         """Return an outcome for each call that was made. Raises ProgramFailed if a limit or a crash left no answer."""
         has_answered = result.code in {ResultCode.MEMORY, ResultCode.TRAP} and result.exit_status in {0, OUT_OF_MEMORY}
         outcomes = self.read((result if has_answered else result.check()).stdout)
-        if outcomes and result.stderr:  # it has bypassed `sys.stderr`, as by a logging handler that an import has made
-            written = CALL_MARK.sub(b"", result.stderr)
+        stderr, printed = split_prints(result.stderr)
+        for index, out, err in printed:
+            if 0 <= index < len(outcomes):
+                outcomes[index] = outcomes[index].with_printed(out, err)
+        if outcomes and stderr:  # it has bypassed `sys.stderr`, as by a logging handler that an import has made
+            written = CALL_MARK.sub(b"", stderr)
             lines = (line for line in io.BytesIO(written) if not line.endswith((b"\x1e\n", b"\x1f\n")))
-            outcomes[0] = outcomes[0]._replace(stderr=outcomes[0].stderr + b"".join(lines).decode(errors="replace"))
+            outcomes[0] = outcomes[0].with_printed("", b"".join(lines).decode(errors="replace"))
         if result.files:
             has_raised = any(each.error is not None for each in outcomes)
             files = _WrittenFiles(self.places or Places((), ()), result.files, self.program.name, has_raised=has_raised)
@@ -146,8 +153,7 @@ class Batch(NamedTuple):
         for entry in [*printed, [0, stdout[:start].decode(errors="replace"), ""]] if start else printed:
             match entry:
                 case list([int(index), str(out), str(err)]) if 0 <= index < len(outcomes):
-                    known = outcomes[index]
-                    outcomes[index] = known._replace(stdout=known.stdout + out, stderr=known.stderr + err)
+                    outcomes[index] = outcomes[index].with_printed(out, err)
                 case _:
                     raise malformed("what was printed is not text")
         return outcomes

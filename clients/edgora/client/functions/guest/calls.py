@@ -235,6 +235,10 @@ def main() -> None:
     if "EDGORA_REPEATABLE" not in os.environ:  # the sandbox, where a call runs that only prefers an environment
         parts.pop("science", None)
     set_clock(int(os.environ.get("EDGORA_TIME_MS", "0")))
+    if "EDGORA_LOG_BYTES" not in os.environ:  # there is no room for them in the log
+        parts.pop("prints", None)
+    if "prints" in parts:
+        part("prints")
     sys.stdout, sys.stderr = stdout, stderr
     if len(items) > 1:
         part("packs").Pack(stop_ns, stop_bytes).run(items, writes=writes)
@@ -272,7 +276,7 @@ def answer(call: Any, item: bytes) -> Answer:
         blobs.clear()
     if out.tell() or err.tell():
         printed = [stream.getvalue().decode(errors="replace") for stream in (out, err)]
-        size += len(to_json(printed))
+        size += 0 if "prints" in parts else len(to_json(printed))
         for stream in (out, err):
             stream.copied = stream.truncate(stream.seek(0))
     return text, data, status, printed, size
@@ -295,10 +299,10 @@ def pieces_of(answers: list[Answer]) -> tuple[list[bytes], int]:
 
 
 def finish(answers: list[Answer]) -> None:
-    pieces, status = pieces_of(answers)
     if "folders" in choices:
         part("files").collect()
     real_stdout.flush()
+    pieces, status = pieces_of(part("prints").moved_to_log(answers) if "prints" in parts else answers)
     real_stdout.buffer.writelines(pieces)
     real_stdout.flush()
     os._exit(status)  # nobody sees what an orderly end would tidy up

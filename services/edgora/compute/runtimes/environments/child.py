@@ -21,7 +21,7 @@ from edgora.compute.priority import LONG_RUN_MS, lower_process_priority
 from edgora.compute.runtimes.children.process import TIMEOUT_S
 from edgora.compute.runtimes.children.system import open_process, signal_process
 from edgora.compute.runtimes.environments.blocked import stack_if_blocked
-from edgora.compute.runtimes.environments.guest.places import ANSWERED, CONFINED, OUT_OF_MEMORY, QUESTIONS
+from edgora.compute.runtimes.environments.guest.places import ANSWERED, CONFINED, LOG_BYTES, OUT_OF_MEMORY, QUESTIONS
 from edgora.compute.runtimes.environments.memory import MemoryMeter
 from edgora.compute.runtimes.environments.messages import (
     Call,
@@ -80,6 +80,10 @@ class Child:
         if not end.awaits_call:
             self._reap()
         end.used_us, end.stderr = self._used_us(), tail_of(self._stderr)
+        if end.exit_status is not None and size_of(self._stderr) > len(end.stderr):
+            empty(self._files.command)
+            self._files.command.write(tail_of(self._stderr, LOG_BYTES))
+            end.has_long_log = True
         self._before_us += end.used_us
         empty(self._stderr)
         return end

@@ -57,7 +57,7 @@ class Files(NamedTuple):
     stdin: io.FileIO
     stdout: io.FileIO
     command: io.FileIO
-    """JSON for `guest.task`."""
+    """JSON for `guest.task`. In the end it may have the long log."""
     tree: io.FileIO
     """A list of (path, size or None for a folder), and then the contents. In the end it has the written `OutputFile`s."""
 
@@ -82,6 +82,8 @@ class End(msgspec.Struct, tag=True):
     wanted_bytes: int = 0
     """Of memory or of output, as the code says."""
     awaits_call: bool = False
+    has_long_log: bool = False
+    """Whether `Files.command` has more of standard error than `stderr`."""
 
 
 def send(channel: socket.socket, message: msgspec.Struct, files: Sequence[io.FileIO] = ()) -> None:
@@ -111,8 +113,8 @@ def content_of(file: io.FileIO, most_bytes: int) -> bytes:
     return os.pread(file.fileno(), min(size_of(file), most_bytes), 0)
 
 
-def tail_of(file: io.FileIO) -> bytes:
-    return os.pread(file.fileno(), _TAIL_BYTES, max(0, size_of(file) - _TAIL_BYTES))
+def tail_of(file: io.FileIO, most_bytes: int = _TAIL_BYTES) -> bytes:
+    return os.pread(file.fileno(), most_bytes, max(0, size_of(file) - most_bytes))
 
 
 def empty(file: io.FileIO) -> None:

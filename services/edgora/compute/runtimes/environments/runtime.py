@@ -26,6 +26,7 @@ import msgspec
 
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.resident import Answerer, Resident
+from edgora.compute.runtimes.environments.guest.places import LOG_BYTES
 from edgora.compute.runtimes.environments.messages import (
     Call,
     End,
@@ -44,7 +45,7 @@ from edgora.compute.stop import Stop, Stopped
 from edgora.decoding import prepared
 from edgora.wire.errors import Refused, Unavailable, WireError
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.environments import FUEL_PER_MS, REPEATABLE
+from edgora.wire.tasks.environments import FUEL_PER_MS, LOG_APART, REPEATABLE
 from edgora.wire.tasks.inputs import Extent, OutputFile, ProgramInput, ProgramOutput, RunLog
 from edgora.wire.tasks.module import BadModule, ModuleInfo, module_digest
 from edgora.wire.tasks.runtimes import PAGE
@@ -142,7 +143,7 @@ class _NativeProcess:
         self._runtime, self._path, self._sources, self._on_piece = runtime, path, sources, on_piece
         self._stack = ExitStack()
         self.close = self._stack.close
-        self.awaits_call = self._has_begun = False
+        self.awaits_call = self._has_begun = self._is_log_apart = False
         self._sent = b""
 
     def answer(self, given: bytes, limits: Limits, stop: Stop, progress: Progress) -> RunResult:
@@ -159,7 +160,9 @@ class _NativeProcess:
                 end = self._attend(limits, stop, progress)
             end.used_us += own_us
             output = self._output(end, limits)
-        result = _result(end, output, limits)
+            if end.has_long_log and self._is_log_apart:
+                end.stderr = content_of(self._files.command, LOG_BYTES)
+        result = replace(_result(end, output, limits), is_log_apart=self._is_log_apart)
         return result if self.awaits_call else replace(result, trace=_NO_TRACE)
 
     def _start(self, plaintext: bytes, limits: Limits) -> End | None:
@@ -176,7 +179,7 @@ class _NativeProcess:
         if hello.environment.class_of(hello.mark) != self._runtime:
             raise Unavailable(f"this server has left the class {self._runtime}")
         files = self._files = Files(*(self._stack.enter_context(memory_file()) for _ in Files._fields))
-        seed = ""
+        seed, self._is_log_apart = "", LOG_APART in task.env
         if f"{REPEATABLE}=1" in task.env:
             seed = hashlib.sha256(msgspec.structs.replace(task, keys=()).pack()).hexdigest()
         listing = msgspec.msgpack.encode([(file.path, file.extent and file.extent.size) for file in task.files])

@@ -18,7 +18,7 @@ from edgora.wire.errors import Unavailable
 
 __all__ = ["Warm", "require_confinement"]
 
-_REVISION: Final = 3
+_REVISION: Final = 4
 """Raise it with any change to the output of a run. Servers of two releases are then in two classes."""
 _START: Final = (
     "import site, sys; site.setquit(); guest = sys.modules['_edgora'] = type(sys)('_edgora'); "

@@ -10,6 +10,8 @@ OUT_OF_MEMORY = 12
 """The exit status after a MemoryError."""
 SHOW_STACK = 62
 """The signal at which a task writes where it stands to standard error. It is a real-time one that no library uses."""
+LOG_BYTES = 2**21
+"""So much of its standard error is kept for a task that asks for a long log. `EDGORA_LOG_BYTES` tells it so."""
 THREAD_BYTES = 9 * 2**20
 """The address space that a thread adds to a task's: its stack. Only the part that it uses counts as memory."""
 ABSOLUTE_PATHS = b'"EDGORA_ABSOLUTE_PATHS=1"'

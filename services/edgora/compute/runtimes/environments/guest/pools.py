@@ -53,7 +53,7 @@ def prepare() -> None:
         setattr(selector_events.BaseSelectorEventLoop, name, method)
 
 
-def use_cores(cores: int) -> None:
+def use_cores(cores: int, *, repeats: bool) -> None:
     """The warm process has imported its libraries for one core."""
     if arrow := sys.modules.get("pyarrow"):
         arrow.enable_signal_handlers(False)  # they need a pipe, and nobody presses Ctrl-C in a task
@@ -74,10 +74,10 @@ def use_cores(cores: int) -> None:
     with suppress(KeyError, AttributeError):  # earlier versions read their variable only when they need it
         sys.modules["polars"].Config.reload_env_vars()
     if joblib := sys.modules.get("joblib.parallel"):
-        _give_joblib_threads(joblib.ThreadingBackend, cores)
+        _give_joblib_threads(joblib.ThreadingBackend, cores, repeats=repeats)
 
 
-def _give_joblib_threads(backend: Any, cores: int) -> None:
+def _give_joblib_threads(backend: Any, cores: int, *, repeats: bool) -> None:
     """Let `n_jobs` mean threads. The pool that joblib has for them needs a pipe."""
 
     class Pool(ThreadPoolExecutor):
@@ -94,5 +94,11 @@ def _give_joblib_threads(backend: Any, cores: int) -> None:
             1 if own.nesting_level or not n_jobs else min(cores, n_jobs if n_jobs > 0 else max(1, cores + 1 + n_jobs))
         )
 
+    def configure(own: Any, n_jobs: int | None = 1, *arguments: Any, **options: Any) -> Any:
+        # Jobs that share memory add up their results as they end, as a forest's trees do. Rounding shows that order.
+        is_in_order = repeats and options.get("require") == "sharedmem"
+        return configure_as_usual(own, 1 if is_in_order else n_jobs, *arguments, **options)
+
+    configure_as_usual, backend.configure = backend.configure, configure
     vars(sys.modules[backend.__module__])["ThreadPool"], backend.effective_n_jobs = Pool, jobs
     backend.retrieve_result_callback = lambda _, done: done.result()

@@ -1,4 +1,4 @@
-"""Gives Python code what it has in the sandbox: a root folder of its own and, if asked, repeatable clocks and chance.
+"""Gives Python code what it has in the sandbox: a root folder of its own and, if asked, a run that repeats.
 
 None of this confines anything. Functions are replaced before any package is imported, since packages keep their own
 references to them.
@@ -10,23 +10,28 @@ import io
 import itertools
 import os
 import random
-import selectors
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial, update_wrapper
+from types import FrameType
 from typing import Any
 
-from .places import ROOT
+from .places import PACKAGES, ROOT
 
 __all__ = ["enter", "prepare"]
 
 _CLOCKS = ("time", "monotonic", "perf_counter", "process_time", "thread_time")
 _WITH_A_PATH = "access chdir listdir lstat mkdir open remove rmdir scandir stat unlink"
-_TICK_NS = 1000
-"""What each reading adds to a repeatable clock, so that no duration is 0."""
+_TICKS_PER_S = 2**20
+"""Each reading adds a tick to a repeatable clock, so that no duration is 0. A power of two keeps differences exact."""
+_LIBRARY_FILES = (f"{PACKAGES}/", "<edgora ")
+"""The environment's packages, and the client's code that calls a function."""
+_ARCHIVERS = frozenset(("gzip", "tarfile", "zipfile"))
+_PROCESS_ID = 2**22
+"""Linux gives it to no process."""
 _replacements: dict[str, Callable[..., Any]] = {}
 """Each gets the original function, and its arguments."""
 
@@ -48,9 +53,9 @@ class _Replaceable:
 
 
 def prepare() -> None:
-    for name in (*_CLOCKS, *(f"{clock}_ns" for clock in _CLOCKS), "sleep"):
+    for name in (*_CLOCKS, *(f"{clock}_ns" for clock in _CLOCKS), "sleep", "gmtime", "localtime"):
         setattr(time, name, _Replaceable(getattr(time, name)))
-    for name in (*_WITH_A_PATH.split(), "rename", "replace", "urandom"):
+    for name in (*_WITH_A_PATH.split(), "rename", "replace", "urandom", "getpid", "kill"):
         setattr(os, name, _Replaceable(getattr(os, name)))
     vars(builtins)["open"] = vars(io)["open"] = _Replaceable(open)
     vars(random)["_urandom"] = os.urandom
@@ -68,6 +73,7 @@ def enter(readable: Iterable[str], seed: bytes | None, start_ms: int) -> None:
     if seed is not None:
         _repeat_clocks(start_ms)
         _repeat_chance(seed)
+        _repeat_process_id()
     # Or each child would go on from the state of the warm process.
     random.seed(os.urandom(32))
     if generator := sys.modules.get("numpy.random"):
@@ -124,34 +130,68 @@ def _scan(in_root: Any, original: Any, /, path: Any = None) -> Any:
     return _Listing([_Entry(folder, each) for each in entries]) if str(folder).startswith("/") else entries
 
 
-def _repeat_clocks(start_ms: int) -> None:
-    passed_ns, select_as_usual = 0, selectors.DefaultSelector.select
+def _library() -> str | None:
+    """Return the library that has called a replaced function, or None for the task's own code.
 
-    def read(first_ns: int, in_seconds: bool, _original: object) -> float:
-        nonlocal passed_ns
-        passed_ns += _TICK_NS
-        return (first_ns + passed_ns) / 1e9 if in_seconds else first_ns + passed_ns
+    The standard library waits and measures for whoever calls it, so it counts as the task's, unless it dates a file.
+    """
+    frame: FrameType | None = sys._getframe()  # noqa: SLF001 - `inspect` is too slow for each reading of a clock
+    while frame is not None and frame.f_globals is globals():
+        frame = frame.f_back
+    if frame is None:
+        return None
+    package = str(frame.f_globals.get("__name__")).partition(".")[0]
+    return package if frame.f_code.co_filename.startswith(_LIBRARY_FILES) or package in _ARCHIVERS else None
+
+
+def _repeat_clocks(start_ms: int) -> None:
+    """Libraries put durations into their results, so their clocks count readings. The task's own must not be fooled.
+
+    Each library counts for itself in each thread, because the order in which threads run does not repeat.
+    """
+    ticks, began_ns = threading.local(), time.monotonic_ns()
+
+    def advance(library: str, count: int) -> int:
+        passed: int = vars(ticks).get(library, 0) + count
+        vars(ticks)[library] = passed
+        return passed
+
+    def read(is_date: bool, in_seconds: bool, original: Callable[[], float]) -> float:
+        if (library := _library()) is not None:
+            passed = advance(library, 1) + is_date * (start_ms * _TICKS_PER_S // 1000)
+            return passed / _TICKS_PER_S if in_seconds else passed * 10**9 // _TICKS_PER_S
+        if not is_date:
+            return original()
+        now_ns = 10**6 * start_ms + time.clock_gettime_ns(time.CLOCK_MONOTONIC) - began_ns
+        return now_ns / 1e9 if in_seconds else now_ns
 
     def sleep(original: Callable[[float], None], seconds: float) -> None:
-        nonlocal passed_ns
-        original(min(0, seconds))  # raises what it would
-        passed_ns += round(1e9 * seconds)
+        original(seconds)
+        if (library := _library()) is not None:
+            advance(library, round(seconds * _TICKS_PER_S))
 
-    def select(selector: Any, timeout: float | None = None) -> list[Any]:
-        # Another thread needs real time. To skip the wait would make every timeout on its work expire.
-        may_be_woken = timeout is None or threading.active_count() > 1
-        ready = select_as_usual(selector, timeout) if may_be_woken else []
-        time.sleep(0 if ready else timeout or 0)
-        return ready
+    def split(original: Callable[[float], object], seconds: float | None = None) -> object:
+        return original(time.time() if seconds is None else seconds)
+
+    def stat(in_root: Any, /, *arguments: Any, **options: Any) -> Any:
+        found = in_root(*arguments, **options)
+        if _library() not in _ARCHIVERS:
+            return found
+        # The server has made the file just now, as a user of its own.
+        return os.stat_result((*found[:4], 0, 0, found.st_size, *[start_ms // 1000] * 3))
 
     for clock in _CLOCKS:
-        first_ns = 10**6 * start_ms * (clock == "time")
-        _replacements[clock], _replacements[f"{clock}_ns"] = (
-            partial(read, first_ns, True),
-            partial(read, first_ns, False),
-        )
-    _replacements["sleep"] = sleep
-    type.__setattr__(selectors.DefaultSelector, "select", select)  # asyncio sleeps by it
+        _replacements[clock] = partial(read, clock == "time", True)
+        _replacements[f"{clock}_ns"] = partial(read, clock == "time", False)
+    _replacements.update(sleep=sleep, gmtime=split, localtime=split)
+    _replacements.update({name: partial(stat, _replacements[name]) for name in ("stat", "lstat")})
+    os.environ.setdefault("SOURCE_DATE_EPOCH", str(start_ms // 1000))  # matplotlib dates its files by it
+
+
+def _repeat_process_id() -> None:
+    real = os.getpid()
+    _replacements["getpid"] = lambda _: _PROCESS_ID
+    _replacements["kill"] = lambda kill, process, signal: kill(real if process == _PROCESS_ID else process, signal)
 
 
 def _repeat_chance(seed: bytes) -> None:

@@ -16,7 +16,7 @@ from types import ModuleType
 from typing import Any
 
 from . import pools, surroundings
-from .places import ANSWERED, COMMAND, CONTROL, OUT_OF_MEMORY, PIECE, ROOT, SHOW_STACK
+from .places import ANSWERED, COMMAND, CONTROL, LOG_BYTES, OUT_OF_MEMORY, PIECE, ROOT, SHOW_STACK
 
 __all__ = ["run"]
 
@@ -29,9 +29,11 @@ def run(readable: list[str], cores: int) -> int:
     with open(COMMAND, "rb") as command:
         argv, variables, seed, is_resident = json.load(command)
     faulthandler.register(SHOW_STACK, 2)
-    pools.use_cores(cores)
+    pools.use_cores(cores, repeats=bool(seed))
     os.environ.update(variable.split("=", 1) for variable in variables)
     start_ms = int(os.environ.pop("EDGORA_TIME_MS", _YEAR_2000_MS))
+    if os.environ.pop("EDGORA_LOG_APART", None):
+        os.environ["EDGORA_LOG_BYTES"] = str(LOG_BYTES)
     surroundings.enter(readable, bytes.fromhex(seed) or None, start_ms)
     stdin = _Calls() if is_resident else io.FileIO(0, closefd=False)
     sys.stdin = io.TextIOWrapper(io.BufferedReader(stdin), "utf-8")

@@ -1,0 +1,306 @@
+"""Honest native code passes the check, and no liar does. Each server has a service of its own, so addresses differ."""
+
+import asyncio
+import datetime as dt
+import doctest
+import gzip
+import logging
+import os
+import pkgutil
+import queue
+import shutil
+import signal
+import sys
+import time
+import timeit
+import warnings
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+from sklearn import datasets, ensemble, model_selection, svm
+
+from edgora import ProgramFailed, Refused
+from edgora.client.tools import script_program
+from edgora.wire.errors import NoLiveRuntime
+from edgora.wire.market import events
+from support.runtimes.python_runtime import python_offered
+from support.runtimes.science import MARKS, science_served
+from virtual import Virtual
+
+pytestmark = MARKS
+
+
+@pytest.fixture(scope="module")
+def services():
+    with python_offered(), ExitStack() as stack:
+        yield [stack.enter_context(science_served()) for _ in range(4)]
+
+
+@contextmanager
+def served_by(services, **how):
+    """The first servers get one service each, and the others only approve the environment."""
+    with Virtual(settings={"approved_environments": "science", "environments": ""}, **how) as platform:
+        simulated = platform.simulated
+        for server, service in enumerate(services):
+            simulated.settings["environments"] = str(service.socket)
+            platform.run(simulated.reboot(server, seconds=1))
+        terms = simulated.ledger.market.terms
+        platform.until(lambda: all(each.runtime in dict(terms(n).runtimes) for n, each in enumerate(services)))
+        platform.told = []
+        simulated.ledger.listeners.append(platform.told.extend)
+        with platform.client(unpickle=True) as edge:
+            yield platform, edge.limited(runtime="native", verify=True)
+
+
+@pytest.fixture(scope="module")
+def shared(services):
+    with served_by(services) as both:
+        yield both
+
+
+@pytest.fixture
+def platform(shared):
+    shared[0].told.clear()
+    return shared[0]
+
+
+@pytest.fixture
+def edge(shared):
+    return shared[1]
+
+
+def told(platform, kind):
+    return [event for event in platform.told if isinstance(event, kind)]
+
+
+def chatter(number):
+    began = time.perf_counter()
+    print(number, object(), time.perf_counter() - began)
+    print("aside", number, object(), file=sys.stderr)
+    logging.getLogger("chatter").warning("%d is at %d", number, id(object()))
+    return number * number
+
+
+def test_prints_and_logs_of_calls_and_maps_arrive_in_order_and_are_not_compared(platform, edge, capsys, caplog):
+    assert [edge.call(chatter, 0), *edge.map(chatter, range(1, 60))] == [n * n for n in range(60)]
+    out, err = capsys.readouterr()
+    assert [line.split()[:2] for line in out.splitlines()] == [[str(n), "<object"] for n in range(60)]
+    assert [line.split()[1] for line in err.splitlines() if line.startswith("aside")] == list(map(str, range(60)))
+    assert [record.args[0] for record in caplog.records if record.name == "chatter"] == list(range(60))
+    assert len(told(platform, events.TaskOpened)) < 20, "calls share tasks"
+    assert {drawn.number for drawn in told(platform, events.AuditDrawn)} == {0}, "checkers alone confirm them"
+
+
+def test_what_bypasses_print_arrives_and_a_flood_keeps_its_end(edge, capsys):
+    def say(count):
+        os.write(1, f"{id(object())} below\n".encode())
+        os.write(2, b"beside\n")
+        for number in range(count):
+            print(f"{number:99}")
+
+    edge.call(say, 10_000)
+    out, err = capsys.readouterr()
+    assert (len(out.splitlines()), out.split()[-1], err) == (10_001, "below", "beside\n")
+    edge.call(say, 50_000)
+    first, *_, last, _ = capsys.readouterr().out.splitlines()
+    assert ("characters are left out" in first, last.strip()) == (True, "49999")
+
+
+def test_the_users_clock_is_real_and_starts_at_the_callers_date(edge, capsys):
+    def wait():
+        began = time.time()
+        time.sleep(0.1)
+        asyncio.run(asyncio.sleep(0.1))
+        with suppress(queue.Empty):
+            queue.Queue().get(timeout=0.1)
+        print(began, time.time() - began, timeit.timeit(lambda: time.sleep(0.1), number=1))
+
+    before = time.time()
+    edge.call(wait)
+    began, took, timed = map(float, capsys.readouterr().out.split())
+    assert before - 0.001 <= began <= time.time()
+    assert 0.3 <= took <= time.time() - before
+    assert timed >= 0.1
+
+
+def test_a_sleep_meets_its_limit_and_the_ladder_raises_limits(platform, edge):
+    with pytest.raises(ProgramFailed, match=r"used all of its .*seconds="):
+        edge.call(lambda: time.sleep(99), seconds=0.3)
+    platform.told.clear()
+    assert edge.call(lambda: time.sleep(2.5) or 7) == 7
+    assert len(told(platform, events.TaskOpened)) == 2
+    assert edge.call(lambda: np.empty(700 * 2**20, np.uint8).size) == 700 * 2**20
+    assert edge.call(lambda: np.arange(2**21)).sum() == np.arange(2**21).sum()
+    with pytest.raises(MemoryError):
+        edge.call(lambda: np.empty(700 * 2**20, np.uint8).size, memory="100MB")
+
+
+def test_a_process_has_one_id_everywhere_and_can_signal_itself(edge):
+    def signal_itself():
+        seen = []
+        signal.signal(signal.SIGUSR1, lambda *_: seen.append(1))
+        os.kill(os.getpid(), signal.SIGUSR1)
+        return os.getpid(), seen
+
+    assert edge.call(signal_itself)[1] == [1]
+
+
+def test_exceptions_and_warnings_arrive_although_they_show_addresses(edge, capsys):
+    def fail():
+        warnings.warn(f"beware of {object()}", stacklevel=1)
+        raise ValueError(f"no use for {object()}")
+
+    with warnings.catch_warnings(action="default"), pytest.raises(ValueError, match="no use for <object") as failure:
+        edge.call(fail)
+    assert "in fail" in str(failure.value.__cause__)
+    assert "beware of <object" in capsys.readouterr().err
+
+
+def test_files_that_carry_a_date_are_written_alike(edge, tmp_path, monkeypatch):
+    def write():
+        from matplotlib import pyplot as plt
+
+        Path("out/data").mkdir(parents=True)
+        with gzip.open("out/data/rows.gz", "wt") as rows:
+            rows.write("1,2")
+        for form in ("zip", "gztar"):
+            shutil.make_archive("out/all", form, "out/data")
+        plt.plot([1, 3, 2])
+        for form in ("png", "pdf"):
+            plt.savefig(f"out/plot.{form}")
+
+    monkeypatch.chdir(tmp_path)
+    edge.call(write, outputs=["out/"])
+    assert gzip.decompress(Path("out/data/rows.gz").read_bytes()) == b"1,2"
+    assert {path.name for path in Path("out").iterdir()} == {"data", "all.zip", "all.tar.gz", "plot.png", "plot.pdf"}
+
+
+def test_threads_and_several_cores_repeat(edge):
+    def learn():
+        rows, target = datasets.load_diabetes(return_X_y=True)
+        forest = ensemble.RandomForestRegressor(40, n_jobs=-1).fit(rows, target)
+        grid = model_selection.GridSearchCV(svm.SVR(), {"C": [0.1, 1, 10, 100]}, n_jobs=-1).fit(rows, target)
+        with ThreadPoolExecutor(4) as pool:
+            return forest.predict(rows), grid, list(pool.map(np.sum, rows[:9])), os.cpu_count()
+
+    _, grid, _, cores = edge.limited(cores=2).call(learn)
+    assert (len(grid.cv_results_["mean_fit_time"]), cores) == (4, 2)
+
+
+def test_a_scripts_result_is_its_standard_output_alone(platform, edge, tmp_path):
+    (script := tmp_path / "say.py").write_text(
+        "import numpy, sys, time\nprint(sys.argv[1], object(), file=sys.stderr)\n"
+        "print(object() if sys.argv[1] == 'address' else time.gmtime().tm_year)"
+    )
+    program = script_program(script, b"", (), {})
+    results = list(edge.map(program, range(12)))
+    assert {int(each.stdout) for each in results} <= {dt.datetime.now(dt.UTC).year - back for back in (0, 1)}
+    assert [int(each.stderr.split()[0]) for each in results] == list(range(12))
+    assert len(told(platform, events.TaskOpened)) < 12
+    with pytest.raises(ProgramFailed, match=r"different results.*address.*verify=False"):
+        edge.run(program.given(args=["address"])).check()
+
+
+def test_a_result_that_depends_on_the_time_raises_and_names_the_way_out(edge):
+    with pytest.raises(ProgramFailed, match=r"different results.*the time.*verify=False"):
+        edge.call(lambda: time.time_ns())  # noqa: PLW0108 - the user's own code reads the clock
+
+
+def test_the_checker_runs_beside_the_executor_and_is_not_given_the_result(platform, edge):
+    running, most = set(), []
+    with pytest.MonkeyPatch.context() as patch:
+        for server, runner in enumerate(platform.runners):
+
+            async def run(job, server=server, quick=runner.run):
+                running.add(server)
+                await asyncio.sleep(1)  # virtual time
+                most.append(len(running))
+                running.remove(server)
+                return await quick(job)
+
+            patch.setattr(runner, "run", run)
+        assert [edge.call(abs, -number) for number in range(4)] == [0, 1, 2, 3]
+    assert most == [2, 1] * 4
+    for filed, confirmed in zip(told(platform, events.ResultFiled), told(platform, events.AuditFiled), strict=True):
+        assert confirmed.auditor not in filed.holders
+
+
+def lie(platform, role):
+    """The first server that runs a task in this role changes its results from then on."""
+    liars = []
+    for server, runner in enumerate(platform.runners):
+
+        async def run(job, server=server, honest=runner.run):
+            is_executor = told(platform, events.TaskAssigned)[-1].executor == server
+            if not liars and is_executor == (role == "executor"):
+                liars.append(server)
+            result = await honest(job)
+            return replace(result, output=result.output.replace(b"4242", b"4343")) if server in liars else result
+
+        runner.run = run
+
+
+@pytest.mark.parametrize("liar", ["executor", "checker"])
+@pytest.mark.parametrize("alike", [3, 4])
+def test_one_liar_among_three_or_four_changes_no_result(services, alike, liar):
+    with served_by(services[:alike]) as (platform, edge):
+        lie(platform, liar)
+        assert edge.call(abs, -4242) == 4242
+        assert any(drawn.number for drawn in told(platform, events.AuditDrawn))
+
+
+@pytest.mark.parametrize("liar", ["executor", "checker"])
+def test_two_alike_servers_verify_and_their_disagreement_is_free(services, liar):
+    with served_by(services[:2]) as (platform, edge):
+        assert edge.call(abs, -1) == 1
+        platform.told.clear()
+        lie(platform, liar)
+        with pytest.raises(Refused, match="result differs") as failure:
+            edge.call(abs, -4242)
+        assert "verify=False" in failure.value.fix
+        assert (len(told(platform, events.TaskOpened)), told(platform, events.TaskFinal)) == (1, [])
+
+
+def test_one_server_is_refused_before_anything_is_signed(services):
+    with served_by(services[:1]) as (platform, edge):
+        with pytest.raises(NoLiveRuntime, match="2 servers must run") as refusal:
+            edge.call(abs, -1)
+        assert "verify=False" in refusal.value.fix
+        assert not told(platform, events.TaskOpened)
+
+
+EXAMPLES = """
+numpy.linalg:svd numpy.linalg:lstsq numpy.fft:fft2 numpy:einsum numpy:histogram numpy:polyfit numpy.random:Generator.choice
+pandas:DataFrame.groupby pandas:DataFrame.merge pandas:pivot_table pandas:DataFrame.resample pandas:to_datetime
+pandas:DataFrame.describe sklearn.model_selection:GridSearchCV sklearn.model_selection:cross_validate
+sklearn.ensemble:RandomForestClassifier sklearn.ensemble:HistGradientBoostingRegressor sklearn.cluster:KMeans
+sklearn.neural_network:MLPClassifier sklearn.manifold:TSNE
+"""
+
+
+def run_example(statements):
+    """Return the value of each expression, and the arrays and estimators that the example has named."""
+    import pandas as pd
+
+    names, values = {"np": np, "pd": pd}, []
+    for source in statements:
+        try:
+            code = compile(source, "<example>", "eval")
+        except SyntaxError:
+            code = compile(source, "<example>", "exec")
+        values.append(eval(code, names))
+    kept = [each for each in names.values() if isinstance(each, np.ndarray) or hasattr(each, "n_features_in_")]
+    return [*values, *kept]
+
+
+@pytest.mark.parametrize("name", EXAMPLES.split())
+def test_an_example_from_a_librarys_documentation_passes(platform, edge, name):
+    examples = doctest.DocTestParser().get_examples(pkgutil.resolve_name(name).__doc__)
+    statements = [each.source for each in examples if not (each.exc_msg or each.options.get(doctest.SKIP))]
+    assert any(value is not None for value in edge.call(run_example, statements))
+    assert all(verdict.upheld for verdict in told(platform, events.Verdict))
+    assert not any(drawn.number > 1 for drawn in told(platform, events.AuditDrawn))
