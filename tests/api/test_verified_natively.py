@@ -10,12 +10,13 @@ import pkgutil
 import queue
 import shutil
 import signal
+import sqlite3
 import sys
 import time
 import timeit
 import warnings
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -177,6 +178,19 @@ def test_files_that_carry_a_date_are_written_alike(edge, tmp_path, monkeypatch):
     edge.call(write, outputs=["out/"])
     assert gzip.decompress(Path("out/data/rows.gz").read_bytes()) == b"1,2"
     assert {path.name for path in Path("out").iterdir()} == {"data", "all.zip", "all.tar.gz", "plot.png", "plot.pdf"}
+
+
+def test_a_database_that_is_left_open_is_written_alike(edge, tmp_path, monkeypatch):
+    def write():
+        base = sys.kept = sqlite3.connect("out/log.db")
+        base.executescript("pragma journal_mode=wal; create table drawn as select random() as number")
+        return base.execute("select * from drawn").fetchall()
+
+    monkeypatch.chdir(tmp_path)
+    Path("out").mkdir()
+    drawn = edge.call(write, outputs=["out/"])
+    with closing(sqlite3.connect("out/log.db")) as base:
+        assert base.execute("select * from drawn").fetchall() == drawn
 
 
 def test_threads_and_several_cores_repeat(edge):

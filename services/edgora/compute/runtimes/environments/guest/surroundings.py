@@ -5,6 +5,7 @@ references to them.
 """
 
 import builtins
+import ctypes
 import hashlib
 import io
 import itertools
@@ -30,6 +31,7 @@ _TICKS_PER_S = 2**20
 _LIBRARY_FILES = (f"{PACKAGES}/", "<edgora ")
 """The environment's packages, and the client's code that calls a function."""
 _ARCHIVERS = frozenset(("gzip", "tarfile", "zipfile"))
+_SQLITE_PRNG_SEED = 28
 _PROCESS_ID = 2**22
 """Linux gives it to no process."""
 _replacements: dict[str, Callable[..., Any]] = {}
@@ -203,3 +205,7 @@ def _repeat_chance(seed: bytes) -> None:
     _replacements["urandom"] = lambda _, size: hashlib.shake_256(seed + next(draws).to_bytes(8)).digest(size)
     type.__setattr__(random.Random, "seed", seed_generator)
     vars(random)["seed"] = vars(random)["_inst"].seed
+    # SQLite has a generator of its own, with which it salts a write-ahead log. A seed of 0 would mean none.
+    with suppress(KeyError, AttributeError, OSError):
+        sqlite = ctypes.CDLL(getattr(sys.modules["_sqlite3"], "__file__", None), os.RTLD_NOLOAD)
+        sqlite.sqlite3_test_control(_SQLITE_PRNG_SEED, int.from_bytes(seed[:4]) >> 1 | 1, None)
