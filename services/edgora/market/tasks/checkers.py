@@ -40,8 +40,10 @@ def choose(execution: Execution, task: Task, executor: int) -> list[Checker]:
 
     def rank(server: Server) -> tuple[bool, ...]:
         terms, is_validator = execution.terms_of(server), execution.validator_index(server.id) is not None
-        # A paced server cannot time a run, and the source has the input already.
-        return not terms.cores, server.id != offer.source, not is_validator, terms.fine_ask > offer.fine_price
+        # A paced server cannot time a run. The source has the input already, but it is also where the UE asks for the
+        # result, which a native checker does not hold.
+        saves_a_trip = (server.id == offer.source) == execution.kind_of(offer).is_repeatable
+        return not terms.cores, not saves_a_trip, not is_validator, terms.fine_ask > offer.fine_price
 
     sellers = map(execution.as_seller, sorted(filter(is_able, others[start:] + others[:start]), key=rank))
     chosen = [Checker(each.id, weight) for each in sellers if (weight := pair_weight(seen, each)) <= room_of(each)]
