@@ -16,6 +16,7 @@ from edgora.market.tasks.checks import AUDIT_EXTRA_MS, AUDIT_RUN_FACTOR, audit_t
 from edgora.market.tasks.debts import JUDGING_CODES
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events, times
+from edgora.wire.market.terms import TOKEN_CAPACITY
 from edgora.wire.market.transactions import DETERMINISTIC_CODES, STOPPED_CODES, Advert, ResultCode
 
 __all__ = [
@@ -143,10 +144,12 @@ def eligible_auditors(execution: Execution, task: Task, audit: Audit, number: in
     if slow_runs.is_audited_at_once(task):  # somebody waits for this audit, and a paced server cannot time a run
         open_task = execution.as_open(task)
 
-        def rank(server: Server) -> tuple[bool, bool, bool]:
+        def rank(server: Server) -> tuple[bool, bool, bool, bool]:
             seller = execution.as_seller(server)
+            # A sick server keeps a token capacity, and would otherwise be as good as a busy one.
+            is_sick = execution.rules.checkers and seller.capacity <= TOKEN_CAPACITY
             is_stranger = execution.validator_index(server.id) is None  # anybody can register any number of those
-            return not seller.cores, is_stranger, pair_weight(open_task, seller) > room_of(seller)
+            return is_sick, not seller.cores, is_stranger, pair_weight(open_task, seller) > room_of(seller)
 
         eligible.sort(key=rank)
     if task.run.cores:  # `run_ms` bounds the executor's time, and says little about a much slower server's

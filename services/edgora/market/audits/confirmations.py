@@ -15,6 +15,7 @@ from edgora.market.model.execution import Execution
 from edgora.market.model.records import Auditor, Confirmation, Task
 from edgora.market.tasks import lifecycle
 from edgora.market.tasks.checks import CheckerFiling
+from edgora.market.tasks.late_checkers import note_wait
 from edgora.wire.market import events
 from edgora.wire.market.transactions import TaskState
 
@@ -44,6 +45,8 @@ def file_confirmation(execution: Execution, given: CheckerFiling) -> None:
     checkers = execution.state.checkers[task.offer_id]
     named = tuple(filed if each == checker else each for each in checkers.named)
     execution.state.checkers.put(task.offer_id, replace(checkers, named=named))
+    if checker.is_current:
+        note_wait(execution, task, checker.server)
     if task.state == TaskState.DONE and checker.is_current:
         _count(execution, task, {checker.server: confirmation})
 

@@ -40,6 +40,7 @@ __all__ = [
     "Filing",
     "FirstPay",
     "HeadSeen",
+    "LateCheckers",
     "Lock",
     "LongTask",
     "Meta",
@@ -325,6 +326,13 @@ class Checkers(_Record, frozen=True):
     """The servers that run a verified task beside its executor."""
 
     named: tuple[Checker, ...]
+
+
+class LateCheckers(_Record, frozen=True):
+    """The checkers that have kept one source's users waiting, because they are distant or slow."""
+
+    noted: tuple[tuple[U16, U48], ...] = ()
+    """Pairs of (server id, when it was last late)."""
 
 
 class Auditor(_Record, frozen=True):

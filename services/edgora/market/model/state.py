@@ -140,6 +140,7 @@ class State:
         self.recent_fines = int_keyed_table("C", 2, records.RecentFines)
         self._restart = bytes_keyed_table("Z", records.Restart)
         self.checkers = bytes_keyed_table("K", records.Checkers)
+        self.late_checkers = int_keyed_table("J", 2, records.LateCheckers)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
         self._reset_indexes()

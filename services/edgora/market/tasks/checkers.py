@@ -11,6 +11,7 @@ from edgora.market.model.records import Checker, Checkers, Server, Task
 from edgora.market.model.rules import pair_weight, room_of
 from edgora.market.tasks.absence import is_unreached
 from edgora.market.tasks.checks import can_audit_in_time
+from edgora.market.tasks.late_checkers import late_for
 from edgora.market.tasks.standing import is_last
 from edgora.wire.market.transactions import Offer, OfferFlag
 
@@ -30,6 +31,7 @@ def choose(execution: Execution, task: Task, executor: int) -> list[Checker]:
         return []
     engine, seen = execution.engines().get(offer.runtime), execution.as_open(task)
     others = [server for server in execution.live() if server.id != executor and execution.counts(server.id)]
+    late = late_for(execution, offer.source)
     start = int.from_bytes(task.offer_id[:4], "big") % max(1, len(others))
 
     def is_able(server: Server) -> bool:
@@ -38,12 +40,13 @@ def choose(execution: Execution, task: Task, executor: int) -> list[Checker]:
         )
         return is_sound and execution.can_run(server, offer, engine) and can_audit_in_time(execution, server, offer)
 
-    def rank(server: Server) -> tuple[bool, ...]:
+    def rank(server: Server) -> tuple[int, ...]:
         terms, is_validator = execution.terms_of(server), execution.validator_index(server.id) is not None
         # A paced server cannot time a run. The source has the input already, but it is also where the UE asks for the
         # result, which a native checker does not hold.
         saves_a_trip = (server.id == offer.source) == execution.kind_of(offer).is_repeatable
-        return not terms.cores, not saves_a_trip, not is_validator, terms.fine_ask > offer.fine_price
+        is_dear = terms.fine_ask > offer.fine_price
+        return not terms.cores, late.get(server.id, 0), not saves_a_trip, not is_validator, is_dear
 
     sellers = map(execution.as_seller, sorted(filter(is_able, others[start:] + others[:start]), key=rank))
     chosen = [Checker(each.id, weight) for each in sellers if (weight := pair_weight(seen, each)) <= room_of(each)]

@@ -23,6 +23,7 @@ from edgora.market.model.records import Checkers, DisputeRecord, Entry, LongTask
 from edgora.market.model.rules import pair_ok, room_of
 from edgora.market.model.work_records import LatencySample
 from edgora.market.tasks import audit_pay, fine_limits, standing
+from edgora.market.tasks.late_checkers import note_wait
 from edgora.wire.chain.settlement import MAX_PENALTIES, lock_key
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.market import events, times
@@ -191,6 +192,8 @@ def dismiss_checkers(execution: Execution, task: Task, *, keeps_filed: bool = Fa
         for checker in checkers:
             if checker.weight:
                 free_room(execution, checker.server, checker.weight)
+            if checker.is_at_work and task.result is not None:
+                note_wait(execution, task, checker.server)
         unheard = tuple(replace(each, weight=0, is_current=False) for each in checkers if each.confirmation is None)
         kept = (*unheard, *(each for each in checkers if keeps_filed and each.is_current and each.confirmation))
         execution.state.checkers.put(task.offer_id, Checkers(kept) if kept else None)

@@ -193,3 +193,20 @@ def test_on_a_slow_host_a_lost_audit_gains_no_reputation(version, gains):
         w.confirm(**RUN)
     assert w.state() == TaskState.DISPUTED
     assert (reputation() > before, reputation() < before) == (gains, not gains)
+
+
+@pytest.mark.parametrize(("late_ms", "is_last"), [(0, False), (500, True)])
+def test_a_late_checker_comes_last_for_that_source(late_ms, is_last):
+    w = Cores()
+
+    def next_checker(late_ms=0):
+        w.start(flags=VERIFY)
+        (checker,) = w.checkers(w.id)
+        w.ends(**RUN)
+        if late_ms:
+            w.block(after_ms=late_ms)
+        check(w, checker)
+        return checker
+
+    first = next_checker(late_ms)
+    assert {next_checker() for _ in range(16)} == {1, 2, 3} - {first if is_last else None}
