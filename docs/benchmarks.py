@@ -67,7 +67,8 @@ def limits(found: Any) -> Iterator[str]:
 
 def crowds(found: Any) -> Iterator[str]:
     rows = found["crowds"]
-    yield table("median of three runs | Edgora | Dask | Ray", columns(rows, "what edgora dask ray"))
+    heads = "median of three runs | Edgora | with `verify=False` | Dask | Ray"
+    yield table(heads, columns(rows, "what edgora unchecked dask ray"))
     names = {"lone": "in an unbroken row", "concurrent": "200 at once", "clients": "from 32 clients"}
     names |= {"waiting channel": "in a channel", "busy channel": "in a busy channel"}
     kinds = "client", "api", "consensus", "sandbox"

@@ -50,7 +50,7 @@ TABLE_OF_RUNTIMES = re.compile(r"(<!-- runtimes, by docs/reference.py -->\n).*?(
 VARIABLE_COLUMNS = ("variable", "default", "what")
 
 INTERNAL_MEMBERS = {
-    edgora.Plan: {"may_be_verified", "first", "ladder", "too_little_bytes", "order", "reserve", "affordable_fuel"},
+    edgora.Plan: {"first", "ladder", "too_little_bytes", "order", "reserve", "affordable_fuel"},
     edgora.Budget: {"hold", "follow", "give_up", "delivered", "undecided", "settle"},
     tools.KernelWork: {"form", "open", "new_sizer", "units", "draft", "outcomes", "value", "within", "top"},
     tools.LocalFile: {"wait_until_settled", "read_chunk"},

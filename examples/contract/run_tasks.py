@@ -6,10 +6,10 @@ from pathlib import Path
 from edgora import Client, Program
 
 programs = {
-    "good": Program("primes.wasm", b"100000", verify=True),
-    "other_input": Program("primes.wasm", b"100001", verify=True),
-    "unverified": Program("primes.wasm", b"100000"),
-    "failed": Program("primes.wasm", b"100000?", verify=True),
+    "good": Program("primes.wasm", b"100000"),
+    "other_input": Program("primes.wasm", b"100001"),
+    "unverified": Program("primes.wasm", b"100000", verify=False),
+    "failed": Program("primes.wasm", b"100000?"),
 }
 tasks: dict[str, object] = {}
 with Client() as edge:

@@ -1,5 +1,7 @@
 """A quorum's signatures over an executed block certify a result, so that its user waits for no later block."""
 
+import dataclasses
+
 import pytest
 from msgspec.structs import replace
 
@@ -22,7 +24,7 @@ def result_proof(delivery):
 
 async def submitted(edge):
     """Only the source gets the signatures. A first task waits for its deposit, so another node may have answered last."""
-    ticket = await edge.submit(ORDER)
+    ticket = await edge.submit(dataclasses.replace(ORDER, verify=False))
     edge.session.preferred = ticket.offer.source
     return ticket
 

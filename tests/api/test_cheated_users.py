@@ -22,7 +22,12 @@ from edgora.wire.tasks.peer import GetInputShared, Refusal
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 ORDER = Order(
-    module=WASM, plaintext=TaskInput(b"", b"hello").pack(), fuel_limit=10_000_000, output_octets=4_096, memory_pages=16
+    module=WASM,
+    plaintext=TaskInput(b"", b"hello").pack(),
+    fuel_limit=10_000_000,
+    output_octets=4_096,
+    memory_pages=16,
+    verify=False,
 )
 
 

@@ -2,7 +2,6 @@
 
 import os
 import queue
-import random
 import sqlite3
 import sys
 import time
@@ -63,28 +62,24 @@ def test_the_sandbox_prints_an_array_but_puts_no_other_text_than_numpys_into_a_r
 
 
 @with_async_client
-async def test_an_audited_channel_stays_in_the_sandbox(platform, edge):
-    for audit, place in ((False, "linux"), (True, "wasi")):
-        async with edge.channel(root, audit=audit) as near:
-            assert await near(np.float64(4)) == (place, "2.0")
+async def test_a_channel_that_only_carries_numpy_can_be_kept_in_the_sandbox(platform, edge):
     async with edge.limited(runtime="sandbox").channel(len) as near:
         assert [await near(item) for item in ("a", np.zeros(2))] == [1, 2]
 
 
 @with_async_client
-async def test_a_channel_that_only_carries_numpy_can_still_be_audited(platform, edge):
+async def test_an_unchecked_native_channel_can_still_be_audited(platform, edge):
     async with edge.channel(root) as near:
         assert await near(np.float64(4)) == ("linux", "2.0")
         await near.audit()
-    assert len({filed.offer_id for filed in told(platform, events.ResultFiled)}) == 3, "the pack, and two repeats"
-    async with edge.channel(lambda _: random.random()) as near:
-        await near(np.float64(4))
-        with pytest.raises(Refused, match="same answer twice"):
-            await near.audit()
+    assert len({filed.offer_id for filed in told(platform, events.ResultFiled)}) == 2, "the pack, and its repeat"
+    async with edge.channel(root, audit=True) as near:
+        with pytest.raises(Refused, match="cannot have verify=False"):
+            await near(np.float64(4))
     make_up_results(platform, 0)
     async with edge.channel(int) as near:
         assert await near(np.int64(4242)) != 4242
-        with pytest.raises(Untrusted, match=r"server 0 .* nobody is fined"):
+        with pytest.raises(Untrusted, match=r"server 0 and server . got different results"):
             await near.audit()
 
 
@@ -92,7 +87,7 @@ def test_one_who_only_approves_science_keeps_to_the_lock_in_use(science, tmp_pat
     packages, socket = EnvironmentFolder(FOLDER).packages(read_lock("science")), tmp_path_factory.mktemp("s") / "s"
     with (
         Virtual(settings={"approved_environments": "science", "environments": "none"}) as platform,
-        platform.client() as edge,
+        platform.client(verify=False) as edge,
     ):
         assert edge.call(root, np.float64(4)) == ("wasi", "2.0"), "no server runs an environment yet"
         with closing(released := Service(read_lock("science-1")._replace(imports=("numpy",)), packages, socket)):

@@ -185,7 +185,7 @@ def test_a_live_server_whose_runs_never_end() -> None:
             platform.sleep(70 * failures)  # until it no longer comes last
             assert not failure(platform, "sales", SELLER)
             with platform.client() as edge:  # another user, because the last one's tasks avoid it
-                edge.compute(spin())
+                edge.compute(spin(verify=False, servers="any"))
         assert "it has failed 3 times in a row" in failure(platform, "sales", SELLER)
 
 
@@ -194,7 +194,7 @@ def test_a_late_server_is_said_to_come_last_until_it_has_recovered(platform: Vir
     restart(platform, SELLER, ask="0.001", cores=2)
     platform.runners[SELLER].run = lambda *_, **__: asyncio.Event().wait()
     with platform.client() as edge:
-        edge.compute(spin())
+        edge.compute(spin(verify=False, servers="any"))
     for idle_s, verdicts in (2, ["warn"]), (70, []):
         platform.sleep(idle_s)
         assert platform.get(f"/v1/servers/{SELLER}").json()["last"] == bool(verdicts)

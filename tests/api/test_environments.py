@@ -13,15 +13,13 @@ import pandas as pd
 import pytest
 from sklearn import datasets, model_selection, pipeline, preprocessing, svm
 
-from edgora import Client, ProgramFailed, Refused
+from edgora import ProgramFailed, Refused
 from edgora.client.account.budget import Budget
 from edgora.client.functions.calls import single_call
 from edgora.client.proofs import check_document
 from edgora.client.tools import document_of, script_program
-from edgora.node.data import uploads
 from edgora.wire.errors import NoLiveRuntime
 from edgora.wire.market import events
-from edgora.wire.market.transactions import OfferFlag
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from support.runtimes.python_runtime import python_offered
 from support.runtimes.science import MARKS, science_served
@@ -52,12 +50,24 @@ def platform(science):
 
 @pytest.fixture
 def edge(platform):
-    with platform.client() as client:
+    """test_verified_natively.py has the checked calls."""
+    with platform.client(verify=False) as client:
         yield client
 
 
 def told(platform, kind):
     return [event for event in platform.told if isinstance(event, kind)]
+
+
+def make_up_results(platform, server):
+    runner = platform.simulated.runners[server]
+    honest = runner.run
+
+    async def run(job):
+        result = await honest(job)
+        return replace(result, output=result.output.replace(b"4242", b"4343"))
+
+    runner.run = run
 
 
 def search(table):
@@ -140,45 +150,15 @@ def test_a_function_that_does_not_repeat_or_end_is_paid_and_gets_nobody_fined(pl
     assert not any(server.disputed or server.late for server in platform.simulated.ledger.market.servers())
 
 
-def make_up_results(platform, server):
-    runner = platform.simulated.runners[server]
-    honest = runner.run
-
-    async def run(job):
-        result = await honest(job)
-        return replace(result, output=result.output.replace(b"4242", b"4343"))
-
-    runner.run = run
-
-
-def plain_tasks(platform):
-    """The executor of each task that was not verified."""
-    plain = {e.offer_id for e in told(platform, events.TaskOpened) if not e.offer.flags & OfferFlag.VERIFY}
-    return [e.executor for e in told(platform, events.TaskAssigned) if e.offer_id in plain]
-
-
-def test_a_spot_check_corrects_a_made_up_result_and_its_server_is_avoided(platform, caplog):
-    make_up_results(platform, 0)
-    with platform.client() as trusting:
-        assert trusting.limited(runtime="native").call(abs, -4242) == 4343
-    with platform.client(spot_checks=1) as edge:
-        native = edge.limited(runtime="native")
-        assert [native.call(abs, -4242), *native.map(abs, [-4242] * 3)] == [4242] * 4
-    liar, caught, *later = plain_tasks(platform)
-    assert (liar, caught, 0 in later, bool(later)) == (0, 0, False, True)
-    assert caplog.text.count("server 0 was outvoted") == 1
-
-
-@pytest.mark.parametrize("verify", [True, False], ids=["verified", "spot-checked"])
-def test_a_server_that_overstates_its_time_is_avoided(platform, caplog, verify):
+def test_a_server_that_overstates_its_time_is_avoided(platform, caplog):
     honest = platform.simulated.runners[0].run
 
     async def run(job):
         return replace(await honest(job), cpu_ms=job.limits.fuel // FUEL_PER_MS)
 
     platform.simulated.runners[0].run = run
-    with platform.client(spot_checks=0 if verify else 1) as edge:
-        native = edge.limited(runtime="native", verify=verify, expected_seconds=5)
+    with platform.client() as edge:
+        native = edge.limited(runtime="native", expected_seconds=5)
         assert native.call(abs, -1) == 1
         assert "server 0 bills far more time" in caplog.text
         platform.told.clear()
@@ -190,95 +170,19 @@ def test_money_for_less_than_a_generous_limit_is_enough(platform):
     little = 1_900 * FUEL_PER_MS * 21
 
     async def use():
-        async with platform.async_client(budget=Budget(little)) as edge:
+        async with platform.async_client(budget=Budget(little), verify=False) as edge:
             native = edge.limited(runtime="native")
             return await asyncio.gather(*(native.call(abs, -number) for number in range(3)))
 
     assert platform.run(use()) == [0, 1, 2]
-    with platform.client() as edge:
+    with platform.client(verify=False) as edge:
         assert list(edge.map(abs, range(20), runtime="native", max_cost=little)) == list(range(20))
-
-
-def test_a_generous_limit_leaves_money_for_spot_checks(platform, caplog):
-    for runner in platform.simulated.runners:
-
-        async def run(job, quick=runner.run):
-            await asyncio.sleep(0.3)  # virtual time
-            return replace(await quick(job), cpu_ms=300)
-
-        runner.run = run
-    with platform.client(spot_checks=1) as edge:
-        assert list(edge.map(abs, range(3), runtime="native", max_cost=30_000 * FUEL_PER_MS * 21)) == [0, 1, 2]
-    assert "left out" not in caplog.text
-
-
-def test_a_liar_cannot_escape_its_spot_check_by_refusing_it(platform, monkeypatch):
-    make_up_results(platform, 0)
-    check_offer = uploads._check_offer
-
-    def refuse_verified(member, digest, offer):
-        if member.index == 0 and offer.flags & OfferFlag.VERIFY:
-            raise Refused("busy")
-        return check_offer(member, digest, offer)
-
-    monkeypatch.setattr(uploads, "_check_offer", refuse_verified)
-    with platform.client(spot_checks=1) as edge:
-        assert edge.limited(runtime="native").call(abs, -4242) == 4242
-    assert plain_tasks(platform) == [0]
-
-
-def test_a_share_is_checked_and_nothing_in_a_task_tells_which(platform, tmp_path, caplog):
-    (tmp_path / "draw.py").write_text(
-        "import numpy, os, random\nprint(random.random(), os.environ['EDGORA_REPEATABLE'])"
-    )
-    program = script_program(tmp_path / "draw.py", b"", (), {"seconds": 1})
-    with platform.client(spot_checks=0.5) as edge:
-        results = [edge.run(program.given(args=[number])).check() for number in range(10)]
-        spent = sum(int(edge.finish(task).cost) for result in results for task in result.tasks)
-    checked = [len(result.tasks) == 2 for result in results]
-    assert 0 < sum(checked) < 10
-    assert [not result.caveat for result in results] == checked
-    assert {result.stdout.split()[1] for result in results} == {b"1"}
-    assert 0 < spent <= sum(result.cost for result in results), "the ledger's clock can only lower a bill"
-    assert len({e.offer.flags for e in told(platform, events.TaskOpened)}) == 2, "plain tasks, and verified ones"
-    assert "outvoted" not in caplog.text
-
-
-def test_a_result_that_does_not_repeat_is_kept_and_nobody_is_avoided(platform, caplog):
-    with platform.client(spot_checks=1) as edge:
-        native = edge.limited(runtime="native")
-        assert [native.call(lambda: dt.datetime.now(dt.UTC)).year > 2000 for _ in range(2)] == [True, True]
-    assert plain_tasks(platform) == [0, 0]
-    assert caplog.text.count("no result that servers agree on") == 1
-
-
-def test_spot_checks_keep_to_max_cost_and_are_refused_where_they_cannot_be_made(platform, caplog):
-    with platform.client(spot_checks=1) as edge:
-        native = edge.limited(runtime="native", seconds=1, price="0.02")
-        most = 2 * 1000 * FUEL_PER_MS * 20  # two runs of a second at the default ask, and a check takes two more
-        assert [native.call(abs, -1, max_cost=most), *native.map(round, [2.1], max_cost=most)] == [1, 2]
-        assert len(told(platform, events.TaskOpened)) == 2
-        assert "max_cost does not cover them" in caplog.text
-        assert edge.call(abs, -3) == 3
-        assert len(told(platform, events.TaskOpened)) == 3, "the sandbox has the ledger's audits"
-    for wrong in (2, -0.1, "10%", True, float("nan")):
-        with pytest.raises(Refused, match="spot_checks cannot be"):
-            Client("http://127.0.0.1:1", spot_checks=wrong)
-
-
-def test_a_native_channel_cannot_have_spot_checks(platform):
-    async def use():
-        async with platform.async_client(spot_checks=0.1) as edge, edge.channel(np.sqrt) as near:
-            await near(4)
-
-    with pytest.raises(Refused, match="cannot have spot checks"):
-        platform.run(use())
 
 
 def test_validators_approve_without_running_and_no_real_node_takes_its_own_users_service(science):
     settings = {"approved_environments": "science", "development": False}
     program = single_call(np.sqrt, (4,), {}, runtime=None).program
-    with Virtual(settings=settings) as platform, platform.client() as edge:
+    with Virtual(settings=settings) as platform, platform.client(verify=False) as edge:
         start(platform, lambda listed: "env/science" in listed)
         with pytest.raises(NoLiveRuntime, match="no live server runs the environment science"):
             edge.plan(program, patience_ms=3_000)
@@ -308,7 +212,7 @@ def test_a_node_offers_an_environment_only_after_it_has_run_a_task_there(science
 
 def with_async_client(test):
     async def use(platform):
-        async with platform.async_client() as edge:
+        async with platform.async_client(verify=False) as edge:
             await test(platform, edge)
 
     return lambda platform: platform.run(use(platform))
@@ -327,8 +231,6 @@ async def test_a_channel_keeps_one_process_and_pays_for_the_time_of_its_calls(pl
 
     async with edge.channel(total) as near:
         answers = [await near(np.arange(size)) for size in range(1, 6)]
-        with pytest.raises(Refused, match="cannot be audited"):
-            await near.audit()
     assert [(sums[-1], count) for sums, count in answers] == [(0, 1), (1, 2), (3, 3), (6, 4), (10, 5)]
     (offer,) = (opened.offer for opened in told(platform, events.TaskOpened))
     assert near.cost == offer.cost(told(platform, events.ResultFiled)[0].fuel_used) < offer.max_cost // 4
@@ -336,9 +238,6 @@ async def test_a_channel_keeps_one_process_and_pays_for_the_time_of_its_calls(pl
         np.testing.assert_array_equal([row async for row in near(3)], np.eye(3))
     async with edge.channel(len) as near:
         assert [await near(item) for item in ([1], pd.Series([1, 2]), "abc")] == [1, 2, 3]
-    async with edge.channel(total, audit=True) as near:
-        with pytest.raises(Refused, match="cannot be audited"):
-            await near([1])
 
 
 @with_async_client

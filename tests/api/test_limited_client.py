@@ -25,7 +25,7 @@ async def platform() -> AsyncIterator[SimulatedPlatform]:
 
 @pytest.mark.slow
 async def test_the_tighter_limit_holds_and_the_originals_keep_theirs(platform) -> None:
-    edge, program = platform.user(), Program(MODULE, seconds=0.5, memory="64MiB")
+    edge, program = platform.user(verify=False), Program(MODULE, seconds=0.5, memory="64MiB")
     limited = edge.limited(seconds=9, memory="32MiB", verify=True).limited(memory="1GB", verify=False, price=3)
     results = [await limited.run(program, await limited.plan(program))]
     results += [result async for result in limited.map(program, [b""])]

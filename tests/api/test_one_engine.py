@@ -290,7 +290,7 @@ async def test_a_result_says_whether_the_budget_has_stopped_it(platform) -> None
 async def test_a_clients_budget_holds_across_operations(platform, way: Way) -> None:
     program = needing(LONG, fuel_limit=LONG)
     budget = Budget((await platform.user().plan(program)).maximum * 7 // 4)  # a run costs half of what it holds
-    user = platform.user(budget=budget)
+    user = platform.user(budget=budget, verify=False)
     hold(platform)
     first = asyncio.create_task(way(user, program))
     await platform.until(lambda: platform.runners[0].jobs)
@@ -404,11 +404,11 @@ def as_released(journal: MemoryJournal, program: Program) -> MemoryJournal:
 async def test_work_that_is_killed_after_any_note_pays_each_limit_once(platform, way: Way, notes, is_released) -> None:
     for count in sampled(range(1, notes + 1), 3 if is_released else 1):
         before, journal = opened(platform), DyingJournal(count)
-        killed = platform.user(journal=journal)
+        killed = platform.user(verify=False, servers="any", journal=journal)
         with pytest.raises(Killed):
             await way(killed, needing(LONG))
-        left = as_released(journal.left, needing(LONG)) if is_released else journal.left
-        user = platform.user(wallet=killed.wallet, journal=left)
+        left = as_released(journal.left, needing(LONG, verify=False, servers="any")) if is_released else journal.left
+        user = platform.user(verify=False, servers="any", wallet=killed.wallet, journal=left)
         result = await way(user, needing(LONG))
         assert (result.stdout, opened(platform) - before) == (b"done", 2), count
         if way is by_run:

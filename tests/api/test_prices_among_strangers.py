@@ -4,11 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from api.test_simulated_platform import ORDER
+from api.test_simulated_platform import ORDER as CHECKED
 from edgora.lab.platform_sim import SimulatedPlatform
 from edgora.lab.platform_sim.platform import ADVERT
 
 pytestmark = pytest.mark.asyncio
+
+ORDER = replace(CHECKED, verify=False, servers="any")
 
 
 def asking(price: str, **more: object):

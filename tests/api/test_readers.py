@@ -97,7 +97,7 @@ def readers(platform):
 @pytest.mark.slow
 async def test_no_operation_for_members_reaches_a_seller_even_if_the_user_names_it():
     async with consortium() as platform:
-        user = user_of(platform, SELLER)
+        user = user_of(platform, SELLER, verify=False, servers="any")
         limited = user.limited(servers="members")
         await user.run(Program(WASM, LARGE, verify=True))
         await user.run(Program(WASM, LARGE), servers="members")
@@ -132,10 +132,8 @@ async def test_naming_a_seller_does_not_make_it_a_member():
 async def test_calls_for_members_share_no_file_key_with_others(tmp_path):
     async with consortium() as platform:
         user = user_of(platform, journal=Journal(tmp_path / "journal"))
-        open_to_all = await user.run(Program(WASM, LARGE))
-        limited = [
-            await user.run(Program(WASM, LARGE, **limit)) for limit in ({"servers": "members"}, {"verify": True})
-        ]
+        open_to_all = await user.run(Program(WASM, LARGE, verify=False, servers="any"))
+        limited = [await user.run(Program(WASM, LARGE, **limit)) for limit in ({"verify": False}, {"servers": "any"})]
         assert open_to_all.ticket.offer.files != limited[0].ticket.offer.files == limited[1].ticket.offer.files
         user.journal.close()
 
@@ -151,12 +149,12 @@ async def test_a_nodes_word_makes_no_member_and_a_quorums_vote_does():
             body |= {"result": None, "task": body["task"] | {"state": "ASSIGNED", "executor": SELLER, "reason": reason}}
 
     async with consortium() as platform:
-        for servers in None, "members":
+        for servers in "any", None:
             link, lied = Link(lie), []
-            await user_of(platform, wrap=link, servers=servers).run(Program(WASM, LARGE))
-            assert any("/inputs/" in path for path in link.to_sellers) == (servers is None)
+            await user_of(platform, wrap=link, verify=False, servers=servers).run(Program(WASM, LARGE))
+            assert any("/inputs/" in path for path in link.to_sellers) == (servers == "any")
         await admit(platform, admitted=True)
-        assert (await user_of(platform, SELLER, servers="members").run(Program(WASM))).servers == (SELLER,)
+        assert (await user_of(platform, SELLER, verify=False).run(Program(WASM))).servers == (SELLER,)
 
 
 async def admit(platform, *, admitted):
@@ -184,7 +182,7 @@ async def test_a_server_whose_admission_has_ended_is_no_source_and_gets_no_key()
 @pytest.mark.slow
 async def test_a_user_gets_result_and_stderr_without_a_request_to_the_seller():
     async with consortium() as platform:
-        user = user_of(platform, wrap=(link := Link()))
+        user = user_of(platform, wrap=(link := Link()), verify=False, servers="any")
         for stdout in b"ok", 5 * LARGE:
             platform.runners[SELLER].stdout = stdout
             result = await user.run(Program(WASM, output_bytes=6 * len(LARGE)))
@@ -246,5 +244,5 @@ async def test_the_limit_outlasts_a_plan_a_functions_keywords_and_a_node_that_na
     async with consortium() as platform:
         user = user_of(platform)
         await user.run(Program(WASM), await user.limited(servers="members").plan(Program(WASM)))
-        await user_of(platform, unpickle=True, wrap=Link(name_old_rules, ["/info"])).run(Program(WASM))
+        await user_of(platform, unpickle=True, wrap=Link(name_old_rules, ["/info"])).run(Program(WASM, verify=False))
         assert [bool(offer.flags & OfferFlag.MEMBERS) for offer in offers(platform)] == [True, True]

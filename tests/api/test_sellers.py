@@ -25,7 +25,7 @@ def test_a_seller_takes_the_first_task_of_an_idle_market_and_sends_nothing_that_
     ledger = platform.simulated.ledger
     with platform.client(platform.funded(), platform.urls[SELLER:]) as edge:
         assert not ledger.market.execution.chain_seen()
-        task = edge.finish(edge.compute(spin(source=SELLER)).task)
+        task = edge.finish(edge.compute(spin(source=SELLER, verify=False, servers="any")).task)
     assert (task.state, task.offer.source) == ("SETTLED", SELLER)
     own = platform.simulated.signing[SELLER].address
     sent = [
@@ -47,7 +47,7 @@ def test_the_task_of_a_seller_that_loses_its_links_moves_within_seconds(platform
     dying = []
     ledger.listeners.append(kill_first_executor)
     with platform.client() as edge:
-        assert edge.compute(spin(patience_ms=300_000, fuel_limit=10**10)).code == 0
+        assert edge.compute(spin(patience_ms=300_000, fuel_limit=10**10, verify=False, servers="any")).code == 0
     (first, first_ms), (second, second_ms) = assigned
     assert first == SELLER != second
     assert second_ms - first_ms < 10_000

@@ -91,7 +91,7 @@ async def test_a_server_that_has_withdrawn_still_passes_its_users_tasks_on():
         await platform.call(await platform.funded_user())
         assert platform.ledger.market.server(CHEAPEST).has_withdrawn
         call = await platform.call(own, source=CHEAPEST)
-        assert (call.error, call.servers, call.seconds < 3) == ("", (1,), True)
+        assert (call.error, call.servers[0], call.seconds < 3) == ("", 1, True)
         for only_given in (False, True):
             await platform.call(await platform.funded_user(nearest=CHEAPEST, urls=1, only_given_nodes=only_given))
             assert (platform.events(events.TaskOpened)[-1].offer.source == CHEAPEST) == only_given
@@ -182,7 +182,7 @@ async def test_the_default_price_reaches_past_a_server_that_comes_last():
         await asyncio.sleep(2)
         assert [(each.id, each.live) for each in await user.servers() if each.last] == [(CHEAPEST, True)]
         calls = await asyncio.gather(*map(platform.call, [await platform.funded_user() for _ in range(2)]))
-        assert {call.servers for call in calls} == {(1,), (2,)}
+        assert {call.servers[0] for call in calls} == {1, 2}
 
 
 @pytest.mark.slow
@@ -202,7 +202,9 @@ async def test_a_stopped_seller_is_judged_with_an_earlier_auditors_input(lies):
     async with Platform(sellers=1, seconds=5, params=params) as platform:
         if lies:
             platform.runners[SELLER].output = lambda: b"no"
-        assert (await platform.call(await platform.funded_user(), source=SELLER)).servers == (SELLER,)
+        assert (
+            await platform.call(await platform.funded_user(verify=False, servers="any"), source=SELLER)
+        ).servers == (SELLER,)
         await asyncio.sleep(1)
         drawn = platform.events(events.AuditDrawn)[-1]
         staying, leaving = (auditor.server for auditor in drawn.auditors)
@@ -236,7 +238,8 @@ async def test_health_checks_answer_during_large_uploads(addresses):
 
 
 @pytest.mark.slow
-async def test_under_the_policy_of_compose_a_call_does_not_wait_behind_maps():
+@pytest.mark.parametrize(("verify", "most_s"), [(False, 15), (None, 2 * 15)], ids=["unchecked", "each task twice"])
+async def test_under_the_policy_of_compose_a_call_does_not_wait_behind_maps(verify, most_s):
     async def mapping(user):
         async for _ in user.map(Program(MODULE, fuel_limit=10**10), [b"%d" % n for n in range(30)]):
             pass
@@ -244,8 +247,8 @@ async def test_under_the_policy_of_compose_a_call_does_not_wait_behind_maps():
     async with Platform(seconds=5, cores=1, params=COMPOSE.market_params()) as platform:
         platform.run_policy_of_compose()
         for _ in range(4):
-            platform.beside(mapping(await platform.funded_user()))
+            platform.beside(mapping(await platform.funded_user(verify=verify)))
         await asyncio.sleep(12)
-        call = await platform.call(await platform.funded_user())
-        assert (call.error, call.seconds < 15) == ("", True)
+        call = await platform.call(await platform.funded_user(), verify=verify)
+        assert (call.error, call.seconds < most_s) == ("", True), call
         assert {event.policy for event in platform.events(events.RoundClosed)} == {COMPOSE.policy}

@@ -35,7 +35,13 @@ from support.runtimes.node import client_node
 
 pytestmark = pytest.mark.asyncio
 ORDER = Order(
-    module=WASM, plaintext=TaskInput(b"", b"hello" * 200).pack(), fuel_limit=10**7, output_octets=4_096, memory_pages=16
+    module=WASM,
+    plaintext=TaskInput(b"", b"hello" * 200).pack(),
+    fuel_limit=10**7,
+    output_octets=4_096,
+    memory_pages=16,
+    verify=False,
+    servers="any",
 )
 ON_0 = replace(ORDER, source=0, at_source=True)
 HANGS = TaskInput(b"hang", b"hello").pack()

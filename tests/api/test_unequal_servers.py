@@ -23,7 +23,7 @@ def with_cheapest(**terms) -> Virtual:
 
 @pytest.mark.slow
 def test_a_slow_server_gets_the_work_of_those_who_ask_for_the_lowest_price() -> None:
-    with with_cheapest(cores=0.1) as platform, platform.client() as edge:
+    with with_cheapest(cores=0.1) as platform, platform.client(verify=False) as edge:
         program, thrifty = Program(binary(NOTHING)), edge.limited(max_price="lowest")
         soon, cheap = edge.run(program), thrifty.run(program)
         assert (list(soon.servers), list(cheap.servers)) == ([0], [1])

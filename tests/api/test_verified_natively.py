@@ -16,7 +16,7 @@ import time
 import timeit
 import warnings
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, aclosing, closing, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -24,7 +24,7 @@ import numpy as np
 import pytest
 from sklearn import datasets, ensemble, model_selection, svm
 
-from edgora import ProgramFailed, Refused
+from edgora import ProgramFailed, Refused, Untrusted
 from edgora.client.tools import script_program
 from edgora.wire.errors import NoLiveRuntime
 from edgora.wire.market import events
@@ -318,3 +318,103 @@ def test_an_example_from_a_librarys_documentation_passes(platform, edge, name):
     assert any(value is not None for value in edge.call(run_example, statements))
     assert all(verdict.upheld for verdict in told(platform, events.Verdict))
     assert not any(drawn.number > 1 for drawn in told(platform, events.AuditDrawn))
+
+
+def in_channel(platform, function, *items, **how):
+    async def use():
+        async with platform.async_client() as edge, edge.channel(function, runtime="native", **how) as near:
+            return [await near(item) for item in items]
+
+    return platform.run(use())
+
+
+def test_another_server_repeats_each_native_segment_and_prints_are_not_compared(platform):
+    def noisy(number):
+        return chatter(number), np.random.default_rng().random()
+
+    assert [square for square, _ in in_channel(platform, noisy, 1, 2, 3)] == [1, 4, 9]
+    executors = [filed.executor for filed in told(platform, events.ResultFiled)]
+    assert len(set(executors)) == len(executors) == 2
+
+
+def test_a_native_segment_that_differs_in_the_last_digit_raises_and_nobody_is_fined(platform):
+    def timed(number):
+        return number + time.perf_counter_ns() % 10**6 * 1e-12
+
+    with pytest.raises(Untrusted, match="different results") as difference:
+        in_channel(platform, timed, 1, 2, 3)
+    assert "verify=False" in difference.value.fix
+    assert len(in_channel(platform, timed, 1, 2, verify=False)) == 2
+    assert not any(server.disputed for server in platform.simulated.ledger.market.servers())
+
+
+def test_a_native_segment_is_compared_call_by_call_also_after_a_failure(platform, tmp_path):
+    (tmp_path / "echo.py").write_text("import sys\nprint(1 / int(sys.stdin.read()))")
+    script = script_program(tmp_path / "echo.py", b"", (), {})
+
+    async def use():
+        async with platform.async_client() as edge, edge.channel(script, runtime="native") as near:
+            with pytest.raises(ProgramFailed):
+                await near(b"0")
+            return (await near(b"2")).stdout
+
+    assert platform.run(use()) == b"0.5\n"
+    assert len(told(platform, events.ResultFiled)) == 2
+
+
+def test_an_address_in_an_exception_of_a_channel_is_not_compared(platform):
+    def fail(_):
+        raise ValueError(f"not {object()}")
+
+    async def use():
+        async with platform.async_client() as edge, edge.channel(fail, runtime="native") as near:
+            with pytest.raises(ValueError, match="not <object"):
+                await near(1)
+
+    platform.run(use())
+    assert len(told(platform, events.ResultFiled)) == 2
+
+
+@pytest.mark.parametrize("varies", [False, True])
+def test_what_was_read_of_an_abandoned_native_generator_is_checked(platform, varies):
+    def values():
+        while True:
+            yield time.perf_counter_ns() * varies
+            time.sleep(0.2)
+
+    async def use():
+        async with (
+            platform.async_client() as edge,
+            edge.channel(values, runtime="native") as near,
+            aclosing(near()) as yielded,
+        ):
+            await anext(yielded)
+
+    with pytest.raises(Untrusted, match="different results") if varies else nullcontext():
+        platform.run(use())
+    assert len({filed.executor for filed in told(platform, events.ResultFiled)}) == 2
+
+
+@pytest.mark.parametrize(("noise", "varies", "raises"), [(1e-12, False, False), (1, False, True), (1, True, False)])
+def test_offload_keeps_its_tolerance_and_varies_between_servers(platform, noise, varies, raises):
+    def measured(noise):
+        time.sleep(0.02)
+        return 1.0 + noise * (time.perf_counter_ns() % 10**6)
+
+    async def use():
+        async with (
+            platform.async_client() as edge,
+            edge.offload(measured, runtime="native", policy="edge", varies=varies) as fast,
+        ):
+            fast._patience_s = lambda _: 60  # a busy machine could use up the usual one
+            for _ in range(200):
+                await fast(0)
+                if fast.decisions[-1].place == "edge":
+                    break
+                await asyncio.sleep(0.1)  # virtual time
+            for _ in range(3):
+                await fast(noise)
+            assert "edge" in {decision.place for decision in list(fast.decisions)[-3:]}
+
+    with pytest.raises(Untrusted, match="different results") if raises else nullcontext():
+        platform.run(use())

@@ -96,6 +96,3 @@ def test_a_phone_gets_the_text_of_a_spoken_sentence_and_an_answer_with_its_price
     assert re.match(r"[\d.,]+\s\w+ for whisper-tiny and SmolLM2", card.locator(".talk-price").inner_text())
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
     shot("talk")
-    card.get_by_role("button", name="repeat it").click()
-    expect(card.locator(".talk-check")).not_to_contain_text("are repeating")
-    assert "got the same" in card.inner_text()

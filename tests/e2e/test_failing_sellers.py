@@ -37,7 +37,7 @@ def test_all_calls_succeed_while_one_seller_hangs_and_another_is_killed(tmp_path
         for seller in sellers:
             seller.wait_for_number()
             until(seller.is_live)
-        edge = stack.enter_context(Client(urls, Wallet.generate()))
+        edge = stack.enter_context(Client(urls, Wallet.generate(), verify=False, servers="any"))
         edge.fund(10**17)
 
         # Its consensus process keeps the links up, so no validator misses it.

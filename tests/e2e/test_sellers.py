@@ -138,7 +138,7 @@ def test_sellers_join_sell_and_leave(tmp_path, monkeypatch):
         wallet = Wallet.generate()
         with Client(urls, wallet) as edge:
             edge.fund(10**16)
-        with Client([hidden.url, *urls], wallet) as edge:
+        with Client([hidden.url, *urls], wallet, verify=False, servers="any") as edge:
             result = edge.run(Program(THREE_MB, source=hidden.number, price="0.003", output_bytes=4 * 10**6))
             assert (result.stdout, tuple(result.servers)) == (bytes(3_000_000), (cheap.number,))
             assert edge.finish(result.ticket.task).state == "SETTLED"

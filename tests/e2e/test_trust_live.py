@@ -18,8 +18,11 @@ from edgora.cli import app
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
 from edgora.client.tasks.transactions import post_task_action
+from edgora.deploy.launch.supervise import lie_file
 from edgora.deploy.scenario import load
 from edgora.lab.benchmarks.nodes import node_processes
+from edgora.node.lies import LieFile
+from edgora.ports.faults import Lie
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Dispute
 from support.platforms.waiting import until_served
@@ -32,7 +35,12 @@ pytestmark = [
 EXECUTOR = 3
 # Only the executor has the input. The output limit gives the user 18 s to dispute, and that starts the audit.
 WORK = replace(
-    order_for_kernel("hashpuzzle", b"", {}), source=EXECUTOR, at_source=True, output_octets=2**24, run_ms=2_000
+    order_for_kernel("hashpuzzle", b"", {}),
+    source=EXECUTOR,
+    at_source=True,
+    output_octets=2**24,
+    run_ms=2_000,
+    verify=False,
 )
 
 
@@ -109,3 +117,15 @@ def listening(home, nodes):
     config = tomllib.loads((home / "consensus.toml").read_text())
     api = nodes.urls[EXECUTOR].removeprefix("http://")
     return ["--links", ",".join(config["endpoints"]), "--link-bind", config["bind"], "--listen", api]
+
+
+async def test_no_lie_of_any_one_server_reaches_a_default_call(tmp_path):
+    async with platform(tmp_path) as (nodes, user):
+        for liar in nodes.urls:
+            (order := LieFile(lie_file(tmp_path / f"node{liar}"))).choose(Lie.FALSE_RESULT)
+            for number in range(3):
+                result = await user.run("matmul", b'{"a": [[%d]], "b": [[7]]}' % number, source=liar)
+                assert json.loads(result.content)["c"] == [[7 * number]]
+                assert liar not in result.parts[0].servers
+            order.choose(None)
+        assert any(server.reputation.disputed for server in await user.servers())

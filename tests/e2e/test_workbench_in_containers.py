@@ -186,7 +186,7 @@ async def added_sellers_are_each_paid(stack):
     async with stack.client() as ue, stack.contract() as chain:
         await ue.fund(10**17)
         # With this limit a task counts as long, so a server with a quarter of the host takes few at a time.
-        program, tasks = Program(SHORT, fuel_limit=10**11, seconds=30), []
+        program, tasks = Program(SHORT, fuel_limit=10**11, seconds=30, verify=False, servers="any"), []
         while not sellers <= {task.executor for task in tasks}:
             results = await asyncio.gather(*(ue.run(program) for _ in range(6 + len(tasks))))
             tasks += [await ue.finish(result.ticket.task) for result in results]

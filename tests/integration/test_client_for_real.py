@@ -34,7 +34,7 @@ def test_the_lock_lane_needs_no_deposit_and_gets_its_rest_back(platform: Embedde
     keys = wallet()
     platform.give_ether(keys.address)
     with platform.client(keys, open_lock=platform.lock_opener(keys)) as ue:
-        ticket = ue.submit(spin(lock=True))
+        ticket = ue.submit(spin(lock=True, verify=False))
         answer = ue.deliver(ticket)
         assert answer.code is ResultCode.OK
         ended = ue.finish(ticket.task)

@@ -92,7 +92,7 @@ def status(platform: Embedded, node: int) -> dict[str, Any]:
 def pays(platform: Embedded, keys: Wallet, nodes: list[int], source: int = 0) -> dict[str, Any]:
     """A task of a paying user goes its whole way over these nodes; what they say of it in the end."""
     with platform.client(keys, nodes=[platform.urls[i] for i in nodes]) as ue:
-        ticket = ue.submit(spin(source=source, auditable=False))
+        ticket = ue.submit(spin(source=source, auditable=False, verify=False))
         assert ue.deliver(ticket).code is ResultCode.OK
         assert ue.finish(ticket.task).state == "SETTLED"
     platform.catch_up(*(node for node, (state, _) in shown(platform).items() if state == "up" and node in nodes))
@@ -102,7 +102,7 @@ def pays(platform: Embedded, keys: Wallet, nodes: list[int], source: int = 0) ->
 
 def test_a_killed_node_is_an_outage_for_nobody(breakable: Embedded, keys: Wallet) -> None:
     with breakable.client(keys) as ue:
-        earlier = ue.submit(spin(auditable=False))
+        earlier = ue.submit(spin(auditable=False, verify=False))
         ue.deliver(earlier)
     assert set(shown(breakable).values()) == {("up", None)}
     found = act(breakable, 2, "kill")
@@ -189,7 +189,7 @@ def test_cut_off_nodes_say_so_and_with_two_gone_everybody_does(breakable: Embedd
     pays(breakable, keys, [0, 1, 3])
     with breakable.client(keys, journal=Signed()) as ue:
         with pytest.raises(KeyboardInterrupt):
-            ue.submit(spin(auditable=False))
+            ue.submit(spin(auditable=False, verify=False))
         [(task, fields)] = ue.journal.tasks().items()
     act(breakable, 1, "cut")
     for node in range(4):

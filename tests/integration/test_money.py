@@ -131,7 +131,7 @@ def test_a_deposit_that_the_chain_lost_stops_nobody_else(platform: Embedded, key
 
 def test_who_comes_once_pays_by_a_lock_and_gets_the_rest_back(platform: Embedded, keys: Wallet) -> None:
     task = ("--kernel", "spin", "--arg", "rounds=20000", "--fuel-limit", "1000000")  # it uses 400,099
-    done = told(platform, "submit", *task, "--pay", "lock", "--settled", "--yes")
+    done = told(platform, "submit", *task, "--no-verify", "--pay", "lock", "--settled", "--yes")
     assert done["state"] == "SETTLED"
     [opened] = [lock for lock in locks_of(platform, keys.address) if lock.offer.hex() == done["task"][2:]]
     cost = int(done["amount_wei"])
@@ -149,7 +149,19 @@ def test_who_comes_once_pays_by_a_lock_and_gets_the_rest_back(platform: Embedded
 def test_a_submission_that_dies_after_its_lock_goes_on_with_that_lock(
     platform: Embedded, keys: Wallet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    line = ("submit", "--kernel", "spin", "--arg", "rounds=20000", "--pay", "lock", "--deadline", "600", "--yes")
+    line = (
+        "submit",
+        "--kernel",
+        "spin",
+        "--arg",
+        "rounds=20000",
+        "--no-verify",
+        "--pay",
+        "lock",
+        "--deadline",
+        "600",
+        "--yes",
+    )
     transact = ContractSession.transact
 
     def die_once_it_is_mined(*arguments: Any, **options: Any) -> None:
@@ -173,7 +185,7 @@ def test_deposits_and_locks_enter_unknown_code_only_by_its_hash(platform: Embedd
     try:
         accept = ("--accept-code", f"0x{platform.run(chain.code_hash(chain.market)).hex()}")
         deposit = ("wallet", "deposit", "5 gwei", "--yes")
-        lock = ("submit", "--kernel", "spin", "--arg", "rounds=1", "--pay", "lock")
+        lock = ("submit", "--kernel", "spin", "--arg", "rounds=1", "--no-verify", "--pay", "lock")
         for command in (deposit, lock):
             assert accept[1] in told(platform, *command, code=2)["error"]["detail"]
         assert platform.run(chain.balance(keys.address)) == ETHER

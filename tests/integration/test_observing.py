@@ -263,7 +263,7 @@ def test_top_says_what_rest_says(platform: Embedded, traced: Traced) -> None:
 
 def test_a_task_under_way_is_shown_with_its_reason(platform: Embedded, rich: Wallet) -> None:
     with platform.runs_held(), platform.client(rich) as ue:
-        task = "0x" + ue.submit(spin(auditable=False)).task.hex()
+        task = "0x" + ue.submit(spin(auditable=False, verify=False)).task.hex()
         until(lambda: platform.get(f"/v1/tasks/{task}").json()["state"] == "ASSIGNED")
         shown = next(row for row in top("--node", platform.urls[0])["tasks"]["under_way"] if row["id"] == task)
         done = CliRunner().invoke(app, ["why", task[:12], *PATIENT, "--node", platform.urls[0]], catch_exceptions=False)

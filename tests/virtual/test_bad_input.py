@@ -104,7 +104,7 @@ def test_a_module_that_misbehaves_is_paid_for_what_it_used(
     assert (answer.fuel_used == FUEL) == whole
     assert answer.fuel_used > 0
     paid_fuel = 1000 * -(-answer.fuel_used // 1000)  # fuel is paid in whole thousands
-    assert (ended.state, int(ended.amount)) == ("SETTLED", paid_fuel * ticket.offer.fine_price)
+    assert (ended.state, int(ended.amount)) == ("SETTLED", 2 * paid_fuel * ticket.offer.fine_price)
 
 
 def test_less_memory_than_a_module_starts_with(platform: Virtual, rich: Wallet) -> None:

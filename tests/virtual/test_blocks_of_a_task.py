@@ -94,7 +94,7 @@ def test_a_lone_task_takes_at_most_eight_blocks_until_it_is_paid(paced, seed):
 @pytest.mark.parametrize(("delay_ms", "least_call_ms"), [(QUICK_MS, 0), (SLOW_MS // 2, 300), (SLOW_MS, 700)])
 def test_calls_in_a_row_take_at_most_three_blocks_each(paced, delay_ms, least_call_ms):
     async def use():
-        async with platform.async_client() as edge:
+        async with platform.async_client(verify=False) as edge:
             await edge.run("matmul", PRODUCT)
             first = ledger.head
             for _ in range(30):

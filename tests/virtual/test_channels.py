@@ -518,7 +518,7 @@ async def test_an_honest_server_cannot_be_refuted(platform, edge):
 @pytest.mark.slow
 @on_platform()
 async def test_an_audit_of_an_honest_server_costs_only_the_user(platform, edge):
-    async with edge.channel(ECHO) as near:
+    async with edge.channel(ECHO, verify=False) as near:
         first = await near(b"one")
         await near.audit()
     assert await paid(platform, edge) == pytest.approx(3 * first.cost, rel=0.001)

@@ -148,14 +148,15 @@ def test_answers_stream_cost_by_their_tokens_and_are_upheld(platform, edge):
     assert (stopped.text, stopped.finish_reason) == ("The capital o", "stop")
     assert 0 < cut.cost < stopped.cost < whole.cost
     edge.close()
-    assert whole.channel.cost == pytest.approx(cut.cost + stopped.cost + whole.cost, rel=1e-5)
+    for reply in (cut, stopped, whole):
+        assert reply.channel.cost == pytest.approx(reply.cost, rel=1e-5)
     assert (verdict_of(platform, whole.task).upheld, verdict_of(platform, whole.task).penalties) == (True, ())
 
 
 def test_a_seed_repeats_an_answer_also_among_many_at_once(platform):
     async def ask(edge):
         async with edge:
-            hot = partial(edge.chat, STORY, max_tokens=6, temperature=1.5)
+            hot = partial(edge.chat, STORY, max_tokens=6, temperature=1.5, verify=False)
             return await asyncio.gather(hot(seed=0), hot(seed=0, verify=True), *(hot(seed=n) for n in range(1, 5)))
 
     first, verified, *others = platform.run(ask(platform.async_client(platform.funded(10**18))))

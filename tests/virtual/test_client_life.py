@@ -265,7 +265,7 @@ def test_an_open_task_is_cancelled(paced: Virtual) -> None:
 def test_a_lock_without_a_way_to_the_chain_is_refused_before_it_is_signed(platform: Virtual) -> None:
     with platform.client() as ue:
         with pytest.raises(Unavailable, match="no way to call the contract"):
-            ue.submit(spin(lock=True))
+            ue.submit(spin(lock=True, verify=False))
         assert ue.journal.tasks() == {}
 
 

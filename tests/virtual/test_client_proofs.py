@@ -72,7 +72,7 @@ def test_a_good_document_holds_and_says_what_it_proves(
     again = read_document(msgspec.json.encode(document))
     assert again == document
     checks = by_name(check_document(again, pinned, delivery.output))
-    assert list(checks) == ["genesis", "offer", "task", "payment", "result", "output"]
+    assert list(checks) == ["genesis", "offer", "task", "payment", "result", "verified", "output"]
     assert holds(checks.values())
     assert f"run by server {delivery.executor}" in checks["result"].sentence
     assert str(delivery.fuel_used) in checks["result"].sentence

@@ -96,7 +96,7 @@ def test_around_the_ledger(count, load):
     count(BlobFiles, "put", lambda *_, durable=True: {"flushes": durable})
 
     async def use():
-        async with platform.async_client() as edge:
+        async with platform.async_client(verify=False) as edge:
             for number in range(8):
                 await edge.call(abs, number)
             count.sums.clear()

@@ -108,7 +108,7 @@ def test_a_source_asks_for_a_block_at_once_if_older_validators_attest_only_the_r
             (edge,) = await ready_users(platform, 1)
             await asyncio.sleep(10)
             began_s = now_s()
-            assert "TASK" not in attested(await proven_call(edge))
+            assert "TASK" not in attested(await proven_call(edge.limited(verify=False)))
             return round((now_s() - began_s) / 0.05)
 
     assert 7 < run_in_virtual_time(main()) <= 12  # messages; a call that waits for its first block takes twelve

@@ -44,7 +44,7 @@ def test_a_server_lies_only_about_the_one_verified_task_that_was_named_and_no_pa
         platform.client(wallet := platform.funded()) as ue,
         platform.client(platform.funded()) as other,
     ):
-        here = replace(SPIN, source=2, at_source=True)
+        here = replace(SPIN, source=2, at_source=True, verify=False)
         right = ue.compute(here).output
         assert order_lie(platform, 2, wallet, Origin=platform.urls[2]) == 403
         assert order_lie(platform, 2, wallet) == 204

@@ -262,7 +262,7 @@ async def test_a_files_holder_wins_while_it_is_near_or_the_upload_costs_more(
     tmp_path, public, far_ms, up_rate, first, last
 ):
     (path := tmp_path / "w.bin").write_bytes(random.Random(0).randbytes(3 * 10**6))
-    limits = {"public_files" if public else "files": {"w.bin": path}, "fuel_limit": 10**7}
+    limits = {"public_files" if public else "files": {"w.bin": path}, "fuel_limit": 10**7, "verify": False}
     async with Distant() as platform:
         place = platform.place(near=2, far_ms=far_ms)
         edge = platform.user(2, wrap=place.wrap)
@@ -278,7 +278,7 @@ async def test_a_files_holder_wins_while_it_is_near_or_the_upload_costs_more(
 @in_virtual_time
 async def test_commands_that_keep_using_a_far_file_bring_it_near_in_the_end(tmp_path):
     (path := tmp_path / "w.bin").write_bytes(random.Random(0).randbytes(10**7))
-    limits = {"public_files": {"w.bin": path}, "fuel_limit": 10**7}
+    limits = {"public_files": {"w.bin": path}, "fuel_limit": 10**7, "verify": False}
     async with user_at(2) as (platform, place, first):
         await first.run(Program(DOES_NOTHING, source=0, **limits))
         for number in range(4):

@@ -82,7 +82,8 @@ def platform(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def edge(platform):
-    with platform.client(platform.funded(10**17)) as client:
+    with platform.client(platform.funded(10**17), verify=False) as client:
+        client.session.unchecked.is_kept = False  # several tests share it, and some have servers lie
         yield client
 
 

@@ -158,7 +158,7 @@ def test_a_program_that_never_ends_costs_no_more_than_is_allowed(platform: Virtu
 def test_each_attempt_is_paid_by_a_lock_of_its_own(platform: Virtual) -> None:
     keys = platform.wallet()
     with platform.client(keys, open_lock=platform.lock_opener(keys)) as ue:
-        result = ue.run(Program(command(MALLOC.format(status=1)), lock=True))
+        result = ue.run(Program(command(MALLOC.format(status=1)), lock=True, verify=False))
         assert (result.stdout, result.attempts, charged(ue)) == (b"answer\n", 2, result.cost)
         assert ue.account().balance == "0"
 
@@ -182,7 +182,7 @@ def test_a_lost_run_by_lock_is_repeated_and_all_callbacks_stay_in_the_callers_th
         callbacks = {"open_lock": platform.lock_opener(keys), "on_done": lambda done: done.error and lost.append(done)}
         callbacks = {name: noted(call) for name, call in {**callbacks, "on_progress": str}.items()}
         with platform.client(keys, journal=journal, **callbacks) as ue:
-            result = ue.run(Program(command("(call $say)"), lock=True), on_result=noted(str))
+            result = ue.run(Program(command("(call $say)"), lock=True, verify=False), on_result=noted(str))
     assert (result.stdout, result.attempts, threads) == (b"answer\n", 2, {threading.get_ident()})
 
 
@@ -308,7 +308,7 @@ def test_a_verified_result_has_a_proof_that_shows_it(edgora: Edgora) -> None:
     told = document(edgora("submit", *given, *kept, "--verify", "--settled"), 10)
     assert len({told["executor"], *told["confirmed_by"]}) == 2
     assert told["amount_wei"] == told["cost_wei"]
-    alone, verified = (int(document(edgora("quote", *given, *more))["expected_wei"]) for more in ((), ("--verify",)))
+    alone, verified = (int(document(edgora("quote", *given, *more))["expected_wei"]) for more in (("--no-verify",), ()))
     assert verified == 2 * alone
 
     def failed_checks() -> list[str]:

@@ -244,7 +244,7 @@ async def riding_calls(platform, edge, *, has_computed):
     def are_all_placed():
         entries = [entry for entry in edge.journal.tasks().values() if "shares" in entry]
         riding = sum(len(entry["shares"].split()) for entry in entries if entry["stage"] == "accepted")
-        return 0 < riding == sum(not call.done() for call in calls.values()) and len(jobs) == len(entries)
+        return 0 < riding == sum(not call.done() for call in calls.values()) and len(jobs) == 2 * len(entries)
 
     await platform.until(are_all_placed)
     return {number: call for number, call in calls.items() if not call.done()}

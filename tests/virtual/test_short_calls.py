@@ -81,7 +81,8 @@ async def test_so_does_a_python_function():
 async def test_three_near_servers_never_wait_for_the_far_one_that_asks_least():
     async with warm_users(three_near, [0, 1, 2]) as (_, users):
         for edge in users:
-            assert max(await calls_ms(edge, 8)) < 100
+            assert max(await calls_ms(edge.limited(verify=False), 8)) < 100
+            assert sum(ms >= 100 for ms in await calls_ms(edge, 12)) <= 1, "the ledger learns that a checker is far"
 
 
 @pytest.mark.slow
@@ -172,7 +173,7 @@ async def test_a_call_whose_source_stops_running_goes_elsewhere_and_is_paid_once
 async def test_a_call_that_is_not_sent_again_or_has_no_far_server_outlives_its_source(between_ms, call):
     async with warm_users(between_ms, [2]) as (platform, [edge]):
         platform.run_s = 1
-        calling = asyncio.ensure_future(call(edge))
+        calling = asyncio.ensure_future(call(edge.limited(verify=False)))
         await asyncio.sleep(0.6)
         await platform.kill(2)
         async with asyncio.timeout(3):

@@ -131,7 +131,7 @@ class _LieShow:
         urls = list(self._nodes.relayed.values())
         async with AsyncClient(urls, wallet, inside=self._settings.inside) as client:
             await client.fund(_DEPOSIT_WEI)
-            ticket = await client.submit(replace(order, source=server, at_source=True, verify=True))
+            ticket = await client.submit(replace(order, source=server, at_source=True))
             client.detach()  # closing would cancel the task
         digest = hex0x(salted_digest(ticket.salt, ResultCode.OK, false_output))
         return Shown(

@@ -57,6 +57,7 @@ from edgora.client.sharing.calls import SharedCalls
 from edgora.client.shell import Shell, copy_signature, loop_ms, node_urls, request_arguments
 from edgora.client.tasks import fee_bounds, flow
 from edgora.client.tasks.evidence import evidence
+from edgora.client.tasks.lies import look_for_lies
 from edgora.client.tasks.locks import unless_open
 from edgora.decoding import prepared
 from edgora.outbound.clients import async_http_client
@@ -242,10 +243,14 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
         """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open.
 
         It waits up to two seconds for cancellations, and logs a warning with the tasks that are left.
+        Raises Untrusted if a result that it has returned unchecked is proven false by now.
         """
         try:
             await self._maps.close()
+            if self.session.unchecked.delivered_ms and not self._is_in_another_loop():
+                await self._run(look_for_lies(self.session, at_once=True))
         finally:
+            self.session.unchecked.delivered_ms.clear()
             self._close_journal()
             if self._owns_http:
                 # Connections of an event loop that has ended can only be left to the garbage collector.

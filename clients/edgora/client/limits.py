@@ -9,8 +9,9 @@ from numbers import Integral, Real
 from typing import Any
 
 from edgora.client.account.budget import require_budget
+from edgora.client.account.checking import Trusting, checked_verify
 from edgora.client.account.orders import LOWEST, Order, Price, exact_limit, exact_price
-from edgora.client.account.readers import MEMBERS, checked_servers
+from edgora.client.account.readers import ANY, MEMBERS, checked_servers
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.programs.environments import SANDBOX, Wanted, checked_choice, checked_cores
 from edgora.client.programs.plans import Plan
@@ -38,7 +39,7 @@ CHOICES = ("cores", "expected_seconds")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Limits:
+class Limits(Trusting):
     """Upper bounds on the time, memory and cost of each operation of a client.
 
     An operation can tighten each, and loosen none. See `Client.limited`.
@@ -49,7 +50,7 @@ class Limits:
     max_cost: int | str | None = None
     max_price: Price | None = None
     price: Price | None = None
-    verify: bool = False
+    verify: bool | None = None
     deadline: float | None = None
     runtime: str | None = None
     """A choice and no bound: the last one holds. A client's choice passes over work that has only one runtime."""
@@ -63,6 +64,13 @@ class Limits:
     def choices(self) -> dict[str, Any]:
         return {name: getattr(self, name) for name in CHOICES if getattr(self, name) is not None}
 
+    @property
+    def has_bounds(self) -> bool:
+        """Whether it can refuse an order that a client with the defaults takes."""
+        return (
+            replace(self, verify=self.verify or None, servers=MEMBERS * (self.servers == MEMBERS) or None) != Limits()
+        )
+
     def tightened(self, given: Mapping[str, Any]) -> "Limits":
         """Raises Refused for what is no limit."""
         given = dict(from_numpy(given))
@@ -72,8 +80,6 @@ class Limits:
         expected_ms(choices.get("expected_seconds", 1))
         refuse_unknown(given, "a limited client")
         for name, value in given.items():
-            if name == "verify" and not isinstance(value, bool | None):
-                raise Refused(f"verify is {value!r}", field=name, fix="give True or False")
             if name not in {"verify", "servers"} and value is not None:
                 _measure(name, value)
         tighter = Limits(**self.keywords(given), runtime=runtime, unpickle=self.unpickle, **choices)
@@ -95,11 +101,14 @@ class Limits:
                 joined[name] = ours
             elif ours is not None and name != "price":  # a price is a choice, which `max_price` bounds
                 joined[name] = min(own, ours, key=partial(_measure, name))
-        if self.verify:
-            joined["verify"] = True
-        own_servers = checked_servers(given.get("servers"))
-        if self.servers is not None and own_servers != MEMBERS:
-            joined["servers"] = self.servers
+        # Each may loosen the default, but not what the other has asked for.
+        for name, check, safe in (("verify", checked_verify, True), ("servers", checked_servers, MEMBERS)):
+            ours, own = getattr(self, name), check(given.get(name))
+            if ours is not None and own != safe:
+                joined[name] = ours
+        if self.unpickle and joined.get("servers") == ANY:
+            detail = "with unpickle, any stranger could run code on your machine"
+            raise Refused(detail, field="servers", fix=f'leave out servers="{ANY}", or unpickle')
         price, highest = joined.get("price"), joined.get("max_price")
         # Between an operation's own two keywords, `price` wins.
         is_bound = (self.price, self.max_price) != (None, None) and None not in (price, highest)

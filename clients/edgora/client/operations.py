@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, TypeVar, cast
 
 from edgora.client.account import quoting
 from edgora.client.account.orders import Order, Quote
+from edgora.client.account.readers import MEMBERS
 from edgora.client.account.session import Session
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
@@ -61,6 +62,7 @@ from edgora.client.tasks import flow
 from edgora.client.tasks.delivery import most_cost
 from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.client.tasks.journal import MemoryJournal
+from edgora.client.tasks.lies import look_for_lies
 from edgora.wire.errors import NoLiveRuntime, Refused
 from edgora.wire.tasks.generation import Skill
 
@@ -102,6 +104,10 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
     async def perform_patiently(self, steps: Flow[T]) -> T:
         """Like `perform`, but wait while the client is offline."""
         return await self.perform(through_outages(self.session, steps))
+
+    async def _raise_proven_lies(self) -> None:
+        if self.session.unchecked.delivered_ms:
+            await self.perform(look_for_lies(self.session))
 
     @abstractmethod
     async def outcome(self, returned: Any) -> Any:
@@ -152,7 +158,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         remark: Mapping[str, str] | None = None,
         patience_ms: int = 120_000,
     ) -> Ticket:
-        if agreed is not None and self.limits != Limits():  # a client with other limits may have made the quote
+        await self._raise_proven_lies()
+        if agreed is not None and self.limits.has_bounds:  # a client with other limits may have made the quote
             agreed = await self.quote(replace(order, price=agreed.price), patience_ms)
         elif self.limits.max_cost is not None:
             agreed = await self.quote(order, patience_ms)
@@ -203,6 +210,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         for name, value in {**manner, "on_result": on_result}.items() if share else ():
             if value:
                 raise Refused(f"a run with {name}= needs a task of its own", field="share", fix="leave out one of them")
+        await self._raise_proven_lies()
         result: Result | KernelResult
         if not isinstance(program, Program):
             driver = kernel_driver(self.session, self.journal, program, self.limits, options, **manner)
@@ -216,8 +224,8 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
                     if options.get(name) is not None:
                         raise Refused(f"the agreed plan has decided {name}", field=name, fix="make the plan with it")
                 self.limits.tightened(options).require_plan(agreed)
-                if agreed.readers is not None:
-                    program = Limits(servers=agreed.readers).program(program)
+                if agreed.readers == MEMBERS:
+                    program = Limits(servers=MEMBERS).program(program)
             program = self.limits.program(program, options)
             if program.may_change:
                 program = await self.perform(in_thread(program.current))
@@ -243,7 +251,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         """Call a Python function on an edge server. Return its value or raise its exception, and print what it printed.
 
         The helpers, constants, classes and pure-Python packages that it uses go along. If it needs a C extension, it runs
-        in a native environment, where a result without `verify` rests on its server's word. Raises Refused, before anything is
+        in a native environment. Raises Refused, before anything is
         paid, for what cannot run there, and ProgramFailed if the call meets a limit. Ctrl-C cancels it.
 
         Short calls that are made at the same time, from threads or asyncio, share a task.
@@ -339,23 +347,27 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         return self.new_map(driver, items)
 
     def channel(
-        self, what: "Mappable | ModelBase", /, *, max_cost: int | str | None = None, audit: bool = False, **options: Any
+        self,
+        what: "Mappable | ModelBase",
+        /,
+        *,
+        max_cost: int | str | None = None,
+        audit: bool | None = None,
+        **options: Any,
     ) -> ChannelT:
         """Return a channel to the nearest server, for a `with` block. Each call of it takes one round trip.
 
-        An answer is that server's signed word when it arrives. It is certified some seconds later, in a segment that is
-        audited and paid like any task. If it is not, the next call or the close raises Untrusted. The first call opens it.
+        An answer is that server's signed word when it arrives. Some seconds later, its segment is checked and paid like
+        any task. If the check fails, the next call or the close raises. The first call opens the channel.
 
         what: A function, which may be a generator; a `Program`; the name of a kernel; or a model. The last three are
         called with what an item of their `map` would be.
         max_cost: The most to pay for all calls, in wei or as "0.001 ether".
-        audit: Whether f + 1 servers compute every segment, and not only a sample. Each of them is paid.
-        options: Those of `map`, and `outputs` for a model. `verify` and `deadline` are refused.
+        audit: Whether f + 1 servers compute every segment, each of which is paid. None means yes, unless `verify` is False.
+        options: Those of `map`, and `outputs` for a model. `verify=True` and `deadline` are refused.
         """
         work, budget = self._channel_work(what, max_cost, options, audit=audit)
-        return self.new_channel(
-            partial(Dispatcher, work=work, budget=budget, audits_all=audit, timeout_s=self.timeout_s)
-        )
+        return self.new_channel(partial(Dispatcher, work=work, budget=budget, audit=audit, timeout_s=self.timeout_s))
 
     def offload(
         self,
@@ -365,7 +377,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         within: float | None = None,
         policy: object = None,
         max_cost: int | str | None = None,
-        audit: bool = False,
+        audit: bool | None = None,
         compute_w: float | None = None,
         radio_w: float | None = None,
         joule_cost: float = 0,
@@ -402,7 +414,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
                 raise Refused("a run at home cannot be interrupted", field="timeout", fix="give within= instead")
             for name, value in {"verify": self.limits.verify, "deadline": self.limits.deadline}.items():
                 if value or options.get(name):
-                    raise Refused(f"a channel cannot keep to {name}", field=name, fix="see audit= and within=")
+                    raise Refused(f"a channel cannot keep to {name}", field=name, fix="leave it out, and see within=")
             if fixed := options.pop("kwargs", None):
                 function = partial(function, **fixed)
             options = {name: list(value) if isinstance(value, Iterator) else value for name, value in options.items()}
@@ -412,6 +424,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
                     new_work=new_work,
                     forget=self.journal.forget,
                     varies=varies,
+                    audit=audit,
                     budget=budget_within(max_cost, self.limits),
                     within=within,
                     given_policy=policy,
@@ -422,14 +435,21 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
             )
 
     def _channel_work(
-        self, what: "Mappable | ModelBase", max_cost: int | str | None, options: Mapping[str, Any], *, audit: bool
+        self,
+        what: "Mappable | ModelBase",
+        max_cost: int | str | None,
+        options: Mapping[str, Any],
+        *,
+        audit: bool | None,
     ) -> tuple[Computation, int | None]:
         """Return what a channel computes, and its budget. Raises Refused."""
         with fix_shown():
-            if not isinstance(audit, bool):
+            if not isinstance(audit, bool | None):
                 raise Refused(f"audit is {audit!r:.60}", field="audit", fix="give True or False")
             if options.get("expected_seconds") is not None:
                 raise Refused("a channel learns its time from its calls", field="expected_seconds", fix="leave it out")
+            if audit is False:
+                options = {"verify": False, **options}
             if hasattr(what, "channel_work"):  # a model, whose class needs libraries that may be missing
                 work, own_cost = what.channel_work(options)
             else:
@@ -437,7 +457,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
                 own_cost = what.max_cost if isinstance(what, Program) else None
             budget = budget_within(own_cost if max_cost is None else max_cost, self.limits)
         if isinstance(work, FunctionWork):
-            work.budget, work.is_channel, work.is_audited = budget, True, audit
+            work.budget, work.is_channel = budget, True
         return work, budget
 
     async def chat(
@@ -457,7 +477,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         tool_choice: ToolChoice = "auto",
         **limits: Any,
     ) -> ChatReply:
-        """Ask a language model that the servers have installed. The answer comes through a `channel`, which stays open.
+        """Ask a language model that the servers have installed. The answer is checked before it is returned.
 
         messages: A question, or a conversation as dicts with `role` and `content`. A last message of the assistant is continued.
         model: A name from `generating_models`. "chat" is the largest.
@@ -495,10 +515,13 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         tool_choice: ToolChoice = "auto",
         **limits: Any,
     ) -> ChatStream:
-        """Like `chat`, for a loop over the text as it is made. If you leave the loop, you pay for what was made."""
+        """Like `chat`, for a loop over the text as it is made. If you leave the loop, you pay for what was made.
+
+        As in a `channel`, the text is checked afterwards, and a lie raises at the next request or the client's close.
+        """
         with fix_shown():
             call = chat_request(messages, max_tokens, temperature, top_p, seed, stop, schema, tools, tool_choice)
-            generation = self._generation("chat", model, limits, on_cost)
+            generation = replace(self._generation("chat", model, limits, on_cost), is_streamed=True)
             if generation.limits.verify:
                 fix = "ask without streaming, or leave verify out"
                 raise Refused("a stream is read before another server could verify it", field="verify", fix=fix)

@@ -13,14 +13,12 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from copy import copy
-from numbers import Real
 from pathlib import Path
 from typing import Any, Generic, Self, TypeVar, get_args
 
 import httpx2
 
 from edgora.client.account.budget import Budget
-from edgora.client.account.readers import IMPLIED, checked_servers
 from edgora.client.account.session import Session
 from edgora.client.deadlines import checked_timeout
 from edgora.client.keys.claims import Claims, claims_of
@@ -90,12 +88,11 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
     inside: Set this if the client runs inside the deployment's network, to use the servers' internal addresses.
     on_done: A callback that receives a `Done`, with the start and end time, after each submission and delivery.
     budget: The most to pay for all operations together.
-    spot_checks: The share of native calls that are verified afterwards, at your cost, such as 0.1. A server that is
-    outvoted is avoided from then on, and all that it still gets is verified.
     only_given_nodes: Whether to wait for `nodes` when they all fail, and to choose no other source, which can read the
     input. Otherwise the client goes on with the other validators. With None, EDGORA_ONLY_GIVEN_NODES decides.
     unpickle: Whether to unpickle the results that would otherwise be `Opaque`. A server can then run any code on your machine.
-    servers: With "members", only validators and admitted servers can read input and result. `unpickle` implies it.
+    verify: As in `limited`, for all operations. It does not concern TLS.
+    servers: The same. `unpickle` rules out "any".
     """
 
     _new_http: Callable[..., HttpClient]
@@ -116,16 +113,16 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         inside: bool = False,
         on_done: Callable[[Done], None] | None = None,
         budget: Budget | None = None,
-        spot_checks: float = 0,
         only_given_nodes: bool | None = None,
         unpickle: bool = False,
+        verify: bool | None = None,
         servers: str | None = None,
     ) -> None:
         if type(unpickle) is not bool:
             raise Refused(f"unpickle is {unpickle!r:.60}", field="unpickle", fix="give True or False")
         if not isinstance(budget, Budget | None):
             raise Refused(f"budget is {budget!r:.60}", field="budget", fix='give one such as Budget("0.01 ether")')
-        self._limits = Limits(unpickle=unpickle, servers=checked_servers(servers) or (IMPLIED if unpickle else None))
+        self._limits = Limits(unpickle=unpickle).tightened({"verify": verify, "servers": servers})
         self._pins: Pins | None = None
         """Where the consortium is still to be pinned."""
         self._own_journal: Journal | None = None
@@ -146,7 +143,6 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
             pinned=pinned,
             inside=inside,
             budget=budget,
-            spot_checks=_checked_share(spot_checks),
             only_given_nodes=_is_restricted(only_given_nodes),
             opens_locks=open_lock is not None,
             reports_progress=on_progress is not None,
@@ -182,15 +178,17 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
             Against a lying quorum it bounds each task's highest cost and not their sum, as a `Budget` does.
         max_price: The highest price to offer, in gwei per Mfuel, or "lowest" for that of the cheapest server.
         price: The price to offer, unless an operation names its own.
-        verify: Whether to deliver a result only after f + 1 servers computed the same. Each of them is paid.
-        deadline: Stop a task after this many seconds, and do not repeat it.
+        verify: With False, a result is one server's word. By default f + 1 servers compute it, and each is paid.
+        With True, no operation can turn that off, and channels are refused, because they answer before the check.
+        deadline: Stop a task after this many seconds, its check included, and do not repeat it.
         timeout: Raise TimeoutError this many seconds after a call, even offline, and cancel as Ctrl-C would, in the background.
         It holds for a whole map or executor, and for each call of a channel. Only `limited` takes it.
         runtime: Where Python runs: "sandbox", "native", or an environment by its name. By default it is the sandbox
         unless the code needs a C extension or threads, or is given a value of numpy. "sandbox" also holds for ONNX models.
         cores: How many cores of one server each Python task reserves and pays for. With more than one, it runs natively.
         expected_seconds: How long a native call takes, if you know. Its first attempt then gets eight times as long.
-        servers: With "members", only validators and admitted servers can read input and result. `verify` implies it.
+        servers: With "any", a task with `verify=False` may go to any seller. By default only validators and admitted
+        servers can read input and result, and with "members", no operation can change that.
         """
         other = copy(self)
         if (timeout := limits.pop("timeout", None)) is not None:
@@ -328,11 +326,3 @@ def copy_signature(method: Method, flow: Callable[..., Any]) -> Method:
     method_signature = signature.replace(parameters=[self_parameter, *arguments], return_annotation=result)
     vars(method)["__signature__"] = method_signature
     return method
-
-
-def _checked_share(share: object) -> float:
-    """Raises Refused."""
-    if isinstance(share, bool) or not isinstance(share, Real) or not 0 <= float(share) <= 1:
-        fix = "give the share of native calls to verify, such as 0.1"
-        raise Refused(f"spot_checks cannot be {share!r:.60}", field="spot_checks", fix=fix)
-    return float(share)

@@ -77,6 +77,7 @@ from edgora.client.sharing.calls import SharedCalls
 from edgora.client.shell import KEEPALIVE_S, MAX_IDLE, Shell, copy_signature, now_ms, request_arguments
 from edgora.client.tasks import fee_bounds, flow
 from edgora.client.tasks.evidence import evidence
+from edgora.client.tasks.lies import look_for_lies
 from edgora.client.tasks.locks import unless_open
 from edgora.decoding import prepared
 from edgora.outbound.clients import async_http_client, http_client
@@ -290,10 +291,13 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         """Cancel unfinished maps, and close the connections. An HTTP client that you passed as `http` stays open.
 
         It waits up to two seconds for cancellations, and logs a warning with the tasks that are left.
+        Raises Untrusted if a result that it has returned unchecked is proven false by now.
         """
         try:
             self._maps.close()
+            self._run(look_for_lies(self.session, at_once=True))
         finally:
+            self.session.unchecked.delivered_ms.clear()
             self._close_journal()
             if self._owns_http:
                 self._http.close()

@@ -29,6 +29,7 @@ from edgora.client.programs.program import MAX_MODULE_FILE, read_file
 from edgora.client.proofs import Check, ProofDocument, check_document, document_of, read_documents, with_payment
 from edgora.client.sharing.signed import bills_with_tasks
 from edgora.client.shell import node_urls
+from edgora.client.tasks.lies import look_for_lies
 from edgora.client.tasks.stored.handover import forget_results
 from edgora.client.tasks.ticket import ticket_of
 from edgora.client.tiles import TilePosition, TileResults, rebuild_outputs
@@ -86,6 +87,7 @@ __all__ = [
     "live_sellers",
     "load_signing_key",
     "locate",
+    "look_for_lies",
     "look_up_payments",
     "node_urls",
     "open_key",

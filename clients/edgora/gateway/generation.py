@@ -58,7 +58,7 @@ class _GenerationLimits(Limits):
 
     def keywords(self, *without: str) -> dict[str, Any]:
         if self.channel is False:
-            fix = "leave it out; verify=true waits until several servers agree"
+            fix = "leave it out; without `stream`, the answer is checked first"
             raise Refused("chat and speech always go through a channel", field="channel", fix=fix)
         return super().keywords(*without)
 

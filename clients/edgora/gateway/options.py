@@ -22,7 +22,11 @@ _Seconds = Annotated[float, Field(gt=0, le=86_400)]
 class Limits(BaseModel):
     """The limits of the SDK under the same names, and the choice of a channel."""
 
-    verify: bool = Field(default=False, description="Answer only after several servers have computed the same.")
+    verify: bool | None = Field(
+        default=None,
+        description="By default, several servers compute the same: before the answer, or after it in a channel or a "
+        "stream. `true` insists on before. `false` accepts one server's word, and pays for one run.",
+    )
     max_cost: str | None = Field(default=None, description="The most to pay, such as `5000gwei`.")
     max_price: str | None = Field(default=None, description="The highest price, in gwei per Mfuel, or `lowest`.")
     price: str | None = Field(default=None, description="The price to offer, in gwei per Mfuel.")
@@ -36,11 +40,13 @@ class Limits(BaseModel):
     runtime: str | None = Field(default=None, description="`sandbox`, `native`, or for Python an environment.")
     channel: bool | None = Field(
         default=None,
-        description="Answer in one round trip, on one server's signed word, which is certified seconds later. "
+        description="Answer in one round trip, on one server's signed word, which is checked seconds later. "
         "The default is the gateway's `--channels`.",
     )
-    servers: Literal["members"] | None = Field(
-        default=None, description="`members` lets only validators and admitted servers read input and result."
+    servers: Literal["members", "any"] | None = Field(
+        default=None,
+        description="By default, only validators and admitted servers read input and result. With `any` and "
+        "`verify=false`, any seller may.",
     )
 
     def keywords(self, *without: str) -> dict[str, Any]:

@@ -13,6 +13,7 @@ import { bounded } from "./network/waits.js";
 import { refused } from "./wire/errors.js";
 import { Session } from "./account/session.js";
 import { Ticket } from "./ticket.js";
+import { lookForLies } from "./tasks/lies.js";
 import { cancel } from "./tasks/transactions.js";
 import { isImageRequest, isProgram, decodeOutput, readRequest, prepareOrders } from "./kernels/request.js";
 
@@ -24,7 +25,7 @@ import { isImageRequest, isProgram, decodeOutput, readRequest, prepareOrders } f
 /** @import { Work } from "./ticket.js" */
 
 const DEFAULT_DEPOSIT_WEI = 10n ** 16n;
-const CHANNEL_OPTIONS = ["args", "env", "files", "publicFiles", "seconds", "memory", "maxCost", "maxPrice", "audit", "top", "threshold", "runtime", "servers"];
+const CHANNEL_OPTIONS = ["args", "env", "files", "publicFiles", "seconds", "memory", "maxCost", "maxPrice", "audit", "verify", "top", "threshold", "runtime", "servers"];
 const QUOTE_WAIT_MS = 30_000; // how long a quote waits for unavailable nodes
 const MAX_WAIT_MS = 120_000; // how long a deposit or an exit waits
 const CLOSE_MS = 2_000;
@@ -38,14 +39,15 @@ class UE {
   #working = new Set();
   /** @type {Set<import("./channels/channel.js").Channel>} */
   #channels = new Set();
-  #servers;
+  #trusting;
 
   /** @param {Session} session @param {Journal} journal @param {Settings} settings */
   constructor(session, journal, settings) {
     this.session = session;
     this.journal = journal;
     this.readPicture = settings.readPicture;
-    this.#servers = preferencesOf({ servers: settings.servers }).servers;
+    this.#trusting = { verify: settings.verify, servers: settings.servers };
+    preferencesOf(this.#trusting); // throws for a wrong value
     this.onEvent = settings.onEvent ?? (() => {});
     /** @type {Report} */
     this.report = (stage, sentence, extra) => this.onEvent({ stage, sentence, ...extra });
@@ -53,7 +55,8 @@ class UE {
 
   /** @param {Options} options */
   #preferencesOf(options) {
-    return preferencesOf({ ...options, servers: options.servers ?? this.#servers });
+    const { verify, servers } = this.#trusting; // an operation may loosen the default, but not what the client asks for
+    return preferencesOf({ ...options, verify: verify || (options.verify ?? verify), servers: servers === "members" ? servers : (options.servers ?? servers) });
   }
 
   get address() {
@@ -117,6 +120,7 @@ class UE {
       ...(quotes.some(({ usualPrice }) => usualPrice) && { usualPrice: Math.max(...quotes.map(({ price, usualPrice }) => usualPrice ?? price)) }),
       maxPrice: quotes[0].maxPrice,
       maximum,
+      checking: quotes.reduce((total, { checking }) => total + checking, 0n),
       settling: quotes.reduce((total, { settling }) => total + settling, 0n),
       expectedMs: sum("expectedMs"), fuelLimit: sum("fuelLimit"), tasks: quotes.length, servers, source, sourceUrl, refusals,
     };
@@ -160,9 +164,10 @@ class UE {
   async channel(kernel, options = {}) {
     const [unfit] = Object.entries(options).find(([name, value]) => !CHANNEL_OPTIONS.includes(name) && value !== undefined) ?? [];
     if (unfit) throw refused(`a channel has no option ${unfit}`, { field: unfit, fix: `there are ${CHANNEL_OPTIONS.join(", ")}` });
+    if (options.verify || this.#trusting.verify) throw refused("a channel answers first, and is checked afterwards", { field: "verify", fix: "leave it out" });
     if (!globalThis.WebSocket) throw refused("a channel needs WebSocket", { field: "channel", fix: "use Node 22, or node --experimental-websocket" });
     const { Channel, Packs, kernelWork, programWork } = await import("./channels/work.js"); // few pages need it
-    const packs = new Packs(this.session.patient(this.report), this.journal, { ...this.#preferencesOf(options), verify: options.audit === true });
+    const packs = new Packs(this.session.patient(this.report), this.journal, this.#preferencesOf({ ...options, verify: options.audit ?? options.verify }));
     if (kernel === "chat" || kernel === "transcribe") return new Channel(this.#channels, packs, await (await import("./channels/generation.js")).generationWork(packs, kernel, options));
     if (typeof kernel === "string") return new Channel(this.#channels, packs, kernelWork(packs, kernel, (file) => readRequest(kernel, file, options, this.readPicture)));
     const model = isModel(kernel) ? await (await import("./models/index.js")).openModel(kernel.url) : null;
@@ -229,10 +234,16 @@ class UE {
   }
 
   async close() {
-    const ends = [...[...this.#working].map((ticket) => ticket.cancel()), ...[...this.#channels].map((channel) => channel.close())];
+    const checks = [...this.#channels].map((channel) => channel.close());
+    const ends = [...[...this.#working].map((ticket) => ticket.cancel()), ...checks, lookForLies(this.session, true)];
     let lie;
     for (const end of ends) end.catch((error) => { if (error?.code === "untrusted") lie = error; });
     await bounded({ timeoutMs: CLOSE_MS }, () => Promise.allSettled(ends)).catch(() => {});
+    // The check of a channel's last answers may take longer, and is awaited for as long as nodes answer.
+    const isHeard = () => this.session.askSeveral("GET", "/v1/info", JSON.parse, { singlePass: true, timeoutMs: CLOSE_MS / 2 }).then(() => true, () => false);
+    for (let isOver = !this.#channels.size; !isOver && await isHeard(); ) {
+      isOver = await bounded({ timeoutMs: CLOSE_MS }, () => Promise.allSettled(checks)).then(() => true, () => false);
+    }
     const left = [...this.#working, ...this.#channels].flatMap((each) => each.unfinishedTasks);
     this.session.link.closing.abort(new DOMException("the client is closed", "AbortError"));
     if (left.length) this.report("uncancelled", `these tasks may still run and be paid: ${left.join(", ")}`);
@@ -274,8 +285,9 @@ const isModel = (kernel) => typeof kernel === "object" && "card" in kernel;
 const balanceOf = ({ free, reserved, spent }) => ({ free: BigInt(free), reserved: BigInt(reserved), spent: BigInt(spent) });
 
 /** @param {Options} options @returns {Preferences} */
-function preferencesOf({ agreed, maxPrice, deadlineMs, verify, maxCost, servers }) {
-  if (servers !== undefined && servers !== "members") throw refused(`servers is ${servers}`, { field: "servers", fix: 'give "members", or leave it out' });
+function preferencesOf({ agreed, maxPrice, deadlineMs, verify = true, maxCost, servers }) {
+  if (typeof verify !== "boolean") throw refused(`verify is ${verify}`, { field: "verify", fix: "give true or false" });
+  if (servers !== undefined && !["members", "any"].includes(servers)) throw refused(`servers is ${servers}`, { field: "servers", fix: 'give "members" or "any"' });
   if (maxPrice !== undefined && maxPrice !== "lowest" && !(maxPrice >= 0)) throw refused(`maxPrice is ${maxPrice}`, { field: "maxPrice", fix: "give gwei per Mfuel, such as 0.02" });
   if (maxCost !== undefined && !/^\d+$/.test(String(maxCost))) throw refused(`maxCost is ${maxCost}`, { field: "maxCost", fix: "give a bigint of wei" });
   return { price: agreed?.price, usualPrice: agreed?.usualPrice, maxPrice, deadlineMs, verify, servers, maxCost: maxCost === undefined ? undefined : BigInt(maxCost) };

@@ -5,6 +5,7 @@
 // signed tasks can then be finished, but no new one can be made.
 
 import { EdgoraError, isTransient, isRefusal, refused } from "./wire/errors.js";
+import { lookForLies, noteUnchecked } from "./tasks/lies.js";
 import { deliver } from "./tasks/delivery.js";
 import { postUntilAccepted, submit } from "./tasks/flow.js";
 import { describeStrip, mergeStrips } from "./kernels/images.js";
@@ -288,6 +289,7 @@ export class Ticket {
     this.#cancelled.signal.throwIfAborted();
     const { build, count } = /** @type {OrderList} */ (orders);
     const { maxCost } = this.entry.wishes;
+    await lookForLies(this.#stoppable);
     return submit(this.#stoppable, build(number), { ...this.entry.wishes, maxCost: maxCost && maxCost / BigInt(count) }, save, this.#report, ORDER_WAIT_MS);
   }
 
@@ -304,11 +306,13 @@ export class Ticket {
       await this.#retry(() => this.#allowTimeFor(record));
       const delivery = await this.#retry(() => {
         const wantsEvents = this.#hasListener || this.session.reportsProgress;
-        return deliver(this.session, record, this.kernel === "", wantsEvents, this.#report, this.#waitMs);
+        const { verify, deadlineMs } = this.entry.wishes;
+        return deliver(this.session, record, this.kernel === "", wantsEvents, this.#report, this.#waitMs, Boolean(verify && deadlineMs));
       });
       this.#over.add(record.task);
       if (!("why" in delivery)) {
         await this.journal.saveRecord(this.id, number, { ...record, stage: "delivered" });
+        if (!this.entry.wishes.verify) noteUnchecked(this.session, record.task);
         return { ...delivery, salt: record.salt };
       }
       const { avoidSource, confirmLoss, isRepeated, reasonToBelieve } = await import("./tasks/losses.js");

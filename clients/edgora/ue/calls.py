@@ -95,6 +95,9 @@ class Calls:
     async def _answer(self, order: Order, price: float, compute_ms: float = 0.0) -> Delivery:
         try:
             async with asyncio.timeout((OPEN_MS + compute_ms) / 1000):
-                return cast(Delivery, await self.channel(replace(order, price=price, at_source=True)))
+                return cast(
+                    Delivery,
+                    await self.channel(replace(order, price=price, at_source=True, verify=False, servers="any")),
+                )
         except TimeoutError:
             raise RuleRefused(f"server {self._server} has opened no channel", rule="NO_CHANNEL") from None

@@ -144,7 +144,10 @@ class Equipment:
             inside=inside,
             on_progress=self._on_progress if follows_events else None,
             on_done=on_done,
+            verify=False,  # as the papers assume
+            servers="any",
         )
+        self.client.session.unchecked.is_kept = False
         self.client.session.follows_nearest = False
 
     def _calls(self, roaming: Roaming, workload: str, server: int) -> Calls:

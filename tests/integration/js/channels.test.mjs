@@ -44,6 +44,14 @@ test("a liar is fined", async () => {
   await near.close().catch(() => {});
 });
 
+test("no lie reaches a default task", async () => {
+  writeFileSync(process.env.LIE_OF_3, "false_result");
+  const ue = await userNear(3);
+  const { output, confirmedBy } = await ue.compute("sobel", picture(12));
+  rmSync(process.env.LIE_OF_3);
+  assert.deepEqual([output, confirmedBy.length], [(await ue.computeHere("sobel", picture(12))).output, 1]);
+});
+
 test("a channel survives the kill of its server", async () => {
   const near = await (await userNear(1)).channel("sobel");
   const answers = [await near.call(picture(12))];

@@ -37,7 +37,7 @@ test("a program gets arguments, environment and files, and what it wrote survive
 test("a task for members has the flag and file keys of its own, and its log comes with the result", async (context) => {
   const options = { args: ["data"], files: { data: randomBytes(100) } };
   const asked = context.mock.method(globalThis, "fetch");
-  const results = [await ue.compute(copy, "", options), await (await connect(nodes, { storage, servers: "members" })).compute(copy, "", options)];
+  const results = [await ue.compute(copy, "", { ...options, verify: false, servers: "any" }), await (await connect(nodes, { storage, verify: false })).compute(copy, "", options)];
   const requests = asked.mock.calls.map((call) => call.arguments);
   const offers = requests.filter(([url]) => url.includes("/inputs/")).map(([, { body }]) => JSON.parse(body).offer);
   assert.deepEqual([offers[0].flags & 128, offers.at(-1).flags & 128], [0, 128]);

@@ -196,12 +196,14 @@ def _crowds(calls: int, release: Path | None, *, quick: bool) -> CommandResult:
 
     sizes = CrowdSizes(5, 20, 2, 1, 200, has_allocators=False) if quick else CrowdSizes(lone_calls=max(5, calls))
     rows = bench_crowds(sizes, 1 if quick else 3, release, progress)
-    figures = [(r.what, *(f"{x:,.1f}" if x else "" for x in (r.edgora, r.release, r.dask, r.ray))) for r in rows]
+    figures = [
+        (r.what, *(f"{x:,.1f}" if x else "" for x in (r.edgora, r.unchecked, r.release, r.dask, r.ray))) for r in rows
+    ]
     kinds = list(rows[0].cpu_ms)
     causes = [(row.name, *(f"{row.cpu_ms.get(kind, 0):.2f}" for kind in kinds)) for row in rows if row.cpu_ms]
     return CommandResult(
         {"crowds": rows},
-        build_table("many calls", "median | Edgora | release | Dask | Ray", figures),
+        build_table("many calls", "median | Edgora | verify=False | release | Dask | Ray", figures),
         build_table("Edgora's processor time for each call, in ms", ["row", *kinds], causes),
     )
 

@@ -109,7 +109,9 @@ def _answer(edge: Client, options: dict[str, Any], *, is_shown: bool) -> ChatRep
         assert stream.reply is not None
         reply = stream.reply
     _show("\n")
-    notes = ", verified" * options["verify"] + "; it was cut: see --max-tokens" * (reply.finish_reason == "length")
+    notes = ", verified" * bool(options["verify"]) + "; it was cut: see --max-tokens" * (
+        reply.finish_reason == "length"
+    )
     print_wrapped(
         progress, f"{reply.tokens:,} tokens of {reply.model} for {format_money(reply.cost)}{notes}", style="dim"
     )

@@ -45,8 +45,12 @@ class LimitOptions:
     ] = None
     price: Annotated[str | None, limit_option("--price", "The price to offer, in gwei per Mfuel.", "PRICE")] = None
     verify: Annotated[
-        bool, limit_option("--verify", "Deliver the result only after f + 1 servers computed the same. Each is paid.")
-    ] = False
+        bool | None,
+        limit_option(
+            "--verify/--no-verify",
+            "With --no-verify, the result is one server's word. Default: f + 1 servers compute it, and each is paid.",
+        ),
+    ] = None
     deadline: Annotated[
         float | None,
         limit_option(
@@ -62,7 +66,9 @@ class LimitOptions:
     servers: Annotated[
         str | None,
         limit_option(
-            "--servers", "With `members`, only validators and admitted servers can read input and result.", "members"
+            "--servers",
+            "With `any` and --no-verify, any seller may read input and result. Default: only trusted servers.",
+            "members|any",
         ),
     ] = None
 

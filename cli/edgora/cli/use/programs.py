@@ -119,9 +119,8 @@ def plan_table(program: Program, plan: Plan) -> Table:
         ("output", f"{format_bytes(plan.output_bytes)} at most"),
         ("price", f"{plan.price} gwei/Mfuel, about {per_second} a second"),
     ]
-    if program.verify:
-        rows.append(("verified", f"by {quote.runs} servers, each of which is paid that price"))
     rows.append(("maximum cost", f"{format_money(plan.maximum)}; you pay for what is used"))
+    rows.append(checking_row(plan.checking, quote.runs))
     if program.patience_ms is not None:
         rows.append(deadline_row(plan.late_cost))
     if quote.settling:
@@ -135,6 +134,12 @@ def plan_table(program: Program, plan: Plan) -> Table:
         *(("not", refusal) for refusal in quote.refusals),
     ]
     return build_table(f"quote for your {'module' if program.module else 'script'}", "what | value", rows)
+
+
+def checking_row(wei: int, runs: int) -> tuple[str, str]:
+    if not wei:
+        return "checked", "no; the result is one server's word"
+    return "of that for checking", f"{format_money(wei)}; {runs} servers compute it, and each is paid"
 
 
 def deadline_row(late_cost: int) -> tuple[str, str]:

@@ -36,6 +36,7 @@ from edgora.cli.use.programs import (
     STDOUT,
     build_program,
     check_out_dir,
+    checking_row,
     deadline_row,
     exit_status_of,
     is_short_text,
@@ -131,6 +132,7 @@ def quote(
     limits = {
         "fuel_limit": plan.ladder.top.fuel,
         "maximum_wei": str(plan.maximum),
+        "checking_wei": str(plan.checking),
         "late_wei": str(plan.late_cost),
         "expected_ms": plan.expected_ms,
         "expected_wei": None if plan.expected_cost is None else str(plan.expected_cost),
@@ -177,6 +179,7 @@ def _quote_document(total: Quote) -> dict[str, Any]:
         "max_price_gwei_per_mfuel": total.max_price,
         "runs": total.runs,
         "maximum_wei": str(total.maximum),
+        "checking_wei": str(total.checking),
         "late_wei": str(total.late_cost),
         "settling_wei": str(total.settling),
         "expected_ms": total.expected_ms,
@@ -193,9 +196,7 @@ def _quote_table(job: SubmitOptions, tasks: int, total: Quote) -> Table:
         ("fuel limit", f"{total.fuel_limit:,}"),
         ("price", f"{total.price} gwei/Mfuel, never above {total.max_price}"),
     ]
-    if job.verify:
-        rows.append(("verified", f"by {total.runs} servers, each of which is paid that price"))
-    rows.append(("maximum cost", format_money(total.maximum)))
+    rows += [("maximum cost", format_money(total.maximum)), checking_row(total.checking, total.runs)]
     if job.deadline is not None:
         rows.append(deadline_row(total.late_cost))
     if total.settling:  # the highest fee for settling on the chain; 0 where gas is free

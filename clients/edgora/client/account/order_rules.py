@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from edgora.client.account.checking import UNCHECKED_FIX
 from edgora.client.account.orders import Order, exact_price
 from edgora.client.account.sellers import Seller
 from edgora.client.amounts import format_bytes, format_ms
@@ -14,7 +15,7 @@ from edgora.wire.market.transactions import MAX_RUN_MS, Offer
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, kind_of
 from edgora.wire.units import FINE_PER_WHOLE, shown_price
 
-__all__ = ["auditors_needed", "check_auditable", "check_deadline", "check_limits", "gets_long_offer"]
+__all__ = ["auditors_needed", "check_auditable", "check_checkable", "check_deadline", "check_limits", "gets_long_offer"]
 
 _MAX_LONG_PRICE = 2**32 - 1
 """The highest fine price of a `LongOffer`. A higher whole price still fits the short one."""
@@ -23,10 +24,10 @@ _MAX_LONG_PRICE = 2**32 - 1
 def gets_long_offer(order: Order) -> bool:
     """Return whether the order gets a `LongOffer`. Raises Refused if it needs one and its price is too high."""
     price = 0 if order.price is None else exact_price(order.price, "price")
-    if order.verify and (order.lock or not order.auditable):
-        detail = "a verified task pays its auditors, so it must be auditable and paid from a deposit"
-        raise Refused(detail, field="verify", fix="leave out the lock")
-    needs_long = order.verify or order.at_source or order.run_ms is not None or order.files or order.runtime
+    if order.is_verified and (order.lock or not order.auditable):
+        detail = "a checked task pays its checkers, so it must be auditable, and paid from a deposit and not by lock"
+        raise Refused(detail, field="verify", fix=UNCHECKED_FIX)
+    needs_long = order.is_verified or order.at_source or order.run_ms is not None or order.files or order.runtime
     if price > _MAX_LONG_PRICE and (needs_long or price % FINE_PER_WHOLE):
         raise Refused(f"the price is above {shown_price(_MAX_LONG_PRICE)} gwei/Mfuel", field="price")
     return price <= _MAX_LONG_PRICE
@@ -82,6 +83,21 @@ def auditors_needed(sellers: Sequence[Seller], info: rest.Info) -> int:
     if len(sellers) < needed:
         raise NoServers(f"{len(sellers)} servers have an advert, {needed} are needed for audits", field="servers")
     return needed
+
+
+def check_checkable(offer: Offer, trusted: Sequence[Seller], validators: int) -> None:
+    """Raise unless f + 1 of the trusted servers that have an advert are live, and can run the task."""
+    needed = max_faulty(validators) + 1
+    able = [s for s in trusted if s.terms.engine(offer.runtime) and s.terms.has_cores(offer.cores)]
+    holding = [seller for seller in able if seller.terms.holds(offer)]
+    if len(holding) < needed <= len(able):
+        detail = (
+            f"to check the result, {needed} servers must allow the task's memory, time and sizes, and {len(holding)} do"
+        )
+        raise DoesNotFit(detail, field="verify", fix=f"ask for less, or {UNCHECKED_FIX}")
+    if (live := sum(seller.server.live for seller in holding)) < needed:
+        detail = f"to check the result, {needed} trusted servers must be live and able to run it, and {live} are"
+        raise NoServers(detail, field="verify", fix=f"see `edgora doctor`, or {UNCHECKED_FIX}")
 
 
 def check_auditable(offer: Offer, sellers: Sequence[Seller], info: rest.Info, genesis: Genesis) -> None:

@@ -10,6 +10,7 @@ from decimal import Decimal
 from functools import lru_cache
 
 from edgora.client.account.budget import require_budget
+from edgora.client.account.checking import Trusting
 from edgora.client.keys.trust import hex0x
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import max_faulty
@@ -38,7 +39,7 @@ LOWEST = "lowest"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Order:
+class Order(Trusting):
     """A computation to submit. The functions in `edgora.client.kernels` build orders from files."""
 
     module: bytes
@@ -72,8 +73,8 @@ class Order:
     """Whether to pay from money locked for this task alone, instead of from your deposit."""
     lane: int = 0
     """The lane (the numbered sequence of your transactions) that carries the task."""
-    verify: bool = False
-    """Whether to deliver the result only after f + 1 servers computed the same. Each of them is paid."""
+    verify: bool | None = None
+    """With False, the result is one server's word. Otherwise f + 1 servers must compute the same, and each is paid."""
     run_ms: int | None = None
     """The most processor time. None allows what `fuel_limit` fuel can take in an ordinary program."""
     runtime: str = CLASSIC
@@ -90,16 +91,11 @@ class Order:
     shared: bool = False
     """Whether `plaintext` is that of several calls. The client sets it for calls that are made at the same time."""
     servers: str | None = None
-    """With "members", only validators and admitted servers can read the input and the result. `verify` implies it."""
+    """Only validators and admitted servers can read the input and the result, unless it is "any" and `verify` is False."""
     usual_price: Price | None = None
     """The price to offer in place of `price` unless the task is a short call. A plan sets it."""
     is_resent: bool = False
     """Whether the client sends the work again, through any source, if the task is lost. `run`, `call` and `map` set it."""
-
-    @property
-    def is_for_members(self) -> bool:
-        """Whether only validators and admitted servers may read the task."""
-        return self.verify or self.servers is not None
 
     @property
     def needs_trust(self) -> bool:
@@ -138,6 +134,8 @@ class Quote:
     """The most processor time. 0 for a short offer, which has no such limit."""
     runs: int = 1
     """The runs that `maximum` covers. Those of further servers are paid only if they verify a result or a slow run."""
+    checking: int = 0
+    """The part of `maximum` that pays for checking the result. 0 with `verify=False`."""
     usual: "Quote | None" = field(default=None, repr=False, compare=False)
     """Set if a short call offers more to stay near its user: the quote at the price that it would offer otherwise."""
     short_fuel: int = field(default=0, repr=False, compare=False)
@@ -186,10 +184,11 @@ def draft_offer(order: Order, fine: int, run_ms: int, validators: int) -> Offer:
     """Return the order's offer as far as prices and limits go. It is a `LongOffer` unless `run_ms` is 0."""
     kind = kind_of(order.runtime)
     if not kind.is_repeatable:  # no sample of such results is audited
-        order = replace(order, auditable=order.verify)
+        order = replace(order, auditable=order.is_verified)
     if kind.is_paid_by_time:
         run_ms = signed_ms(order.fuel_limit, order.cores)
-    flags = OfferFlag.AUDITABLE * order.auditable | OfferFlag.BY_LOCK * order.lock | OfferFlag.VERIFY * order.verify
+    flags = OfferFlag.AUDITABLE * order.auditable | OfferFlag.BY_LOCK * order.lock
+    flags |= OfferFlag.VERIFY * order.is_verified
     flags |= OfferFlag.AT_SOURCE * order.at_source | OfferFlag.CHANNEL * order.channel | OfferFlag.SHARED * order.shared
     offer = Offer(
         ue=bytes(20),

@@ -9,11 +9,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from statistics import median_low
 
+from edgora.client.account.checking import checked_verify
 from edgora.client.account.members_only import live_members
 from edgora.client.account.near_prices import can_afford, may_stay_near, short_fuel
 from edgora.client.account.order_rules import (
     auditors_needed,
     check_auditable,
+    check_checkable,
     check_deadline,
     check_limits,
     gets_long_offer,
@@ -62,6 +64,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
     info, trust = platform.info, session.known()[0]
     validators = len(trust.validators)
     checked_servers(order.servers)
+    checked_verify(order.verify)
     is_long = gets_long_offer(order)
     check_limits(order, info.limits)
     sellers = advertisers(platform.servers)
@@ -79,6 +82,8 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
     settling = settlement_fee(order, offer.price, trust.genesis, is_long=is_long, gas_cost=info.gas_cost)
     if order.auditable:
         check_auditable(offer, auditors_among(sellers, trust.validators), info, trust.genesis)
+    if order.is_verified:
+        check_checkable(offer, auditors_among(sellers, trust.validators), validators)
     now_ms = platform.to_node_time((yield UnixTime()))
     expected_ms = min(taker.expected_ms(offer, source) + (LEDGER_MS if taker.terms.cores else 0) for taker in takers)
     desired_ms = order.desired_ms or min(max(_DESIRED_FACTOR * expected_ms, 1_000), info.limits.desired_ms)
@@ -111,6 +116,7 @@ def compute_quote(session: Session, order: Order, max_age_ms: int = 0) -> Flow[Q
         settling=settling,
         run_ms=run_ms,
         runs=offer.runs,
+        checking=(offer.runs - 1) * offer.cost(offer.fuel_limit) * order.is_verified,
     )
     ask, distant = source.terms.fine_ask, session.distant_servers.get(source.id, ())
     may_go_far = any(taker.id in distant for taker in takers)

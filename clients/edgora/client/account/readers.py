@@ -1,4 +1,4 @@
-"""The choice of the servers that may read a task, and the limit `servers="members"` (docs/reference/trust_limits.md).
+"""The choice of the servers that may read a task, and the limit `servers` (docs/reference/trust_limits.md).
 
 A member is a validator or an admitted server. Any other server is a stranger: anybody with a stake may run many.
 """
@@ -12,7 +12,7 @@ from edgora.wire import rest
 from edgora.wire.errors import Refused
 
 __all__ = [
-    "IMPLIED",
+    "ANY",
     "MEMBERS",
     "checked_servers",
     "is_member",
@@ -22,16 +22,14 @@ __all__ = [
     "sources_among",
 ]
 
-MEMBERS = "members"
-IMPLIED = "members, by implication"
-"""The limit that `verify` and `unpickle` imply. With it, a verified offer goes without the flag MEMBERS."""
+MEMBERS, ANY = "members", "any"
 
 
 def checked_servers(servers: object) -> str | None:
     """Return a value of the limit `servers`. Raises Refused if it is none."""
-    if servers is None or (isinstance(servers, str) and servers in {MEMBERS, IMPLIED}):
+    if servers is None or (isinstance(servers, str) and servers in {MEMBERS, ANY}):
         return servers
-    raise Refused(f"servers is {servers!r:.60}", field="servers", fix=f'give "{MEMBERS}", or leave it out')
+    raise Refused(f"servers is {servers!r:.60}", field="servers", fix=f'give "{MEMBERS}" or "{ANY}"')
 
 
 def is_member(session: Session, server: rest.Server) -> bool:

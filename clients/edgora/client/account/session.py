@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from edgora.client.account.budget import Budget
 from edgora.client.account.sellers import advertisers
+from edgora.client.account.unchecked import UncheckedResults
 from edgora.client.keys.claims import Claims
 from edgora.client.keys.file_memory import FileMemory
 from edgora.client.keys.trust import Untrusted, hex0x
@@ -138,10 +139,7 @@ class Session(Nodes):
     """The runs that this client or another of its journal is busy with, so that an equal one does not take them for interrupted."""
     told: set[str] = field(default_factory=set)
     """The notices that the user gets only once."""
-    spot_checks: float = 0
-    """The share of native tasks that are verified afterwards."""
-    outvoted: set[int] = field(default_factory=set)
-    """The servers whose native results have failed such a check."""
+    unchecked: UncheckedResults = field(default_factory=UncheckedResults)
     overstating: list[int] = field(default_factory=list)
     """The last f servers that billed far more time than others needed. A false verifier cannot get all avoided."""
     next_contact_check_ms: int = 0

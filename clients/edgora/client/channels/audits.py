@@ -18,13 +18,12 @@ from edgora.client.tasks.losses import confirm_loss
 from edgora.client.tasks.transactions import post_task_action
 from edgora.client.tasks.watch import has_ended_empty
 from edgora.wire.encoding.codec import decode
-from edgora.wire.errors import EdgoraError, Refused, Unavailable, WireError
-from edgora.wire.ledger.blocks import Kind, max_faulty
+from edgora.wire.errors import EdgoraError, Unavailable, WireError
+from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.channels import MAX_CALLS, ChannelOutput
-from edgora.wire.market.transactions import Dispute, LongOffer, Refute, ResultCode
-from edgora.wire.tasks.environments import signed_ms
+from edgora.wire.market.transactions import Dispute, LongOffer, Refute
 
-__all__ = ["Filed", "audit", "compare", "dispute", "is_overturned", "not_repeatable", "repeat", "wrong_answers"]
+__all__ = ["Filed", "audit", "dispute", "is_overturned", "repeat", "wrong_answers"]
 
 _log = logging.getLogger("edgora.channel")
 _TRIES = 3
@@ -63,9 +62,6 @@ async def repeat(
     """
     suspects = [] if suspects is None else suspects
     terms = pack.terms._replace(order=replace(pack.terms.order, verify=verify, source=None))
-    if pack.kind.is_paid_by_time:  # calls begin only in the first half of its time, and another server may be slower
-        fuel = max(terms.order.fuel_limit, 4 * pack.transcript.fuel)
-        terms = terms._replace(order=replace(terms.order, fuel_limit=fuel, run_ms=signed_ms(fuel)))
     count, tried = min(len(pack.signatures), most), [pack.server, *without]
     if verify:  # a source can stall its executor, and any number of strangers may be the liar's friends
         sellers = await packs.sellers()
@@ -81,8 +77,6 @@ async def repeat(
         try:
             filed = Filed(again, delivery, again.take_filed(delivery))
         except Untrusted as contradiction:  # if this ended the audit, a liar's friend could save both by lying too
-            if not pack.kind.is_repeatable:
-                raise
             packs.avoid(again.server)
             _log.warning("edgora: in a repeat, %s", contradiction.detail)
             if not verify:
@@ -92,7 +86,7 @@ async def repeat(
             await _refute_by_filing(packs, pack, suspects, delivery)
             continue
         is_whole = len(again.transcript.answers) == count or again.transcript.is_full
-        if is_whole or (pack.kind.is_repeatable and filed.contradicts(pack)):
+        if is_whole or filed.contradicts(pack):
             return filed
         break  # another try would pay for some of them a third time
     raise Unavailable(
@@ -152,32 +146,6 @@ async def audit(packs: Packs, pack: Pack, *others: Pack) -> Filed:
     return right
 
 
-async def compare(packs: Packs, pack: Pack) -> None:
-    """Have f + 1 other servers repeat a native pack. Raises Untrusted if they agree against it, though nobody is fined."""
-    if not pack.terms.fits_sandbox:
-        raise not_repeatable()
-    own, servers, others = _outputs(pack)[: len(pack.signatures)], [pack.server], set()
-    for _ in range(max_faulty(len(packs.client.session.known()[0].validators)) + 1):
-        again = (await repeat(packs, pack, verify=False, without=servers, most=len(own))).pack
-        if again.server in servers or len(_outputs(again)) < len(own):
-            detail = f"too few other servers have repeated the native calls of server {pack.server}"
-            raise Unavailable(detail, field="audit", fix='open the channel with runtime="sandbox"')
-        servers.append(again.server)
-        others.add(_outputs(again))
-    if len(others) > 1:
-        raise not_repeatable()
-    if own not in others:
-        packs.avoid(pack.server)
-        raise wrong_answers(
-            pack, "nobody is fined for a native result, and a function that reads the clock can differ honestly"
-        )
-
-
-def _outputs(pack: Pack) -> tuple[bytes, ...]:
-    """A call that has met a limit ends its pack, and is answered in another."""
-    return tuple(answer.output for answer in pack.transcript.answers if answer.code == ResultCode.OK)
-
-
 async def _refute(packs: Packs, pack: Pack, right: Filed) -> str:
     """Return what has happened to the server, in words."""
     count, offer, transcript = right.output.received, pack.ticket.offer, pack.transcript
@@ -226,8 +194,3 @@ def wrong_answers(pack: Pack, consequence: str) -> Untrusted:
     return Untrusted(
         detail, field="result", fix=f"do not rely on the {len(pack.transcript.answers):,} answers of that pack"
     )
-
-
-def not_repeatable() -> Refused:
-    detail = "a channel in an environment cannot be audited, because native code need not give the same answer twice"
-    return Refused(detail, field="audit", fix='open it with runtime="sandbox", or use call(..., verify=True)')

@@ -188,6 +188,6 @@ class PackCarrier:
 def _yields_otherwise(work: Computation) -> EdgoraError:
     if work.form == "model":  # its seed is part of the call
         detail = f"{work.name} had to start again, and gives another text than before: a server has lied"
-        return Untrusted(detail, field="result", fix="do not rely on what you have read; ask again with verify=True")
+        return Untrusted(detail, field="result", fix="do not rely on what you have read; ask again without streaming")
     detail = f"{work.name} had to start again, and yields other values than before: it is random, or a server has lied"
     return Refused(detail, field="function", fix="call it again; with a seed as an argument, it could have gone on")

@@ -6,6 +6,7 @@ from contextlib import suppress
 
 from edgora.client.channels import audits
 from edgora.client.channels.audits import Filed
+from edgora.client.channels.native_checks import Agree, are_same, compare
 from edgora.client.channels.pack import Pack
 from edgora.client.channels.packs import Packs
 from edgora.client.channels.proof import ChannelProof
@@ -26,15 +27,33 @@ class Checks:
         self._packs, self._fail = packs, fail
         self.proof = ChannelProof(packs.name)
         self.keeps_proof = True
+        self.agree: Agree = are_same
         self.latest: Pack | None = None
         """The last pack that has answered a call of the user."""
         self._watching: set[asyncio.Task[None]] = set()
+
+    def fail(self, pack: Pack, error: Exception) -> None:
+        self._fail(error)
+        if isinstance(error, Untrusted) and (on_lie := self._packs.client.session.unchecked.on_lie):
+            on_lie(pack.ticket.task, error)
+
+    async def audit(self, pack: Pack) -> None:
+        """Have other servers repeat a pack. Raises Untrusted."""
+        if pack.kind.is_repeatable:
+            await audits.audit(self._packs, pack)
+        else:
+            await compare(self._packs, pack, self.agree)
+
+    async def native(self, pack: Pack) -> None:
+        """Check a pack that the ledger cannot check, whether or not its server has filed it."""
+        if not pack.kind.is_repeatable and pack.terms.is_checked:
+            await self.audit(pack)
 
     async def filed(self, pack: Pack, delivery: Delivery) -> None:
         try:
             self._accept(Filed(pack, delivery, pack.take_filed(delivery)))
         except Untrusted as contradiction:
-            self._fail(contradiction)
+            self.fail(pack, contradiction)
             if not pack.kind.is_repeatable:
                 return
             # A refutation spares the cost of a dispute, so it gets half of that time.
@@ -53,7 +72,7 @@ class Checks:
             raise audits.wrong_answers(pack, "it is fined")
         if not self._note(pack) or not pack.kind.is_repeatable:
             return
-        again = await audits.repeat(self._packs, pack, verify=pack.terms.order.verify)
+        again = await audits.repeat(self._packs, pack, verify=pack.terms.is_checked)
         self._accept(again if again.confirms(pack) else await audits.audit(self._packs, pack, again.pack))
 
     def _note(self, pack: Pack) -> bool:
@@ -65,15 +84,16 @@ class Checks:
         if self.keeps_proof:
             self.proof.add(self._packs.client.session.known()[0], filed)
         if self._note(filed.pack) and filed.pack.kind.is_repeatable and not filed.delivery.confirmed_by:
-            watch = asyncio.ensure_future(self._watch(filed.pack.ticket.task, filed.pack.server))
+            watch = asyncio.ensure_future(self._watch(filed.pack))
             self._watching.add(watch)
             watch.add_done_callback(self._watching.discard)
 
-    async def _watch(self, task: bytes, server: int) -> None:
+    async def _watch(self, pack: Pack) -> None:
+        task, server = pack.ticket.task, pack.server
         with suppress(EdgoraError):  # the nodes have forgotten it
             if await audits.is_overturned(self._packs, task):
                 detail = f"auditors have not confirmed the answers of server {server} in task {hex0x(task)}"
-                self._fail(Untrusted(detail, field="result", fix="do not rely on them; they cost nothing"))
+                self.fail(pack, Untrusted(detail, field="result", fix="do not rely on them; they cost nothing"))
 
     async def wait_for_audits(self) -> None:
         """Wait until each certified pack stands, or has lost its audit."""

@@ -8,7 +8,6 @@ from math import inf
 from typing import Any, Literal, cast
 
 from edgora.client.account.budget import BudgetHeld
-from edgora.client.channels import audits
 from edgora.client.channels.carrier import CallTrace, PackCarrier, PendingCall
 from edgora.client.channels.checks import Checks
 from edgora.client.channels.packs import ClientAccess, Packs
@@ -48,7 +47,7 @@ class Dispatcher:
         work: Computation,
         budget: int | None,
         *,
-        audits_all: bool,
+        audit: bool | None,
         on_cost: Callable[[Unit, bytes, int], None] = lambda *_: None,
         timeout_s: float | None = None,
     ) -> None:
@@ -57,7 +56,7 @@ class Dispatcher:
         self._link, session, run = client.session.link, client.session, client.run
         self._has_ended = False
         client = client._replace(run=lambda flow: run(through_outages(session, flow, is_wanted=self._is_running)))
-        self.work, self.packs, self._audits_all = work, Packs(client, work.name, budget), audits_all
+        self.work, self.packs, self._audit = work, Packs(client, work.name, budget), audit
         self._schedule = Schedule[PendingCall]()
         self.checks = Checks(self.packs, self._schedule.fail)
         self.server: int | None = None
@@ -115,7 +114,7 @@ class Dispatcher:
         if isinstance(unit.payload, Exception):
             raise unit.payload
         if unit.kind not in self._sizings:
-            self._sizings[unit.kind] = sizing_for(self.work, unit, self.packs, audits_all=self._audits_all)
+            self._sizings[unit.kind] = sizing_for(self.work, unit, self.packs, audit=self._audit)
         return unit
 
     @property
@@ -149,7 +148,7 @@ class Dispatcher:
     async def audit(self) -> None:
         await self.flush()
         if (pack := self.checks.latest) is not None:
-            await (audits.audit if pack.kind.is_repeatable else audits.compare)(self.packs, pack)
+            await self.checks.audit(pack)
 
     async def close(self, *, is_interrupted: bool, leaves_if_offline: bool = False) -> None:
         """Raises what a check has found and no call has raised."""
@@ -165,7 +164,7 @@ class Dispatcher:
             # The error of a contradiction leaves the block at once. Its audit is paid, and only its end fines the liar.
             is_refuting = self._failure_was_raised and isinstance(self._schedule.failure, Untrusted)
             is_brief = (is_interrupted and not is_refuting) or not self._schedule.has_packs
-            leaves_if_offline |= self.packs.client.session.is_closing and not self._audits_all
+            leaves_if_offline |= self.packs.client.session.is_closing and not self._audit
             await self._end_packs(self._tasks, is_brief=is_brief, leaves_if_offline=leaves_if_offline)
         finally:
             self._has_ended = True
@@ -273,7 +272,7 @@ class Dispatcher:
             self._dispatch()
             await self._settle(slot, await self._talk(slot, outages))
         except Exception as error:
-            self._schedule.fail(error)
+            self.checks.fail(_carrier(slot).pack, error)
         finally:
             self._schedule.checked(slot)
 
@@ -343,6 +342,7 @@ class Dispatcher:
         self._dispatch()
         if isinstance(result, NoResult):
             await self.checks.unfiled(pack, result)
+        await self.checks.native(pack)
 
     # ---- answers
 
@@ -370,8 +370,7 @@ class Dispatcher:
             self._schedule.answered(slot, _now_s(), is_settled=is_settled)
 
     def _note_cost(self, slot: _Slot, fuel: int) -> None:
-        ticket = _carrier(slot).pack.ticket
-        runs = ticket.offer.runs if self._audits_all else 1
+        ticket, runs = _carrier(slot).pack.ticket, _carrier(slot).form.runs
         call, cost = slot.sent[0][0], fuel * ticket.offer.fine_price * runs
         self._on_cost(call.unit, ticket.task, cost)
         if call.trace is not None:

@@ -22,7 +22,7 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.generation import FRAME_HEAD
 from edgora.wire.tasks.inputs import RunLog
 
-__all__ = ["GROUP_BYTES", "FreshRuns", "ResidentFunction", "form_of", "piece_spans"]
+__all__ = ["GROUP_BYTES", "FreshRuns", "ResidentFunction", "form_of", "frames_of", "piece_spans"]
 
 GROUP_BYTES = 2**16
 """The most input of the calls under one signature, and the most output that is expected of them."""
@@ -32,9 +32,9 @@ _GROUP = b"\2"
 class _Uncertified(Delivery):
     """An answer at the moment it arrives. It has all of a delivery but the proofs."""
 
-    def __init__(self, ticket: Ticket, server: int, answer: CallResult, log: RunLog) -> None:
+    def __init__(self, ticket: Ticket, server: int, answer: CallResult, log: RunLog, runs: int) -> None:
         run = {"code": ResultCode(answer.code), "output": answer.output, "fuel_used": answer.fuel, "log": log}
-        pay = {"cost": answer.fuel * ticket.offer.fine_price, "confirmed_by": (), "was_slow": False}
+        pay = {"cost": runs * answer.fuel * ticket.offer.fine_price, "confirmed_by": (), "was_slow": False}
         for name, value in {"task": ticket.task, "executor": server, **run, **pay}.items():
             object.__setattr__(self, name, value)
 
@@ -56,6 +56,8 @@ class FreshRuns:
     work: Computation
     draft: Draft
     uploaded: Sequence[Uploaded] = ()
+    runs: int = 1
+    """How many servers are paid for each call."""
 
     def start(self) -> bytes:
         """Return the call that starts a resident program, or nothing."""
@@ -71,7 +73,7 @@ class FreshRuns:
     def outcome(self, unit: Unit, ticket: Ticket, server: int, answer: CallResult, log: RunLog) -> Any:
         """Raises TaskFailed or Refused."""
         ticket = replace(ticket, fields=dict(self.draft.remark))
-        return self.work.outcomes([unit], ticket, _Uncertified(ticket, server, answer, log))[0]
+        return self.work.outcomes([unit], ticket, _Uncertified(ticket, server, answer, log, self.runs))[0]
 
     def read(self, frame: bytes) -> Outcome:
         """Return a piece of an answer. Of fresh runs, only those of a generating model have pieces, which are text."""
@@ -124,6 +126,14 @@ def piece_spans(output: bytes | bytearray, position: int) -> Iterator[tuple[int,
         if position > len(output):
             return
         yield start, position
+
+
+def frames_of(output: bytes | bytearray, *, only_pieces: bool = False) -> list[bytes]:
+    """Return each value that a function's call or group has yielded, and the one that it has returned."""
+    spans = list(piece_spans(output, 0))
+    if not only_pieces and (start := (spans[-1][1] if spans else 0) + FRAME_HEAD) < len(output):
+        spans.append((start, len(output)))
+    return [bytes(output[start:end]) for start, end in spans]
 
 
 def form_of(work: Computation, unit: Unit, rung: AttemptLimits) -> FreshRuns:

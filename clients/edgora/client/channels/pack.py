@@ -11,6 +11,7 @@ from msgspec import structs
 
 from edgora.client.account.orders import Order
 from edgora.client.files import LocalFile
+from edgora.client.functions.calls import Batch
 from edgora.client.keys.trust import Trust, Untrusted, hex0x
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.snippets import find_snippets
@@ -61,8 +62,10 @@ class PackTerms(NamedTuple):
     files: Sequence[LocalFile]
     given: ChannelInput
     signer: SigningKey
-    fits_sandbox: bool = False
-    """For a native pack: whether its calls only carry values of numpy, so that their user may count on audits."""
+    is_checked: bool = False
+    """Whether f + 1 servers compute its calls."""
+    batch: Batch | None = None
+    """For a function: what reads its answers."""
     snippet_ids: Sequence[bytes] = ()
     """Those of the snippets in its first call."""
 
@@ -100,6 +103,11 @@ class Pack:
     @property
     def unanswered(self) -> int:
         return len(self.transcript.calls) - len(self.transcript.answers)
+
+    @property
+    def unanswered_output(self) -> bytes:
+        """What has arrived of the next answer."""
+        return bytes(self._pieces)
 
     def call(self, call: bytes) -> None:
         self.transcript.add_call(call)
@@ -223,6 +231,8 @@ class Pack:
             raise other
         if not (late[0].output if late else output.unfinished).startswith(self._pieces):
             raise other
+        if late:
+            self._pieces.clear()
         for answer in late:
             self._require_owed(answer, len(answer.output))
             transcript.add_answer(answer)

@@ -72,6 +72,11 @@ class Packs:
     def __post_init__(self) -> None:
         self.spending = Spending(self.budget)
 
+    @property
+    def runs(self) -> int:
+        """How many servers compute a checked pack."""
+        return max_faulty(len(self.client.session.known()[0].validators)) + 1
+
     def avoid(self, server: int) -> None:
         self._avoided_until[server] = asyncio.get_running_loop().time() + _AVOID_S
 

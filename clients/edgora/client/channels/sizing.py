@@ -7,10 +7,9 @@ from statistics import median_low
 from typing import Any
 
 from edgora.client.account.orders import Order
-from edgora.client.account.readers import IMPLIED, members_or_all
+from edgora.client.account.readers import ANY, members_or_all
 from edgora.client.account.session import account
 from edgora.client.amounts import format_money
-from edgora.client.channels.audits import not_repeatable
 from edgora.client.channels.forms import GROUP_BYTES, FreshRuns, ResidentFunction, form_of
 from edgora.client.channels.pack import Pack, PackTerms
 from edgora.client.channels.packs import Packs
@@ -54,8 +53,10 @@ def _larger(one: AttemptLimits, other: AttemptLimits) -> AttemptLimits:
 class Sizing:
     """Chooses the fuel, memory and output limits of a channel's next pack, for the units of one kind."""
 
-    def __init__(self, work: Computation, packs: Packs, sizer: Sizer, top: AttemptLimits, *, audits_all: bool) -> None:
-        self._work, self._packs, self._audits_all, self._sizer = work, packs, audits_all, sizer
+    def __init__(
+        self, work: Computation, packs: Packs, sizer: Sizer, top: AttemptLimits, *, audit: bool | None
+    ) -> None:
+        self._work, self._packs, self._audit, self._sizer = work, packs, audit, sizer
         self._top = top._replace(output_bytes=min(top.output_bytes, MAX_PACK_BYTES))
         self._least, self._bytes = AttemptLimits(0, 0, 0), FIRST_BYTES
         self._native = sizer if isinstance(sizer, Measured) and sizer.is_native else None
@@ -147,6 +148,8 @@ class Sizing:
         if (shared := packs.client.session.budget) is not None:
             left = shared.limit - shared.spent - shared.held
             wei = left if wei is None else min(wei, left)
+        if wei is not None and self._native is not None and self._is_checked(form.draft.order(None)):
+            wei //= packs.runs  # its repeats are tasks of their own
         if wei is not None and 2 * quote.maximum > wei:
             needed = min(rung.fuel, 2 * max(self.dearest_fuel, unit.limits.fuel if unit.limits else 0) + 4 * START_FUEL)
             fuel = affordable_fuel(quote, wei // 2)
@@ -163,23 +166,31 @@ class Sizing:
         kind = ChannelInput if self._native is None else MeasuredChannelInput
         given = kind(signer.address, secret[32:], isinstance(form, ResidentFunction), keys)
         drafted = form.draft.order(form.uploaded)
+        form.runs = packs.runs if self._is_checked(drafted) else 1
         snippet_ids = [each.id for each in find_snippets(drafted.plaintext)]
         order = replace(self._as_pack(drafted, rung), plaintext=encode(given))
-        wanted = form.batch.program.wanted if isinstance(form, ResidentFunction) else None
         terms = PackTerms(
             order,
             form.draft.files,
             given,
             signer,
-            fits_sandbox=bool(wanted and wanted.is_optional),
+            is_checked=self._is_checked(drafted),
+            batch=form.batch if isinstance(form, ResidentFunction) else None,
             snippet_ids=snippet_ids,
         )
         return await packs.submit(terms, quote), form
+
+    def _is_checked(self, order: Order) -> bool:
+        return order.is_verified if self._audit is None else self._audit
 
     def _as_pack(self, order: Order, rung: AttemptLimits) -> Order:
         for name, is_set in (("verify", order.verify), ("deadline", order.patience_ms), ("lock", order.lock)):
             if is_set:
                 raise Refused(f"a channel cannot keep to {name}=", field=name, fix=_INSTEAD[name])
+        if self._native is not None and self._audit and not order.is_verified:  # its runs would not repeat
+            raise Refused(
+                "a native channel with audit=True cannot have verify=False", field="audit", fix="leave out one"
+            )
         if order.cores > 1:  # they would be reserved while it waits for calls
             raise Refused(
                 f"a channel cannot have cores={order.cores}", field="cores", fix="use call, map or the executor"
@@ -192,8 +203,8 @@ class Sizing:
         kind: dict[str, Any] = {
             "runtime": order.runtime or WASI,
             "channel": True,
-            "verify": self._audits_all,
-            "servers": order.servers or (IMPLIED if self._audits_all else None),
+            "verify": self._is_checked(order) and self._native is None,  # `native_checks` checks a native pack
+            "servers": None if self._is_checked(order) and order.servers == ANY else order.servers,
             "label": "",
         }
         return replace(order, plaintext=b"?", **limits, **kind)
@@ -240,21 +251,15 @@ def _stated_fuel(unit: Unit) -> int:
     return START_FUEL + (unit.limits.fuel if unit.limits else 0)
 
 
-def sizing_for(work: Computation, unit: Unit, packs: Packs, *, audits_all: bool) -> Sizing:
+def sizing_for(work: Computation, unit: Unit, packs: Packs, *, audit: bool | None) -> Sizing:
     """`work` must be open. Raises Refused."""
     sizer = (unit.new_sizer or work.new_sizer)()
-    is_native = isinstance(sizer, Measured) and sizer.is_native
-    if is_native and audits_all:
-        raise not_repeatable()
-    if is_native and packs.client.session.spot_checks:
-        detail = "a channel in an environment cannot have spot checks, because its calls are never repeated"
-        raise Refused(detail, field="spot_checks", fix="use `call` or `map`, or a client without spot_checks")
     kind = _StatedSizing if isinstance(sizer, StatedLimits) else Sizing
-    return kind(work, packs, sizer, work.top_for(unit), audits_all=audits_all)
+    return kind(work, packs, sizer, work.top_for(unit), audit=audit)
 
 
 _INSTEAD = {
-    "verify": "its answers come before any other server has seen them; audit=True has each pack verified afterwards",
+    "verify": "leave it out: a channel answers first, and is checked afterwards",
     "deadline": "limit the processor time with seconds=, or wait with near.submit(...).result(timeout)",
     "lock": "pay from a deposit",
 }

@@ -35,7 +35,7 @@ _SPARE_STEPS, _STEPS_PER_BYTE = 20_000_000, 16
 _SPARE_BYTES, _BYTES_PER_BYTE = 32 * 2**20, 64
 
 
-def malformed(why: object, fix: str = "with verify=True, several servers must agree on it") -> Refused:
+def malformed(why: object, fix: str = "without verify=False, several servers must agree on it") -> Refused:
     return Refused(f"the server's answer is not a function's result: {str(why)[:200]}", field="result", fix=fix)
 
 

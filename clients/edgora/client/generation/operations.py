@@ -50,6 +50,7 @@ class Generation:
     model: str
     limits: Limits
     on_cost: OnCost | None
+    is_streamed: bool = False
 
     def within(self, given: Mapping[str, Any]) -> "Generation":
         """Raises Refused."""
@@ -134,7 +135,7 @@ class Generation:
     @property
     def _is_alone(self) -> bool:
         """A budget is that of a whole channel, and only its close waits for the verifiers."""
-        return self.limits.verify or self.limits.max_cost is not None
+        return (self.limits.is_verified and not self.is_streamed) or self.limits.max_cost is not None
 
     @asynccontextmanager
     async def _channel(self) -> AsyncIterator[Any]:
@@ -164,6 +165,8 @@ class Generation:
         return [near for near in list(self.open_channels) if isinstance(near.work, GenerationWork) and near.work.key]
 
     def _kept_channel(self) -> Any:
+        if self._is_alone:
+            return None
         with _CHOOSING:
             alike = [near for near in self._kept() if near.work.key == (self.skill, self.model, self.limits)]
             near = min(alike, key=lambda one: (one.work.users, -len(one.tasks)), default=None)
@@ -175,16 +178,15 @@ class Generation:
     async def _new_channel(self) -> Any:
         model = await self.perform(choose_model(self.session, self.skill, self.model))
         limits = self.limits.keywords({})
-        budget, verifies = budget_of(limits.pop("max_cost", None)), limits.pop("verify", False)
+        budget, _ = budget_of(limits.pop("max_cost", None)), limits.pop("verify", None)
+        audit = None if self.is_streamed and self.limits.is_verified else self.limits.is_verified
         with _CHOOSING:
             if near := self._kept_channel():  # another request has made it meanwhile
                 return near
             is_kept = not self._is_alone and len(self._kept()) < _MOST_KEPT
             work = GenerationWork(model, limits, (self.skill, self.model, self.limits) if is_kept else None)
             work.users = 1
-            return self.new_channel(
-                partial(Dispatcher, work=work, budget=budget, audits_all=verifies, on_cost=work.note_cost)
-            )
+            return self.new_channel(partial(Dispatcher, work=work, budget=budget, audit=audit, on_cost=work.note_cost))
 
 
 async def _pieces(near: Any, exchange: Exchange) -> AsyncGenerator[str, None]:

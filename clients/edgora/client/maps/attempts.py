@@ -25,11 +25,10 @@ from edgora.client.account.session import (
 )
 from edgora.client.account.session import task as task_state
 from edgora.client.keys.trust import hex0x, newest_epoch
-from edgora.client.maps import spot_checks
+from edgora.client.maps.billing import compare_times
 from edgora.client.maps.resuming import ResultFolder, units_field
 from edgora.client.maps.schedule import Attempt, Ending, Seen
 from edgora.client.maps.sizing import Unit
-from edgora.client.maps.spot_checks import SpotCheck
 from edgora.client.maps.work import Computation, Draft, TaskFailed
 from edgora.client.network.nodes import demote_node, get, learn_epochs
 from edgora.client.network.steps import (
@@ -46,11 +45,12 @@ from edgora.client.network.steps import (
     WriteJournal,
 )
 from edgora.client.programs.history import believed, needs_fields
-from edgora.client.programs.ladder import NATIVE_MARGIN, AttemptLimits, Needs
+from edgora.client.programs.ladder import AttemptLimits, Needs
 from edgora.client.programs.plans import affordable_fuel
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import ProgramFailed, needs_of, result_of
 from edgora.client.tasks.delivery import (
+    CheckLate,
     Delivery,
     NoResult,
     compile_error,
@@ -59,6 +59,7 @@ from edgora.client.tasks.delivery import (
     most_cost,
 )
 from edgora.client.tasks.flow import RETENTION_MS, resend, submit_with_files
+from edgora.client.tasks.lies import look_for_lies
 from edgora.client.tasks.losses import blames_source, confirm_loss, is_lost
 from edgora.client.tasks.offers import top_up
 from edgora.client.tasks.sources import bring_files
@@ -78,7 +79,6 @@ from edgora.wire.errors import (
     TooMany,
     Unavailable,
 )
-from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.runtimes import kind_of
 
@@ -118,8 +118,6 @@ class Ended(NamedTuple):
     ending: Ending
     ticket: Ticket | None = None
     delivery: Delivery | None = None
-    spare: bytes | None = None
-    """Of a task and its spot check, the one whose result is not used. The ending has the cost of both."""
 
 
 class Checked(NamedTuple):
@@ -141,8 +139,6 @@ class Attempts:
     remark: Mapping[str, str]
     patience_ms: int | None
     budget: int | None
-    max_cost: int | None = None
-    """What the attempts may cost together with their spot checks."""
     results: ResultFolder | None
     earlier: Mapping[bytes, Mapping[str, Any]]
     """The journal's entries of the map's interrupted runs."""
@@ -155,8 +151,6 @@ class Attempts:
     """See `Schedule`."""
     signed: dict[Attempt, bytes] = field(default_factory=dict)
     """The task that each attempt has signed last, while it may be running."""
-    checks: dict[Attempt, list[SpotCheck]] = field(default_factory=dict)
-    """The spot checks that were drawn for attempts which are being submitted."""
     source: int | None = None
     """The server that has the files."""
     is_source_fixed: bool = False
@@ -232,6 +226,8 @@ class Attempts:
             return (yield from self._take_up(attempt, attempt.recalled))
         if isinstance(error := self.refusal or attempt.units[0].payload, Exception):
             return Ended(attempt, (yield Now()), Ending(failure=error))
+        if not self.is_single:  # `run` has looked, and a shared task would keep the error from its calls
+            yield from look_for_lies(self.session)
         try:
             ticket, quote = yield from self._submit(attempt)
         except Refused as error:
@@ -243,12 +239,11 @@ class Attempts:
             if attempt.span.is_raised and not isinstance(error, BadSignature | TooMany):  # a smaller one was taken
                 return Ended(attempt, (yield Now()), Ending(failure=error))
             raise
-        self.signed[attempt], checks = ticket.task, self.checks.pop(attempt, [])
-        reserve = ticket.offer.max_cost + quote.settling + spot_checks.reserve_of(checks)
+        self.signed[attempt] = ticket.task
+        reserve = ticket.offer.max_cost + quote.settling
         self.report(Accepted(attempt, (yield Now()), reserve, AttemptLimits.of(ticket.offer)))
         yield Tell("task", hex0x(ticket.task))
-        ended = yield from self._await(attempt, ticket, quote.settling)
-        return (yield from self._spot_check(ended, checks)) if checks else ended
+        return (yield from self._await(attempt, ticket, quote.settling))
 
     def _submit(self, attempt: Attempt) -> Flow[tuple[Ticket, Quote]]:
         """Submit a task. Where money is short, lower its limits to fit the unreserved balance."""
@@ -288,10 +283,10 @@ class Attempts:
             yield Pause(_MONEY_PAUSE_MS)
 
     def _avoided(self, attempt: Attempt, order: Order) -> set[int]:
-        """The server that has failed this attempt's units, and for native work those that have failed a check."""
+        """The server that has failed this attempt's units, and for native work those that overstate their time."""
         avoided = set() if attempt.avoid is None else {attempt.avoid}
         if not kind_of(order.runtime).is_repeatable:
-            avoided.update(self.session.overstating, () if order.verify else self.session.outvoted)
+            avoided.update(self.session.overstating)
         return avoided
 
     def may_pay_for_nearness(self, attempt: Attempt, quote: Quote, allowance: int | None) -> bool:
@@ -330,8 +325,6 @@ class Attempts:
                 order = replace(order, **changes)
             if avoid:
                 changes |= {"source": (yield from self._other_server(order, quote, avoid)), "at_source": True}
-            if allowance is not None and attempt.start and self.is_native and session.spot_checks and not order.verify:
-                allowance = self._beside_check(attempt, quote, allowance)
             if allowance is not None and quote.maximum > allowance:
                 rung = rung._replace(fuel=affordable_fuel(quote, allowance))
                 # A plan's total has no room for a loss that was paid, so the repeat makes do with the rest.
@@ -353,10 +346,6 @@ class Attempts:
                 "units": units_field(attempt.start, attempt.units),
                 "reserve": str(quote.maximum),
             }
-            checks = []
-            if session.spot_checks and (yield from spot_checks.draw_check(session, order, quote)):
-                sources = yield from self._check_sources(order, quote)
-                checks = yield from spot_checks.prepare_checks(session, order, draft.files, sources, remark)
             ticket = yield from submit_with_files(session, order, draft.files, quote, remark, patience_ms)
         except EdgoraError as error:
             if avoid and attempt not in self.signed:
@@ -364,29 +353,7 @@ class Attempts:
             raise
         if (draft.files or self.is_single) and (not avoid or self.source is None):
             self.source = ticket.offer.source
-        if checks and self._may_spend(attempt, quote.maximum + spot_checks.reserve_of(checks)):
-            self.checks[attempt] = checks
-        elif checks:
-            yield from spot_checks.warn(session, "spot checks are left out where max_cost does not cover them")
         return ticket, quote
-
-    def _check_sources(self, order: Order, quote: Quote) -> Flow[list[int]]:
-        """The task's own source, which has its files, and another unless the owner has chosen who gets the input."""
-        if not self.is_source_fixed:
-            with suppress(_NowhereElse):
-                avoid = {quote.source, *self.session.outvoted}
-                return [quote.source, (yield from self._other_server(replace(order, source=None), quote, avoid))]
-        return [quote.source]
-
-    def _beside_check(self, attempt: Attempt, quote: Quote, allowance: int) -> int:
-        """A pack's generous limit leaves money for a spot check, which has f + 1 runs and may need dearer servers."""
-        part = allowance // (2 * max_faulty(len(self.session.known()[0].validators)) + 2)
-        is_ample = affordable_fuel(quote, part) >= NATIVE_MARGIN * (attempt.least_fuel or 0)
-        return part if is_ample and not attempt.span.is_raised else allowance
-
-    def _may_spend(self, attempt: Attempt, wei: int) -> bool:
-        committed = 0 if self.budget is None or attempt.allowance is None else self.budget - attempt.allowance
-        return self.max_cost is None or committed + wei <= self.max_cost
 
     def _fund_ahead(self, attempt: Attempt, wei: int, *, has_files: bool) -> Flow[None]:
         """Ask a faucet for all attempts at once, because each deposit takes seconds to count. Raises DepositShort."""
@@ -452,6 +419,7 @@ class Attempts:
         self.signed[attempt] = task
         self.report(Accepted(attempt, (yield Now()), attempt.reserve, attempt.rung))
         if kept is not None:
+            self.session.unchecked.note(ticket.task, ticket.offer, (yield UnixTime()))
             return (yield from self._ended(attempt, ticket, kept, settling))
         try:
             return (yield from self._await(attempt, ticket, settling))
@@ -468,45 +436,14 @@ class Attempts:
         except NoResult as error:
             ending = yield from self._without_result(attempt, ticket, error)
             return Ended(attempt, (yield Now()), ending, ticket)
+        except CheckLate as error:
+            return Ended(attempt, (yield Now()), Ending(failure=error, most=ticket.offer.max_cost + settling), ticket)
         if not self.is_single:
             envelope = replace(delivery.sealed.envelope, ciphertext="")  # larger than the output, and of no further use
             delivery = replace(delivery, sealed=replace(delivery.sealed, envelope=envelope))
         if self.results is not None and not self.is_stopped:
             yield InThread(partial(self.results.keep, delivery))
         return (yield from self._ended(attempt, ticket, delivery, settling))
-
-    def _spot_check(self, first: Ended, checks: Sequence[SpotCheck]) -> Flow[Ended]:
-        """Repeat a task as a verified one. Its result takes the place of the first, if its servers agree."""
-        attempt, session = first.attempt, self.session
-        if first.delivery is None or not (attempt.is_wanted and spot_checks.is_checkable(first.delivery)):
-            return first
-        check = spot_checks.choose_check(checks, first.delivery)
-        try:
-            ticket = yield from submit_with_files(session, *check, self._submit_ms)
-        except EdgoraError as error:
-            yield from spot_checks.warn(session, f"a spot check is left out: {error.detail}")
-            return first
-        try:
-            second = yield from self._await(attempt, ticket, check.quote.settling)
-        except EdgoraError:  # the first result is paid, and must not be lost with this one
-            second = Ended(attempt, (yield Now()), Ending(most=check.quote.maximum), ticket)
-        used, spare = first, second
-        if second.delivery is not None and second.delivery.confirmed_by and spot_checks.is_checkable(second.delivery):
-            yield from spot_checks.judge(session, first.delivery, second.delivery)
-            yield from spot_checks.compare_times(session, first.delivery, second.delivery, ticket.offer.cores)
-            used, spare = second, first
-        else:
-            yield from spot_checks.warn(
-                session, f"a spot check of {self.work.name} has found no result that servers agree on"
-            )
-        assert spare.ticket is not None
-        # An interrupted run must not go on from the result that is not used.
-        unused = {"units": units_field(attempt.start, ()), "cost": "0", "most": "0"}
-        yield WriteJournal(spare.ticket.task, "accepted" if spare.delivery is None else "delivered", unused)
-        ending = used.ending._replace(
-            cost=first.ending.cost + second.ending.cost, most=first.ending.most + second.ending.most
-        )
-        return used._replace(now_ms=second.now_ms, ending=ending, spare=spare.ticket.task)
 
     def _without_result(self, attempt: Attempt, ticket: Ticket, error: NoResult) -> Flow[Ending]:
         session, source = self.session, ticket.offer.source
@@ -572,7 +509,7 @@ class Attempts:
 
     def _note_time(self, ticket: Ticket, delivery: Delivery, ending: Ending) -> Flow[None]:
         if delivery.confirmed_by:
-            yield from spot_checks.compare_times(self.session, delivery, delivery, ticket.offer.cores)
+            yield from compare_times(self.session, delivery, ticket.offer.cores)
         if self.work.form == "function" and (needs := ending.needs) and (count := len(ending.outcomes)):
             one = Needs(needs.fuel // count, needs.memory_bytes, needs.output_bytes // count, needs.run_ms // count)
             one = believed(one, ticket.offer)

@@ -47,8 +47,7 @@ class CallWork:
     name = fingerprint = "calls"
     budget: int | None = None
     """What all calls may cost. If that is little, calls that only prefer an environment stay in the sandbox."""
-    is_channel = is_audited = False
-    """A native channel can have neither audits nor spot checks, so these keep such calls in the sandbox too."""
+    is_channel = False
 
     def __init__(self, limits: Mapping[str, Any]) -> None:
         self._limits = limits
@@ -73,8 +72,7 @@ class CallWork:
 
     def _plan_for(self, function: Function, items: Sequence[bytes]) -> Flow[None]:
         work, program = ProgramWork(), function.batch(items, **self._limits).program
-        needs_checks = self.is_channel and (self.is_audited or self._session.spot_checks)
-        work.plan = yield from plan_within(self._session, program, 0 if needs_checks else self.budget)
+        work.plan = yield from plan_within(self._session, program, self.budget)
         self._plans[_plan_key(function, items[0] if items else None)] = work, program
 
     def _planned(self, unit: Unit) -> Flow[Unit]:
@@ -164,11 +162,11 @@ class FunctionWork(CallWork):
 
     def __init__(self, function: Function, limits: Mapping[str, Any]) -> None:
         super().__init__(limits)
-        function.batch([], **limits)  # raises Refused for a wrong limit
+        program = function.batch([], **limits).program  # raises Refused for a wrong limit
         self.function = function
         self.is_generator = function.is_generator
-        self.name, self.fingerprint = function.name, f"{function.fingerprint} {limits.get('verify', False)}"
-        if limits.get("servers"):
+        self.name, self.fingerprint = function.name, f"{function.fingerprint} {program.is_verified}"
+        if program.names_members:
             self.fingerprint += " members"
 
     def open(self, session: Session, _first: Any, /) -> Flow[None]:

@@ -162,8 +162,6 @@ class Settings:
     """The server to upload to, as long as it answers."""
     is_single: bool = False
     """Whether one task does all. It holds up no others, so it gets no copy, and the budget is what it may really need."""
-    max_cost: int | None = None
-    """For such a task, the most that its user allows. Spot checks must keep to that, and not to the budget."""
 
 
 class Driver:
@@ -345,7 +343,6 @@ class Driver:
             remark={**settings.remark, "map": earlier.id, "map_key": key},
             patience_ms=settings.patience_ms,
             budget=settings.budget,
-            max_cost=settings.max_cost if settings.is_single else settings.budget,
             results=ResultFolder(self._journal, earlier.id) if self._journal and settings.resumes else None,
             earlier=earlier.entries,
             report=post,
@@ -485,7 +482,7 @@ class Driver:
                 self._session.budget.bill_share(task, cost)
 
     def _record(self, ended: Ended, count: int) -> Flow[None]:
-        attempt, _, ending, ticket, delivery, _ = ended
+        attempt, _, ending, ticket, delivery = ended
         units = attempt.units[:count]
         done = sum(1 / unit.place.parts for unit in units)
         self._done += done

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from edgora.client.account.checking import Trusting, checked_verify
 from edgora.client.account.orders import Order, Price, Quote, exact_limit
 from edgora.client.account.quoting import compute_quote, most_fuel, quote
 from edgora.client.account.readers import checked_servers, members_or_all
@@ -156,7 +157,7 @@ class KernelResult:
         return document_of(self.trust, part.ticket, part.delivery, with_salt=True, strip=strip)
 
 
-class KernelWork:
+class KernelWork(Trusting):
     """The keywords are those of `Program`."""
 
     form: Form = "kernel"
@@ -170,7 +171,7 @@ class KernelWork:
         seconds: float | None = None,
         max_price: Price | None = None,
         price: Price | None = None,
-        verify: bool = False,
+        verify: bool | None = None,
         deadline: float | None = None,
         fuel_limit: int | None = None,
         lock: bool = False,
@@ -182,6 +183,7 @@ class KernelWork:
         for name, value in (("price", price), ("max_price", max_price)):
             if value is not None:
                 exact_limit(value, name)  # raises Refused
+        self.verify, self.servers = checked_verify(verify), checked_servers(servers)
         self._fuel_limit = fuel_limit
         self._memory = None if memory is None else parse_bytes(memory, "memory")
         self._given = {"seconds": seconds, "deadline": deadline, "fuel_limit": fuel_limit, "memory": memory}
@@ -193,10 +195,10 @@ class KernelWork:
             "verify": verify,
             "lock": lock,
             "source": source,
-            "servers": checked_servers(servers),
+            "servers": servers,
         }
-        self.fingerprint = f"{load(kernel).digest.hex()} {verify} {lock} {fuel_limit} {seconds}" + (
-            " members" if servers else ""
+        self.fingerprint = f"{load(kernel).digest.hex()} {self.is_verified} {lock} {fuel_limit} {seconds}" + (
+            " members" if self.names_members else ""
         )
         self.may_repeat = may_repeat(deadline, lock=lock)
         self._may_pack = fuel_limit is None and seconds is None
@@ -315,5 +317,6 @@ def _sum_of(quotes: Sequence[Quote]) -> Quote:
         price=max(one.price for one in quotes),
         maximum=Wei(sum(one.maximum for one in quotes)),
         settling=sum(one.settling for one in quotes),
+        checking=sum(one.checking for one in quotes),
         expected_ms=sum(one.expected_ms for one in quotes),
     )

@@ -29,7 +29,7 @@ class ModuleWork(ProgramWork):
     def __init__(self, program: Program, *, inline: bool = False) -> None:
         program = program.current() if program.may_change else program
         self.program, self._inline = program, inline
-        self.name, self.fingerprint = program.name, f"{program.fingerprint()} {program.verify}"
+        self.name, self.fingerprint = program.name, f"{program.fingerprint()} {program.is_verified}"
         self.may_repeat = may_repeat(program.patience_ms, lock=program.lock)
 
     def open(self, session: Session, _first: Any, /) -> Flow[None]:
@@ -44,7 +44,7 @@ class ModuleWork(ProgramWork):
 
     def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
         enough_fuel = rung.fuel * 3 // 4 if self.plan.environment else rung.fuel // 2
-        if self.plan.environment and (self.program.verify or self.plan.may_be_verified):
+        if self.plan.environment and self.program.is_verified:
             enough_fuel = 2**63  # servers that verify a native pack would not stop at the same run
         return self.packed([unit.payload for unit in units], rung, enough_fuel, {"run": run, "name": self.name})
 

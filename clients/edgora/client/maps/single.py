@@ -57,7 +57,7 @@ class PlannedWork(ProgramWork):
         self.program, self._agreed, self.name = program, agreed, program.name
         self._job = program.fingerprint()
         limits = program.run_ms, program.memory_pages, program.output_bytes, program.fuel_limit, program.max_cost
-        self.fingerprint = sha256(repr((self._job, limits, program.verify)).encode()).hexdigest()
+        self.fingerprint = sha256(repr((self._job, limits, program.is_verified)).encode()).hexdigest()
         """Release 0.2.0 stored this as `request`."""
         self.may_repeat = may_repeat(program.patience_ms)  # also by lock: one run has few to wait for
 
@@ -133,13 +133,7 @@ class RunDriver(Driver):
         on_result: Callable[[Result], None] | None = None,
     ) -> None:
         settings = Settings(
-            total=1,
-            patience_ms=patience_ms,
-            detach=detach,
-            remark=remark or {},
-            tells_all=True,
-            is_single=True,
-            max_cost=program.max_cost,
+            total=1, patience_ms=patience_ms, detach=detach, remark=remark or {}, tells_all=True, is_single=True
         )
         super().__init__(session, PlannedWork(program, agreed), settings, None)
         self._on_result = on_result
@@ -185,13 +179,14 @@ class RunDriver(Driver):
 
     def _record(self, ended: Ended, count: int) -> Flow[None]:
         yield from super()._record(ended, count)
-        attempt, _, ending, ticket, delivery, spare = ended
+        attempt, _, ending, ticket, delivery = ended
         if attempt.is_outgrown and isinstance(ending.failure, ProgramFailed):
             self._outgrown = ending.failure.result
         if ticket is None:
             self._refusal = ending.failure if isinstance(ending.failure, Refused) else None
             return
-        self._tasks += [task for task in (spare, ticket.task) if task and task not in self._tasks]
+        if ticket.task not in self._tasks:
+            self._tasks.append(ticket.task)
         if delivery is not None and ending.needs is not None and delivery.code in _MEASURED_CODES:
             self._too_little_bytes = max(self._too_little_bytes, ending.needs.too_little_bytes)
             needs = ending.needs._replace(too_little_bytes=self._too_little_bytes)

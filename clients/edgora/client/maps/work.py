@@ -110,7 +110,7 @@ class ProgramWork:
             if len(programs) == 1:
                 return first
             keys = None if uploaded is None else [file.key for file in uploaded]
-            inputs = tuple(one.plaintext(keys, may_be_verified=self.plan.may_be_verified) for one in programs)
+            inputs = tuple(one.plaintext(keys) for one in programs)
             return replace(first, plaintext=PackInput(inputs, enough_fuel, rung.output_bytes // 2).pack())
 
         return Draft(order, programs[0].files, {**remark, "packed": "yes"} if len(programs) > 1 else remark)

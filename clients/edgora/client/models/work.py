@@ -55,7 +55,7 @@ class ModelWork(ProgramWork):
         self._program = yield from self._caller.choose(session, first)
         self._trust, _ = session.known()
         program = self._program
-        self.fingerprint = f"{program.fingerprint()} {self._outputs} {self._joins} {program.verify}"
+        self.fingerprint = f"{program.fingerprint()} {self._outputs} {self._joins} {program.is_verified}"
         self.may_repeat = may_repeat(program.patience_ms)
         self._packs &= program.runtime == ONNX
         self._digest = sha256(self.fingerprint.encode()).hexdigest()

@@ -190,7 +190,7 @@ class OffloadedBase(ABC):
                 attempt.version.is_spoilt = True
                 self._pacing.found_open()
             if outcome.error is None:
-                attempt.expected = Expected(self._compared(outcome))
+                attempt.expected = Expected(self._remote.compared(outcome))
             self._unjudged.append(attempt)
 
     def _stay_home(self, cause: Cause) -> None:
@@ -375,6 +375,7 @@ class OffloadedBase(ABC):
                 placement.reason = "this server has not agreed with home yet"
             else:
                 self._pacing.used()
+                self._remote.is_used = True
                 return without_report(outcome)
         return None
 
@@ -395,16 +396,13 @@ class OffloadedBase(ABC):
                 if theirs is not None and (cause := self._verdict(attempt, theirs)):
                     self._stay_home(cause)
 
-    def _compared(self, outcome: Outcome) -> object:
-        return type(outcome.value) if self._settings.varies else outcome.value
-
     def _verdict(self, attempt: _Attempt, theirs: Outcome) -> Cause | None:
         """Return why the answer was of no use, or else note that its server has agreed."""
         version, expected = attempt.version, attempt.expected
         if flaw := self._flaw(attempt, theirs):
             is_own = expected is None and theirs.error is not None and not flaw.is_final
             return Cause("it raises both here and on a server", "return a value instead") if is_own else flaw
-        found = expected.difference(self._compared(theirs)) if expected else "stands for an exception at home"
+        found = expected.difference(self._remote.compared(theirs)) if expected else "stands for an exception at home"
         if not found:
             version.agreed.add(attempt.trace.server)
             return self._lack_of_time(size_of(attempt.call.arguments))

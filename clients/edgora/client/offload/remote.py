@@ -9,9 +9,10 @@ from edgora.client.account.budget import Spending
 from edgora.client.channels.carrier import CallTrace, NotSent
 from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
-from edgora.client.functions.calls import Outcome
+from edgora.client.functions.calls import Batch, Outcome
 from edgora.client.keys.trust import Untrusted
 from edgora.client.maps.calls import Call, FunctionWork
+from edgora.client.offload.comparing import Expected
 from edgora.client.offload.settings import OffloadSettings
 from edgora.wire.errors import EdgoraError
 
@@ -30,6 +31,9 @@ class Remote:
         self, client: ClientAccess, settings: OffloadSettings, notify: Callable[[str, str, str | None], None]
     ) -> None:
         self._client, self._notify, self._forget = client, notify, settings.forget
+        self._audit, self._varies = settings.audit, settings.varies
+        self.is_used = False
+        """Whether a server's answer has been returned. Until then, no difference between servers concerns the user."""
         self._tasks: list[bytes] = []
         self.spending = Spending(settings.budget)
         self.trouble = ""
@@ -104,10 +108,20 @@ class Remote:
         if self._channel is None or self._channel.work is not work or self._channel.has_failed:
             if self._channel is not None:
                 self._retired[self._channel] = asyncio.ensure_future(self._retire(self._channel))
-            self._channel = Dispatcher(self._client, work, self.spending.limit, audits_all=work.is_audited)
+            self._channel = Dispatcher(self._client, work, self.spending.limit, audit=self._audit)
             self._channel.packs.spending, self._channel.packs.tasks = self.spending, self._tasks
-            self._channel.checks.keeps_proof = False
+            self._channel.checks.keeps_proof, self._channel.checks.agree = False, self._agree
         return self._channel
+
+    def compared(self, outcome: Outcome) -> object:
+        return type(outcome.value) if self._varies else outcome.value
+
+    def _agree(self, batch: Batch, ours: bytes, theirs: bytes) -> bool:
+        """An answer that is an exception is never used."""
+        one, other = batch.read(ours)[0], batch.read(theirs)[0]
+        if not self.is_used or one.error is not None:
+            return True
+        return other.error is None and not Expected(self.compared(one)).difference(self.compared(other))
 
     async def _retire(self, channel: Dispatcher) -> None:
         try:

@@ -25,6 +25,7 @@ class OffloadSettings:
     forget: Callable[[bytes], None]
     """Frees the journal's memory of a task."""
     varies: bool
+    audit: bool | None
     budget: int | None
     within: float | None
     given_policy: object

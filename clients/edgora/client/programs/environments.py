@@ -78,7 +78,7 @@ def choose_class(
     engines = {runtime.name: runtime.engine for runtime in platform.info.runtimes if runtime.engine}
     fitting = _fitting(approved_environments(engines), wanted)
     sellers = [s for s in auditors_among(advertisers(platform.servers), validators) if s.server.live and s.terms.cores]
-    needed = servers_to_verify(platform.rules, max_faulty(len(validators))) if verify or session.spot_checks else 1
+    needed = servers_to_verify(platform.rules, max_faulty(len(validators))) if verify else 1
     if cores > 1:
         sellers = _with_cores([s for s in sellers if any(_classes(each, [s]) for each in fitting)], cores)
     classes = [(each, name, count) for each in fitting for name, count in _classes(each, sellers) if name in engines]

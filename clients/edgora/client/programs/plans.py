@@ -8,7 +8,7 @@ from edgora.client.account.budget import require_budget
 from edgora.client.account.near_prices import is_notable
 from edgora.client.account.orders import LOWEST, Order, Quote, draft_offer, exact_price
 from edgora.client.account.quoting import LEDGER_MS, compute_quote
-from edgora.client.account.readers import IMPLIED, may_read, sources_among
+from edgora.client.account.readers import ANY, may_read, sources_among
 from edgora.client.account.sellers import Seller, advertisers, live_sellers
 from edgora.client.account.session import CACHE_TTL_MS, Listing, Session, get_listing, retry_unavailable, source_url
 from edgora.client.account.working_rules import require_working_rules
@@ -64,8 +64,6 @@ class Plan:
     """That of the same job's last `Needs`."""
     environment: str = ""
     """For a native program, the runtime variant of the environment in which it runs."""
-    may_be_verified: bool = field(default=False, repr=False)
-    """Whether the client makes spot checks. All its native runs must then be repeatable, or those would stand out."""
     has_lowest_price: bool = field(default=False, repr=False)
     """Whether it was made with `max_price="lowest"`."""
     known: Known | None = field(default=None, repr=False)
@@ -78,6 +76,11 @@ class Plan:
         """The most that it can cost if no result comes by the deadline. See `Quote.late_cost`."""
         return self.maximum if self.quote.late_cost else Wei(0)
 
+    @property
+    def checking(self) -> Wei:
+        """The part of `maximum` that pays for checking the result. 0 with `verify=False`."""
+        return Wei(self.maximum * self.quote.checking // max(1, self.quote.maximum))
+
     def placed(self, program: Program) -> Program:
         """Return the program as it runs: in the sandbox, if the plan does without the environment that it prefers."""
         is_left = program.wanted is not None and program.wanted.is_optional and not self.environment
@@ -86,7 +89,7 @@ class Plan:
     def order(self, program: Program, rung: AttemptLimits, uploaded: Sequence[Uploaded] | None = None) -> Order:
         """Return the order of an attempt. Without `uploaded` it is only good for a quote."""
         run_ms = round(1000 * self.seconds)
-        order = _order(self.placed(program), self.ladder, rung, run_ms, uploaded, may_be_verified=self.may_be_verified)
+        order = _order(self.placed(program), self.ladder, rung, run_ms, uploaded)
         usual_price = None if self.quote.usual is None else self.quote.usual.price
         return replace(order, price=self.price, usual_price=usual_price, runtime=self.environment or order.runtime)
 
@@ -124,11 +127,11 @@ def _placed_plan(session: Session, program: Program, platform: Listing, budget: 
     """Choose between the sandbox and an environment."""
     if (wanted := program.wanted) is None:
         return (yield from _plan(session, program, platform))
-    platform = yield from with_environment(session, platform, wanted, program.patience_ms, verify=program.verify)
+    platform = yield from with_environment(session, platform, wanted, program.patience_ms, verify=program.is_verified)
     native = copy(program)
     try:
         environment, native.runtime = choose_class(
-            session, platform, wanted, verify=program.verify, cores=program.cores
+            session, platform, wanted, verify=program.is_verified, cores=program.cores
         )
         agreed = yield from _plan(session, native, platform)
     except (Refused, NoLiveRuntime) as error:
@@ -142,7 +145,7 @@ def _placed_plan(session: Session, program: Program, platform: Listing, budget: 
         budgets = budget, session.budget.limit if session.budget else None
         is_ruled_out = program.fuel_limit is not None or any(wei is not None and wei < least for wei in budgets)
         if not (wanted.is_optional and is_ruled_out):
-            yield from tell_class(session, environment, native.runtime, wanted, verify=program.verify)
+            yield from tell_class(session, environment, native.runtime, wanted, verify=program.is_verified)
             return agreed
     return (yield from _plan(session, program.in_sandbox(), platform))
 
@@ -152,7 +155,7 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
     platform = yield from with_runtime(session, platform, runtime, program.patience_ms)
     sellers = [seller for seller in live_sellers(advertisers(platform.servers)) if seller.terms.engine(runtime)]
     sellers = [seller for seller in sellers if seller.terms.has_cores(program.cores)]
-    for_members = program.verify or program.servers is not None
+    for_members = program.is_for_members
     sellers = [seller for seller in sellers if may_read(session, seller.server, for_members=for_members)]
     if not sellers:
         raise NoLiveRuntime(
@@ -190,11 +193,11 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         maximum += reserves[-2:][0]
     expected_ms, expected_cost = None, None
     if known is not None and known.ended:
-        expected_ms = _expected_ms(program, known.needs, takers or sellers, ladder.speed)
+        expected_ms = _expected_ms(known.needs, takers or sellers, ladder.speed)
         expected_cost = Wei(_expected_cost(program, known, quote, ladder.speed))
     elif program.fuel_limit is not None:
         needs = Needs(program.fuel_limit, memory_bytes=0, output_bytes=0, run_ms=0)
-        expected_ms = _expected_ms(program, needs, takers or sellers, ladder.speed)
+        expected_ms = _expected_ms(needs, takers or sellers, ladder.speed)
     return Plan(
         maximum=Wei(maximum if program.max_cost is None else min(maximum, program.max_cost)),
         price=quote.price,
@@ -216,7 +219,6 @@ def _plan(session: Session, program: Program, platform: Listing) -> Flow[Plan]:
         ladder=ladder,
         too_little_bytes=known.needs.too_little_bytes if known is not None and known.same_input else 0,
         environment=runtime if wanted else "",
-        may_be_verified=bool(wanted and session.spot_checks),
         known=known,
     )
 
@@ -234,36 +236,29 @@ def _first_rung(ladder: Ladder, known: Known | None) -> AttemptLimits:
     return ladder.first() if known is None else ladder.first(known.needs, same_input=known.same_input and known.ended)
 
 
-def _expected_ms(program: Program, needs: Needs, takers: Sequence[Seller], speed: int) -> int:
+def _expected_ms(needs: Needs, takers: Sequence[Seller], speed: int) -> int:
     """Return the time of a known run. Its measured time is better than its fuel, unless the servers are paced."""
     taker = takers[0]
     by_fuel_ms = ceil_div(1000 * needs.fuel, speed)
     run_ms = needs.run_ms if needs.run_ms and taker.terms.cores else max(by_fuel_ms, needs.run_ms)
-    runs = 2 if program.verify else 1  # the auditors start when the executor has ended
-    return runs * (LEDGER_MS + run_ms) + times.transfer_ms(needs.output_bytes, taker.advert.uplink)
+    return LEDGER_MS + run_ms + times.transfer_ms(needs.output_bytes, taker.advert.uplink)
 
 
 def _expected_cost(program: Program, known: Known, quote: Quote, speed: int) -> int:
     fuel, spent = known.needs.fuel, times.spent_fuel(known.needs.run_ms, speed)
     if program.wanted:
         fuel = known.needs.run_ms * speed // 1000
-    runs = quote.runs if program.verify or times.is_slow(fuel, spent, speed) else 1
+    runs = quote.runs if program.is_verified or times.is_slow(fuel, spent, speed) else 1
     return runs * fine_cost(times.charged_fuel(fuel, spent, speed), exact_price(quote.price, "price"))
 
 
 def _order(
-    program: Program,
-    ladder: Ladder,
-    rung: AttemptLimits,
-    run_ms: int,
-    uploaded: Sequence[Uploaded] | None = None,
-    *,
-    may_be_verified: bool = False,
+    program: Program, ladder: Ladder, rung: AttemptLimits, run_ms: int, uploaded: Sequence[Uploaded] | None = None
 ) -> Order:
     """`run_ms` is the top of the ladder."""
     program.require_room(PAGE * ladder.top.memory_pages)
     keys = None if uploaded is None else [file.key for file in uploaded]
-    plaintext = program.plaintext(keys, may_be_verified=may_be_verified)
+    plaintext = program.plaintext(keys)
     ids = [bytes(32)] * len(program.files) if uploaded is None else [file.id for file in uploaded]
     # The ledger reads the cores off the fuel for each millisecond. In a very short run, a remainder would add one.
     remainder = rung.fuel % (FUEL_PER_MS * program.cores) if program.cores > 1 else 0
@@ -279,7 +274,7 @@ def _order(
         source=program.source,
         lock=program.lock,
         verify=program.verify,
-        servers=program.servers or (IMPLIED if program.verify else None),
+        servers=None if program.is_verified and program.servers == ANY else program.servers,
         cores=program.cores,
         run_ms=(
             signed_ms(rung.fuel, program.cores) if program.wanted else times.budget_ms(rung.fuel, run_ms, ladder.speed)

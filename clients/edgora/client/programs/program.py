@@ -10,6 +10,7 @@ from importlib.util import decode_source
 from pathlib import Path, PurePath, PurePosixPath
 from weakref import WeakKeyDictionary
 
+from edgora.client.account.checking import Trusting, checked_verify
 from edgora.client.account.orders import Price, exact_limit
 from edgora.client.account.readers import checked_servers
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
@@ -48,7 +49,7 @@ _INTERPRETER = ModuleInfo(module_digest(b""), Form.WASI, 0, PYTHON_PAGES, has_st
 """The servers have it, so an offer names the empty module."""
 
 
-class Program:
+class Program(Trusting):
     """Your own WebAssembly program or Python script, with what it is given. Pass it to `run`.
 
     Raises Refused if no server would run the module, or if a path or a limit is wrong. Files are not read yet.
@@ -65,7 +66,7 @@ class Program:
     max_cost: The most to pay for all attempts together, in wei or as "0.001 ether".
     max_price: The highest price to offer, in gwei per Mfuel, or "lowest". None means twice the median ask.
     price: The price to offer. None picks the lowest that f + 1 servers accept.
-    verify: Whether to deliver the result only after f + 1 servers computed the same. Each of them is paid.
+    verify: With False, the result is one server's word. By default f + 1 servers compute it, and each is paid.
     deadline: Stop an attempt after this many seconds. It is free if its server was late. If it has had its processor time by
     then, that time is paid, up to `Plan.late_cost`.
     fuel_limit: The most fuel. None raises it as needed.
@@ -76,7 +77,7 @@ class Program:
     runtime: "wasi" or "python". None means "python" for a path that ends in `.py` or `.pyz`, and else "wasi".
     cores: For Python, how many cores of one server to reserve and pay for. With more than one, it runs natively.
     expected_seconds: How long a native run takes, if you know. The first attempt then gets eight times as long.
-    servers: With "members", only validators and admitted servers can read input and result. `verify` implies it.
+    servers: With "any" and `verify=False`, any seller may read input and result. By default only trusted servers can.
     """
 
     def __init__(
@@ -93,7 +94,7 @@ class Program:
         max_cost: int | str | None = None,
         max_price: Price | None = None,
         price: Price | None = None,
-        verify: bool = False,
+        verify: bool | None = None,
         deadline: float | None = None,
         fuel_limit: int | None = None,
         output_bytes: int | None = None,
@@ -105,7 +106,7 @@ class Program:
         expected_seconds: float | None = None,
         servers: str | None = None,
     ) -> None:
-        self.servers = checked_servers(servers)
+        self.verify, self.servers = checked_verify(verify), checked_servers(servers)
         self.runtime = self._runtime_for(module, runtime)
         self.wanted: Wanted | None = None
         """Set if a Python program is to run in a native environment."""
@@ -128,7 +129,7 @@ class Program:
             if asked > most:
                 detail = f"{shown(asked)} are asked for; a task gets at most {shown(most)}"
                 raise TooLarge(detail, field=field, fix="leave the limit out, or split the work")
-        self.price, self.max_price, self.verify, self.lock, self.source = price, max_price, verify, lock, source
+        self.price, self.max_price, self.lock, self.source = price, max_price, lock, source
         self.fuel_limit, self.output_bytes = fuel_limit, output_bytes
 
         if isinstance(args, str):
@@ -281,12 +282,12 @@ class Program:
             return self.stdin
         return b"".join(map(self.stdin.read_chunk, range(chunk_count(self.stdin.size))))
 
-    def plaintext(self, keys: Sequence[bytes] | None = None, *, may_be_verified: bool = False) -> bytes:
+    def plaintext(self, keys: Sequence[bytes] | None = None) -> bytes:
         """Return the input to seal, given the key of each of `files`. Without keys it only has the right size."""
         env, salt, time_ms = self.env, self.salt, self.time_ms
         if self.wanted is not None:
-            env += (f"{REPEATABLE}={bool(self.verify or may_be_verified):d}",)
-            if self.verify or may_be_verified:
+            env += (f"{REPEATABLE}={self.is_verified:d}",)
+            if self.is_verified:
                 env += (LOG_APART,)
                 if salt is None:  # a script, each run of which must still get its own chance and today's date
                     salt, time_ms = secrets.randbits(64), time.time_ns() // 10**6
@@ -308,7 +309,7 @@ class Program:
         """Return a name for the computation: it changes with the module and with anything that the program is given."""
         parts = (self.info.digest, self.plaintext(), *(file.fingerprint for file in self.files))
         # A run for members must not take up the task or the result of an unrestricted one.
-        return sha256(b"".join(parts) + (b"members" if self.servers else b"")).hexdigest()
+        return sha256(b"".join(parts) + (b"members" if self.names_members else b"")).hexdigest()
 
     def known_needs(self, journal: Entries) -> Known | None:
         """Return what a run is expected to need."""

@@ -67,7 +67,7 @@ class Result:
     uploaded: int = 0
     """The bytes of files that had to be sent."""
     servers: Sequence[int]
-    """The servers that computed this result: the executor, and with `verify` those that confirmed it."""
+    """The servers that computed this result: the executor, and those that confirmed it."""
     ticket: Ticket = field(repr=False)
     """The last attempt, like `delivery`."""
     delivery: Delivery = field(repr=False)

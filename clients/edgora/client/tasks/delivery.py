@@ -59,6 +59,7 @@ from edgora.wire.units import OfferId, Wei
 __all__ = [
     "DIFFERED",
     "DIFFERENCE_FIX",
+    "CheckLate",
     "Delivery",
     "NoResult",
     "Share",
@@ -91,6 +92,8 @@ DIFFERENCE_FIX = (
     "default repr and the order of a set do) or on memory that was never set; leave that out of the result, or take "
     "one server's word with verify=False"
 )
+_CHECK_GRACE_MS = 1_000
+"""A result that comes just in time is paid, so its check gets this long after the deadline."""
 
 
 class Share(NamedTuple):
@@ -150,6 +153,15 @@ class NoResult(Refused):
         self.args = (self.detail,)
 
 
+class CheckLate(Refused):
+    """A task has run within its `deadline`, but its result was not checked by then."""
+
+    def __init__(self, task: bytes) -> None:
+        detail = f"task {hex0x(task)} has run, but its deadline passed before other servers had checked the result"
+        fix = "it is paid if they confirm it, and `edgora tasks fetch` then gets it; next time, allow more time"
+        super().__init__(detail, field="deadline", fix=fix)
+
+
 class _ExecutorLied(Untrusted):
     """A certified result does not decrypt, or does not match its digest."""
 
@@ -163,8 +175,8 @@ class _Unconfirmed(Untrusted):
 def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flow[Delivery]:
     """Wait for a task's result, verify it against the quorum's certificate, and decrypt it.
 
-    If a certified result does not decrypt or does not match its digest, the client disputes it. The result of an order
-    with `verify` is returned only once f + 1 servers have filed it.
+    If a certified result does not decrypt or does not match its digest, the client disputes it. Unless its order has
+    `verify=False`, a result is returned only once f + 1 servers have filed it.
 
     Raises Refused with the reason if the task ends without a result, Untrusted if the nodes' answers fail verification,
     and Unknown if there is no result after `patience_ms`.
@@ -211,7 +223,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
     if follows and not follows_later:  # follow the task's events first, to report them as progress
         last_why = (yield from watch(session, ticket.task, PAST_ASSIGNED, patience_ms)).why
     path = f"/v1/tasks/{hex0x(ticket.task)}"
-    end_reports = EndReports(session)
+    end_reports, late_reports = EndReports(session), EndReports(session)
     responders: set[str] = set()
     turns, nearest = Turns(session), session.first_node
     is_look = is_return = False  # a look at another node is not held, and a return to the nearest follows it
@@ -223,8 +235,9 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
     def poll() -> Flow[rest.TaskDelivery]:
         """Poll for the task. If no node knows it, or the polls reach too few nodes, resubmit it once and poll again."""
         nonlocal resubmitted
+        most_ms = 1 if is_look else max(_FIRST_POLL_MS // 2, (yield from _time_for_check(session, ticket)))
         try:
-            answer = yield from turns.run(_poll_delivery(session, path, polls, is_brief=follows_later, is_look=is_look))
+            answer = yield from turns.run(_poll_delivery(session, path, polls, is_brief=follows_later, most_ms=most_ms))
         except NotFound:
             if resubmitted:
                 raise
@@ -280,6 +293,9 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
             believed = end_reports.record_report(sender)  # one node's word is not enough
             if believed:
                 raise NoResult(state, is_certain=end_reports.is_certain)
+        elif state.state == "DONE" and (yield from _time_for_check(session, ticket)) < 0:
+            if late_reports.record_report(sender):
+                raise CheckLate(ticket.task)
         else:
             end_reports.record_denial()
             forged_results = 0  # only all nodes in a row end the wait: one liar is asked many times during a long one
@@ -315,6 +331,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
         cpu_ms = min(delivery.log.cpu_ms, max(1, state.done_ms - state.assigned_ms))
         delivery = replace(delivery, log=structs.replace(delivery.log, cpu_ms=cpu_ms))
     session.sealed_inputs.pop(ticket.task, None)
+    session.unchecked.note(ticket.task, ticket.offer, (yield UnixTime()))
     certified = delivery.certified
     costs = {"cost_wei": str(delivery.cost), "most_wei": str(most_cost(ticket.offer, delivery))}
     yield WriteJournal(
@@ -323,6 +340,18 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
     servers = " and by server ".join(map(str, (certified.executor, *delivery.confirmed_by)))
     yield Tell("verified", f"certified by a quorum at height {certified.height}, run by server {servers}")
     return delivery
+
+
+def _time_for_check(session: Session, ticket: Ticket) -> Flow[int]:
+    """Return for how long the check is still awaited, if the user has set a deadline. The ledger's bounds only the run."""
+    if "has_deadline" not in ticket.fields:
+        return _HELD_ALONE_MS
+    now_ms: int = yield UnixTime()
+    return (
+        ticket.offer.deadline_ms
+        + _CHECK_GRACE_MS
+        - (session.listing.to_node_time(now_ms) if session.listing else now_ms)
+    )
 
 
 def _disagreed(
@@ -343,16 +372,14 @@ def _resubmit(session: Session, ticket: Ticket) -> Flow[None]:
 
 
 def _poll_delivery(
-    session: Session, path: str, polls: int, *, is_brief: bool = False, is_look: bool = False
+    session: Session, path: str, polls: int, *, is_brief: bool = False, most_ms: int = _HELD_ALONE_MS
 ) -> Flow[rest.TaskDelivery]:
     """Long-poll for the task's state, proofs and result. The node answers once it has a certified result or times out.
 
     The duration doubles with each earlier poll (`polls`), so that busy nodes are not polled constantly.
-    A client's only node is polled for long, unless `is_brief`. With `is_look`, the node answers at once.
+    A client's only node is polled for long, unless `is_brief`.
     """
-    if is_look:
-        long_poll_ms = 1
-    elif len(session.nodes) == 1 and not is_brief:
+    if len(session.nodes) == 1 and not is_brief:
         long_poll_ms = _HELD_WITH_STANDBY_MS if session.standby else _HELD_ALONE_MS
     else:
         usual_ms = max(_FIRST_POLL_MS, 3 * min(session.latency_ms, _FIRST_POLL_MS))
@@ -361,6 +388,7 @@ def _poll_delivery(
             near_ms, far_ms = map(session.link.round_trip_ms, session.by_nearness()[:2])
             first_ms += min(_FAR_ROUND_TRIPS * far_ms, _FIRST_POLL_MS) * is_clearly_nearer(near_ms, far_ms)
         long_poll_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
+    long_poll_ms = min(long_poll_ms, most_ms)
     request = Http("GET", f"{path}/delivery?attested=true&timeout_ms={long_poll_ms}")
     accept = partial(decode_reply, kind=rest.TaskDelivery)
     ((_, delivery),) = yield from ask_several(session, request, accept, long_poll_ms=long_poll_ms)

@@ -296,6 +296,8 @@ def _sign_task(
         "nodes": session.nodes,
         "submission": msgspec.json.encode(submission).decode(),
     }
+    if order.is_verified and order.patience_ms is not None:
+        fields["has_deadline"] = "true"  # its user's own, which covers the check
     yield WriteJournal(task, "signed", fields)
     return Ticket(task, offer, salt, tx_hash, order.label, fields, secret)
 

@@ -115,6 +115,6 @@ def _lag_and_time_left(session: Session, offer: Offer) -> Flow[tuple[int, int]]:
 
 def _fingerprint(order: Order) -> str:
     """Covers what is computed, and the limits. The source and the times may differ from run to run."""
-    limits = order.fuel_limit, order.memory_pages, order.output_octets, order.verify, order.price, order.max_price
+    limits = order.fuel_limit, order.memory_pages, order.output_octets, order.is_verified, order.price, order.max_price
     described = module_name(order), order.runtime, order.files, sha256(order.plaintext).digest(), limits
     return sha256(repr(described).encode() + (b"members" if order.servers else b"")).hexdigest()

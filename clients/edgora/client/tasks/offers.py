@@ -13,12 +13,13 @@ from typing import NamedTuple
 
 from msgspec import structs
 
+from edgora.client.account.checking import checked_verify
 from edgora.client.account.funding import deposit
 from edgora.client.account.members_only import no_member_error
 from edgora.client.account.orders import Order, Quote, draft_offer, exact_price, module_digest
 from edgora.client.account.pricing import settlement_fee
 from edgora.client.account.quoting import compute_quote, quote
-from edgora.client.account.readers import checked_servers, may_read
+from edgora.client.account.readers import ANY, checked_servers, may_read
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import (
     CACHE_TTL_MS,
@@ -91,6 +92,7 @@ def prepare_offer(
     """
     funds: rest.Account | None = None
     checked_servers(order.servers)
+    checked_verify(order.verify)
     if not use_cache:  # an accepted task has shown the rules and a quorum
         yield from retry_unavailable(session, lambda: require_working_rules(session), patience_ms)
         session.stored_modules.clear()
@@ -110,7 +112,7 @@ def prepare_offer(
     outages = session.link.outages
     try:
         if files:
-            yield from upload_files(session, files, bid.source_url, for_members=order.servers is not None)
+            yield from upload_files(session, files, bid.source_url, for_members=order.servers != ANY)
         store = partial(_store_input, session, offer, bid, is_retry=is_retry)
         held = session.held_snippets.setdefault(bid.source, set())
         stored = yield from upload_without_snippets(order.plaintext, envelope, key, held, store)
@@ -137,7 +139,7 @@ def _choose_quote(
     trust, _ = session.known()
     # Called only to refuse a lock where gas has a price: the quote may be for an order without a lock.
     settlement_fee(order, whole_price(exact_price(agreed.price, "price")), trust.genesis, is_long=agreed.run_ms > 0)
-    if not agreed.run_ms and (order.verify or order.runtime or order.run_ms):
+    if not agreed.run_ms and (order.is_verified or order.runtime or order.run_ms):
         raise Refused("the agreed quote is for another order", field="agreed", fix="get a quote for this one")
     listing = yield from get_listing(session, CACHE_TTL_MS)  # after a refresh, `is_reachable` probes the source again
     if (
@@ -216,9 +218,7 @@ def _seal_offer(session: Session, order: Order, bid: Quote) -> Flow[tuple[Offer,
         key_commit=content_key.commit,
         source=bid.source,
     )
-    # VERIFY alone keeps a task from strangers, and deployed contracts refuse a flag that they do not know.
-    needs_flag = order.servers == "members" if order.verify else order.is_for_members
-    if needs_flag:
+    if order.names_members:
         offer = structs.replace(offer, flags=offer.flags | OfferFlag.MEMBERS)
     # The quote decides, not today's cost of gas: the user has agreed to its maximum.
     if bid.settling > max_settlement_fee(trust.genesis.market, len(trust.genesis.validators)):

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from edgora.client.account.orders import Order, Quote
 from edgora.client.account.quoting import compute_quote
-from edgora.client.account.readers import sources_among
+from edgora.client.account.readers import ANY, sources_among
 from edgora.client.account.sellers import advertisers
 from edgora.client.account.session import CACHE_TTL_MS, Session, retry_unavailable
 from edgora.client.files import LocalFile, Uploaded, upload_files
@@ -36,8 +36,8 @@ def bring_files(
                 session.clear_cache()
         return (yield from compute_quote(session, order, CACHE_TTL_MS))
 
-    # The verified repeat of an unrestricted task reads that task's files, so `verify` alone does not choose the keys.
-    for_members = order.servers is not None
+    # The verified repeat of an unrestricted segment reads that one's files, so `verify` alone does not choose the keys.
+    for_members = order.servers != ANY
     if source is None and order.source is None and files and session.listing:
         live = [seller for seller in advertisers(session.listing.servers) if seller.server.live]
         sources = sources_among(session, live, for_members=order.is_for_members)

@@ -107,6 +107,8 @@ class GatewayJob:
         may_send = not self.is_resumed and record.may_have_called is False
         output.in_channel = ChannelUse(prefers_task=record.key is not None, may_send=may_send)
         self.cancelling: asyncio.Task[None] | None = None
+        self.disproof: Problem | None = None
+        """Set once a task of it has failed a check that came after the answer."""
         self.callers = 0
         """While one waits, a job is not forgotten."""
         self.readers = 0
@@ -200,7 +202,21 @@ class GatewayJob:
         record.request, record.output, record.may_have_paid = None, self.output, self.may_have_paid
         record.may_have_called = record.may_have_called and record.may_have_paid
         record.may_run_again &= state == "failed"
+        if self.disproof is not None and self.output.stream is None:  # a stream ends with the error
+            self._withdraw_output()
         self.deactivate()
+
+    def disprove(self, problem: Problem) -> None:
+        """Let it fail, even if it has succeeded before."""
+        self.disproof, record = problem, self.record
+        if record.state == "succeeded":
+            record.events.append(Event(record.events[-1].id + 1, "failed", problem.detail))
+            record.state, record.problem = "failed", problem
+            self._withdraw_output()
+
+    def _withdraw_output(self) -> None:
+        self.output.content = self.output.stream = None
+        self.output.files = {}
 
     def deactivate(self) -> None:
         self.is_active = False

@@ -11,8 +11,8 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from edgora.client import AsyncClient, Budget, BudgetSpent, Tell
-from edgora.client.tools import SILENCE_MESSAGE, format_money
+from edgora.client import AsyncClient, Budget, BudgetSpent, Tell, Untrusted
+from edgora.client.tools import SILENCE_MESSAGE, format_money, look_for_lies
 from edgora.gateway.jobs.channel_use import JobChannels
 from edgora.gateway.jobs.fees import JobFees
 from edgora.gateway.jobs.folder import GatewayFolder
@@ -92,6 +92,7 @@ class Jobs:
             inside=inside,
         )
         self.client.session.follows_quick_tasks = False
+        self.client.session.unchecked.on_lie = self._note_lie
         self.channels = channels_of(self.client)
         self.quorum = QuorumWatch(self.client)
         self.fees = JobFees(self.client)
@@ -188,6 +189,7 @@ class Jobs:
             with suppress(EdgoraError):  # so that even the first job can tell an outage from a wrong address
                 await self._connect_client()
             await self.client.update_budget()
+            await self.client._run(look_for_lies(self.client.session))  # noqa: SLF001 - no public operation
             if spent != self.budget.spent:
                 spent = self.budget.spent
                 self.table.update_costs()
@@ -289,6 +291,7 @@ class Jobs:
             return
         request, problem = job.record.request, cancelled() if job.task.cancelled() else job.task.result()
         is_cancelled = job.task.cancelled() or (job.record.is_cancelling and problem is not None)
+        problem = problem or job.disproof
         if problem is not None and job.output.stream is not None and plan is not None and plan.error_event is not None:
             with suppress(NoSpace):
                 job.send(plan.error_event(problem))
@@ -354,6 +357,14 @@ class Jobs:
         if not self._is_connected:
             await self.client.connect()
             self._is_connected = True
+
+    def _note_lie(self, task: bytes, lie: Untrusted) -> None:
+        """Take back the answers that came from a task which has failed its check."""
+        jobs = self.table.with_task(task)
+        _log.error("an answer has failed its check", extra={"jobs": [job.id for job in jobs], "detail": lie.detail})
+        for job in jobs:
+            job.disprove(problem_of(Gone(lie.detail, field=lie.field)))
+            self.table.update(job)
 
     def _tell(self, update: Tell) -> None:
         if update.sentence.startswith(SILENCE_MESSAGE):  # the client says so once, to whichever job notices it

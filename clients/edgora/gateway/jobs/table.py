@@ -131,6 +131,10 @@ class JobTable:
         """Return the jobs that may still need their tasks in the journal."""
         return [job for job in self._loaded.values() if job.is_active or job.record.may_run_again]
 
+    def with_task(self, task: bytes) -> list[GatewayJob]:
+        """Return the unfinished and the recent jobs that have paid this task."""
+        return [job for job in self._loaded.values() if task in job.costs]
+
     def has_key(self, key: str | None) -> bool:
         return key is not None and self._store.key_use(key) is not None
 

@@ -46,7 +46,6 @@ _IN_SCIENCE = {
 }
 """The modules of each package of `science`. What any other package provides is unknown here."""
 _MISSING = re.compile(r"^ModuleNotFoundError: No module named '(\w+)'\s*\Z", re.MULTILINE)
-_WEAKER = "a native result rests on one server's word, unless you add verify=true"
 
 
 def check_imports(script: Script, files: Collection[str], runtime: str, environments: Sequence[Environment]) -> None:
@@ -96,10 +95,10 @@ def _fix(needed: Sequence[str], environments: Sequence[Environment]) -> str:
     packaged = {module for module in needed if not _is_standard(module)}
     for environment in environments:
         if packaged <= _modules_of(environment.packages):
-            return f"add runtime={environment.name} to the URL; {_WEAKER}"
+            return f"add runtime={environment.name} to the URL"
     if not (rest := sorted(packaged - _modules_of(_IN_SCIENCE))):
-        return f"ask the operators to install and serve {SCIENCE}, and add runtime={SCIENCE} to the URL; {_WEAKER}"
+        return f"ask the operators to install and serve {SCIENCE}, and add runtime={SCIENCE} to the URL"
     return (
         f"put {rest[0]} into a .pyz with the script, if it is pure Python; or ask the operators for an environment "
-        f"that has it, and add runtime=NAME to the URL; {_WEAKER}"
+        "that has it, and add runtime=NAME to the URL"
     )

@@ -40,7 +40,7 @@ import { requireWorkingRules } from "./working-rules.js";
 
 /** @typedef {(server: number, url: string) => Promise<void>} BringFiles uploads what a server lacks of an order's files */
 /**
- * @typedef {{price?: number, usualPrice?: number, maxPrice?: number | "lowest", deadlineMs?: number, verify?: boolean, maxCost?: bigint, servers?: "members", avoidsStrangers?: boolean}} Preferences
+ * @typedef {{price?: number, usualPrice?: number, maxPrice?: number | "lowest", deadlineMs?: number, verify?: boolean, maxCost?: bigint, servers?: "members" | "any", avoidsStrangers?: boolean}} Preferences
  *   `price` is from an accepted quote, and `usualPrice` replaces it unless the task is a short call.
  *   `avoidsStrangers` is set for a repeat of what a stranger has failed
  */
@@ -54,6 +54,7 @@ import { requireWorkingRules } from "./working-rules.js";
  * @property {number} [shortFuel] the most fuel of a short call
  * @property {number} maxPrice no higher price is offered, whatever the servers ask
  * @property {bigint} maximum the highest possible cost in wei: fuel limit x price for each run that may be paid, + `settling`
+ * @property {bigint} checking the part of `maximum` that pays the checkers
  * @property {bigint} settling the settlement cost in wei if the task is alone in its batch; 0 where gas is free
  * @property {number} expectedMs the expected time on the fastest server that would take the task
  * @property {number} desiredMs the time against which the server's reputation is measured
@@ -184,6 +185,7 @@ function computeQuote(session, wanted, preferences, info, listed, source) {
   if (!takers.length) throw noTakerError(order, live, refusals);
   if (!isLong) checkLeastPay(session.trust, fuelLimit, terms.price);
   checkAuditable(order, listed, info);
+  if (preferences.verify) checkCheckable(order, advertisers(listed).filter(({ server }) => isAuditor(session, server)), runs);
   const settling = maxSettlementFee(session.trust, gasFlags(info.gas_cost));
   const maximum = maxCost({ fuelLimit, ...terms }) + settling;
   if (maximum > (preferences.maxCost ?? maximum)) throw tooDear(preferences.maxCost ?? 0n, maximum);
@@ -201,10 +203,23 @@ function computeQuote(session, wanted, preferences, info, listed, source) {
   checkDeadline(timeToDeadlineMs, quickestMs, latestMs);
   return {
     source: source.id, sourceUrl: /** @type {string} */ (session.serverUrl(source.server)), price, maxPrice: maxFine / FINE_PER_WHOLE,
+    checking: preferences.verify ? ((maximum - settling) * BigInt(runs - 1)) / BigInt(runs) : 0n,
     maximum, settling, expectedMs, desiredMs, timeToDeadlineMs, fuelLimit, servers: takers.length, refusals, terms,
     // VERIFY alone keeps a task from strangers, and deployed contracts refuse a flag that they do not know.
-    membersOnly: preferences.verify ? Boolean(preferences.servers) : isForMembers(preferences),
+    membersOnly: preferences.verify ? preferences.servers === "members" : isForMembers(preferences),
   };
+}
+
+/** Throw unless enough trusted servers are live, and can run the task. @param {Order} order @param {Seller[]} trusted @param {number} needed */
+function checkCheckable(order, trusted, needed) {
+  const able = trusted.filter((seller) => seller.has(order.runtime ?? ""));
+  const holding = able.filter((seller) => !seller.objection({ ...order, fuelLimit: 0 })); // a checker needs no credit
+  const live = holding.filter(({ server }) => server.live).length;
+  const fix = "or give verify: false to accept one server's word";
+  if (holding.length < needed && needed <= able.length) {
+    throw refused(`to check the result, ${needed} servers must allow the task's memory, time and sizes, and ${holding.length} do`, { field: "verify", fix: `ask for less, ${fix}` });
+  }
+  if (live < needed) throw unavailable(`to check the result, ${needed} trusted servers must be live and able to run it, and ${live} are`, { field: "verify", fix: `ask again later, ${fix}` });
 }
 
 /** @param {bigint} allowed @param {bigint} needed */

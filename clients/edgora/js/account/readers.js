@@ -1,4 +1,4 @@
-// The choice of the servers that may read a task, and the limit `servers: "members"` (docs/reference/trust_limits.md).
+// The choice of the servers that may read a task, and the limit `servers` (docs/reference/trust_limits.md).
 //
 // A member is a validator or an admitted server. Any other server is a stranger: anybody with a stake may run many.
 
@@ -15,7 +15,7 @@ export const isMember = (session, { signer, admitted }) => admitted === true || 
 export const isUnnamedStranger = (session, server) => !isMember(session, server) && !session.nodes.includes(session.serverUrl(server) ?? "");
 
 /** @param {Preferences} preferences */
-export const isForMembers = ({ servers, verify, avoidsStrangers }) => Boolean(servers || verify || avoidsStrangers);
+export const isForMembers = ({ servers, verify, avoidsStrangers }) => Boolean(servers !== "any" || verify || avoidsStrangers);
 
 /**
  * Whether a task's limit lets this server have its keys. Whatever seals an input or picks a server asks here.

@@ -74,6 +74,8 @@ export class Session extends Nodes {
   storedModules = new Set();
   /** @type {Map<string, SealedInput>} sealed inputs by task, to re-upload */
   sealedInputs = new Map();
+  /** The results that were returned on one server's word, by task (tasks/lies.js). */
+  unchecked = { deliveredMs: /** @type {Map<string, number>} */ (new Map()), lookedMs: 0 };
   /** @type {Set<string>} "task executor" pairs: this executor has had the task's input directly from us */
   directUploads = new Set();
   hasWorkingRules = false; // whether an upgrade to the rules that new tasks need is proven (working-rules.js)

@@ -152,8 +152,8 @@ export async function makePlan(session, storage, program, preferences, report, s
   return {
     plan: { runtime, module, plaintext, files, source, job, ladder, first: first(), runMs, isTimed: program.limits.runMs !== undefined, ...pricing, total },
     quote: {
-      runtime, inputBytes: plaintext.length, expectedFuel: program.expectedFuel, price, ...usual, maxPrice, maximum: total, settling, fuelLimit: ladder.top.fuel, tasks: 1, servers: quote.servers, source, sourceUrl, refusals,
-      expectedMs: knownMs === null ? quote.expectedMs : Math.ceil((preferences.verify ? 2 : 1) * (LEDGER_MS + knownMs)),
+      runtime, inputBytes: plaintext.length, expectedFuel: program.expectedFuel, price, ...usual, maxPrice, maximum: total, checking: (total * quote.checking) / (quote.maximum || 1n), settling, fuelLimit: ladder.top.fuel, tasks: 1, servers: quote.servers, source, sourceUrl, refusals,
+      expectedMs: knownMs === null ? quote.expectedMs : Math.ceil(LEDGER_MS + knownMs),
       limits: { seconds: budgetMs(ladder.top.fuel, runMs, ladder.speed) / 1000, memory: PAGE_BYTES * ladder.top.memoryPages, output: program.limits.outputBytes ?? ladder.top.outputBytes },
     },
     uploads,

@@ -5,7 +5,7 @@
 // If too few nodes know the task, the client sends the task to more nodes.
 
 import { hex0x, bytesEqual, unhex } from "../wire/bytes.js";
-import { EdgoraError, isRefusal, untrusted } from "../wire/errors.js";
+import { EdgoraError, isRefusal, refused, untrusted } from "../wire/errors.js";
 import { uploadToExecutor } from "./inputs.js";
 import { runCost } from "../wire/prices.js";
 import { sealContext, openResult, decodeEnvelope, isReference, resultKeyAndIv, saltedDigest } from "../keys/sealing.js";
@@ -30,6 +30,7 @@ const FAR_ROUND_TRIPS = 4; // it lasts up to so many round trips longer if the n
 const MAX_POLL_MS = 10_000;
 const STANDBY_POLL_MS = 3_000; // a node that hangs is noticed only after its poll is due
 const QUIET_MS = 1_000; // how long `watch` waits for an event before it asks another node
+const CHECK_GRACE_MS = 1_000; // a result that comes just in time is paid, so its check gets this long after the deadline
 const STOPPED_CODES = ["SLOW", "CANCELLED"]; // of runs that have no output, and so none to verify
 
 /** A certified result fails to decrypt or to match its digest, which means that its executor lied. */
@@ -56,11 +57,13 @@ class Unconfirmed extends EdgoraError {}
  * @param {boolean} wantsEvents whether the caller wants the ledger's events
  * @param {Report} report
  * @param {number} maxWaitMs
+ * @param {boolean} [hasDeadline] whether the offer's deadline is the user's own, which covers the check
  */
-export async function deliver(session, record, isOwnModule, wantsEvents, report, maxWaitMs) {
+export async function deliver(session, record, isOwnModule, wantsEvents, report, maxWaitMs, hasDeadline = false) {
   const { task } = record;
   const start = session.waitClockMs();
-  const endReports = new EndReports(session);
+  const [endReports, lateReports] = [new EndReports(session), new EndReports(session)];
+  const timeForCheck = async () => (hasDeadline ? JSON.parse(record.submission).offer.deadline_ms + CHECK_GRACE_MS - await session.nodeTimeMs() : Infinity);
   let mayDispute = Boolean(record.secret); // older records lack the result's secret, so we cannot tell who is at fault
   let lastWhy = wantsEvents ? (await watch(session, task, PAST_ASSIGNED, QUIET_MS, maxWaitMs, report)).why : "";
   let resubmitted = false;
@@ -71,7 +74,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
   // Fetch the task. If it is not found, or a node answers twice before f + 1 have answered, resend it (only once).
   const poll = async () => {
     try {
-      const answer = await pollDelivery(turns.session, task, polls, isLook);
+      const answer = await pollDelivery(turns.session, task, polls, isLook ? 1 : Math.max(FIRST_POLL_MS / 2, Math.ceil(await timeForCheck())));
       const tooFewKnow = informedNodes.has(turns.lastNode) && !isReturn && informedNodes.size < session.weakQuorumSize;
       informedNodes.add(turns.lastNode);
       if (resubmitted || answer.result || !tooFewKnow) return answer;
@@ -80,7 +83,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
     }
     resubmitted = true;
     await resubmit(session, record.submission);
-    return pollDelivery(turns.session, task, polls, false);
+    return pollDelivery(turns.session, task, polls, Infinity);
   };
   const chooseNextNode = (/** @type {boolean} */ isWaiting) => {
     const others = session.urlsInOrder().filter((url) => url !== turns.lastNode && !session.isDemoted(url));
@@ -127,6 +130,10 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
       }
     } else if (hasEndedEmpty(state)) {
       if (endReports.recordReport(sender)) return { why: lastWhy, reason: state.reason?.code ?? null, isCertain: endReports.isCertain, state };
+    } else if (state.state === "DONE" && await timeForCheck() < 0) {
+      if (lateReports.recordReport(sender)) {
+        throw refused(`task ${task} has run, but its deadline passed before other servers had checked the result`, { field: "deadline", fix: "it is paid if they confirm it; next time, allow more time" });
+      }
     } else {
       endReports.recordDenial();
       failures = 0; // only all nodes in a row end the wait: one liar is asked many times during a long one
@@ -155,14 +162,14 @@ async function resubmit(session, body) {
  * @param {Session} session
  * @param {string} task
  * @param {number} polls
- * @param {boolean} isLook whether the node is to answer at once
+ * @param {number} mostMs
  */
-async function pollDelivery(session, task, polls, isLook) {
+async function pollDelivery(session, task, polls, mostMs) {
   const [nearMs = 0, farMs = 0] = (session.hasChoice ? session.byNearness : []).map((url) => Math.round(session.link.roundTrips.get(url) ?? 0));
   const extraMs = isClearlyNearer(nearMs, farMs) ? Math.min(FAR_ROUND_TRIPS * farMs, FIRST_POLL_MS) : 0;
   const firstMs = (session.responsive.has(session.firstNode) ? FIRST_POLL_MS : FIRST_POLL_MS / 2) + extraMs;
   const aloneMs = session.standby.length ? STANDBY_POLL_MS : MAX_POLL_MS;
-  const longPollMs = isLook ? 1 : session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_POLL_MS) : aloneMs;
+  const longPollMs = Math.min(mostMs, session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_POLL_MS) : aloneMs);
   const [[, answer]] = await session.askSeveral("GET", `/v1/tasks/${task}/delivery?attested=true&timeout_ms=${longPollMs}`, JSON.parse, { longPollMs });
   return answer;
 }

@@ -115,8 +115,9 @@ export interface Settings {
    * By default the client goes on with the other validators.
    */
   onlyGivenNodes?: boolean;
-  /** The option `servers` for all tasks and channels of this client. */
-  servers?: "members";
+  /** The options `verify` and `servers` for all tasks and channels of this client. A task can only be stricter. */
+  verify?: boolean;
+  servers?: "members" | "any";
   /** Decodes an image file into pixels. */
   readPicture?: (file: Blob) => Promise<Pixels>;
 }
@@ -136,10 +137,10 @@ export interface Options extends Bounds {
   memory?: number | string;
   /** The most to pay in all, in wei. */
   maxCost?: bigint;
-  /** Deliver the result only after f + 1 servers computed the same. Each of them is paid. */
+  /** With false, the result is one server's word. By default f + 1 servers compute it, and each is paid. */
   verify?: boolean;
-  /** Let only validators and admitted servers read the input and the result. `verify` implies it. */
-  servers?: "members";
+  /** With "any" and `verify: false`, any seller may read input and result. By default only trusted servers can. */
+  servers?: "members" | "any";
   /** A quote that the user has accepted. The task is offered at that quote's price, and a program keeps to its `maximum`. */
   agreed?: Quote;
   /** The highest price to offer, in gwei per Mfuel, such as 0.02, or the lowest that a server takes. The default is twice the median ask plus forwarding cost. */
@@ -181,6 +182,8 @@ export interface Quote {
   maxPrice: number;
   /** The highest possible cost, in wei; of a program, for all its attempts together. */
   maximum: bigint;
+  /** The part of `maximum` that pays for checking the result; 0 with `verify: false`. */
+  checking: bigint;
   /** The part of `maximum` that pays for gas, assuming that each task is settled alone; 0 where gas is free. */
   settling: bigint;
   /** The expected time on the fastest server that would take the work; of a program, its last run's or else its first attempt's. */
@@ -232,7 +235,7 @@ export interface Result {
   maxSettling: bigint;
   fuelUsed: number;
   executors: number[];
-  /** With `verify`, the other servers that computed the same. */
+  /** The other servers that computed the same. */
   confirmedBy: number[];
   /** One for each strip of a picture, or each attempt of a program. */
   tasks: string[];
@@ -385,15 +388,15 @@ export declare class EdgoraError extends Error {
 export declare function toPng(picture: Picture): Promise<Octets>;
 
 /** `maxCost` is for all calls of the channel. */
-export interface ChannelOptions extends Pick<Options, "args" | "env" | "files" | "publicFiles" | "seconds" | "memory" | "maxCost" | "maxPrice" | "top" | "threshold" | "runtime" | "servers"> {
-  /** Whether f + 1 servers compute every segment. Each of them is paid. */
+export interface ChannelOptions extends Pick<Options, "args" | "env" | "files" | "publicFiles" | "seconds" | "memory" | "maxCost" | "maxPrice" | "top" | "threshold" | "runtime" | "verify" | "servers"> {
+  /** Whether f + 1 servers compute every segment, each of which is paid. They do, unless `verify` is false. */
   audit?: boolean;
 }
 
 /** One server's signed word, until its segment is certified. */
 export type Answer = Omit<Result, "fix" | "confirmedBy" | "uploaded" | "checks" | "proof">;
 
-export type GenerationOptions = Pick<ChannelOptions, "maxCost" | "maxPrice" | "audit" | "servers">;
+export type GenerationOptions = Pick<ChannelOptions, "maxCost" | "maxPrice" | "audit" | "verify" | "servers">;
 
 export interface Question {
   messages: { role: "system" | "user" | "assistant"; content: string }[];

@@ -56,6 +56,8 @@ async def _hold_idle_packs(turn: Turn[Neighbours, None]) -> None:
         runtime=WASI,
         channel=True,
         price=_BID,
+        verify=False,
+        servers="any",
         patience_ms=300_000,
     )
 
@@ -115,6 +117,8 @@ async def _send_what_nobody_can_run(turn: Turn[Neighbours, None]) -> None:
         memory_pages=_PACK_BYTES // PAGE,
         runtime=WASI,
         price=_BID,
+        verify=False,
+        servers="any",
         source=turn.message.source,
     )
     await asyncio.gather(*(send(client) for client in turn.message.clients for _ in range(3)))
@@ -131,6 +135,8 @@ async def _flood(turn: Turn[Neighbours, None]) -> None:
         memory_pages=2 * _PACK_BYTES // PAGE,
         runtime=WASI,
         price=_BID,
+        verify=False,
+        servers="any",
         auditable=False,
     )
     for _ in range(_PACKS):

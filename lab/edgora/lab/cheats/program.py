@@ -100,7 +100,7 @@ def program(
         output_bytes=16_384 if for_channel else 1_024,
         deadline=deadline_s,
         verify=verify,
-        servers="members" if for_members else None,
+        servers="members" if for_members else "any",
         source=None if for_channel else source,  # it is the nearest, and a channel must be free to leave it
     )
     made.attach([LocalFile.pack({"data": _FILE})])
@@ -123,6 +123,7 @@ def short_call(kind: str, source: int, deadline_s: float | None, price: Decimal,
         source=source,
         price=price,
         verify=verify,
+        servers="any",
     )
 
 

@@ -103,7 +103,8 @@ async def _call_in_turn(case: SeriesCase, seed: int) -> str | None:
     async with platform:
         await asyncio.sleep(_INTRODUCTIONS_S)
         del platform.urls[validators:]  # the user names no seller
-        user = platform.user()
+        user = platform.user(verify=False, servers="any")
+        user.session.unchecked.is_kept = False  # it goes on after a lie, to measure what the next calls cost
         await user.fund(10**17)
         for seller in range(case.sellers) if case.way == "are killed" else ():
             await platform.kill(validators + seller)

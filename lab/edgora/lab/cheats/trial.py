@@ -114,6 +114,7 @@ class Trials:
         wrap = partial(UsersTransport, self._script, platform.urls[self.scene.source])
         self._user = platform.user(self.scene.named or self.scene.source, wrap=wrap)
         self._script.user = self._user.session.wallet.address
+        self._user.session.unchecked.is_kept = False  # a trial judges its results itself
         self._neighbours = [platform.user(self.scene.source) for _ in range(ACCOUNTS * self.scene.is_shared)]
         for user in (self._user, *self._neighbours):
             await user.fund(_DEPOSIT_WEI)

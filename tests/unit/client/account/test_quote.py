@@ -97,7 +97,7 @@ def server(index: int, ask: int = 100, live: bool = True, keys: bool = True) -> 
 
 SHORT_PRICE = 5_000_000
 """Only a short offer holds a price as high as this."""
-ORDER = Order(module=b"", plaintext=b"", fuel_limit=10**6, output_octets=1, memory_pages=1)
+ORDER = Order(module=b"", plaintext=b"", fuel_limit=10**6, output_octets=1, memory_pages=1, verify=False, servers="any")
 
 
 def asker(*nodes: str, gas_price: int = 0) -> Session:
@@ -272,3 +272,12 @@ def test_where_gas_costs_money_the_quote_has_it() -> None:
     assert quoted(servers, gas_price=10_000, fuel_limit=27, price=SHORT_PRICE).run_ms == 0
     with pytest.raises(RuleRefused, match="a lock cannot"):
         quoted(servers, gas_price=1_000, lock=True)
+
+
+def test_a_checked_task_needs_two_live_servers_of_four() -> None:
+    one_live = [server(index, live=index == 0) for index in range(4)]
+    with pytest.raises(Unavailable, match="2 trusted servers must be live and able to run it, and 1 are") as shortage:
+        quoted(one_live, verify=None)
+    assert "verify=False" in shortage.value.fix
+    assert quoted(one_live).servers == 1
+    assert quoted([server(index, live=index < 2) for index in range(4)], verify=None).runs == 2

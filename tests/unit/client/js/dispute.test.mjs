@@ -7,7 +7,7 @@ import { test } from "node:test";
 
 const CLIENT = new URL("../../../../clients/edgora/js/", import.meta.url);
 const load = (name) => import(new URL(name, CLIENT));
-const { unhex } = await load("wire/bytes.js");
+const { hex0x, unhex } = await load("wire/bytes.js");
 const { deliver } = await load("tasks/delivery.js");
 const { refused, unavailable } = await load("wire/errors.js");
 const { Wallet } = await load("keys/wallet.js");
@@ -73,7 +73,7 @@ test("an input that its source does not forward goes to the next executor, as so
     waitClockMs: () => performance.now(), link: { closing: new AbortController() },
     trust: Object.assign(new Trust(vectors.genesis, vectors.genesis_id), { serverKey: () => wallet.rsaSpki }),
     wallet, nodes: ["one"], standby: [], leaveIfCutOff() {}, countDistinct: (urls) => urls.size, firstNode: "one", responsive: new Set(), view() { return this; }, urlsInOrder: () => ["one"], serverUrl: ({ id }) => `server ${id}`,
-    sealedInputs: new Map([[task, { offer: offerOf(offer), envelope, contentKey: key }]]), directUploads: new Set(),
+    sealedInputs: new Map([[task, { offer: offerOf(offer), envelope, contentKey: key, preferences: { servers: "any" } }]]), directUploads: new Set(),
     getListing: async () => ({ servers: [{ id: 1 }, { id: 2 }] }), isDemoted: () => false, uploadQuery: async () => "",
     askSeveral: async (method, path, accept, options) => [["one", accept(await session.ask(method, path, options ?? {}))]],
     ask: async (method, path, { body, node }) => {
@@ -94,7 +94,7 @@ test("an input that its source does not forward goes to the next executor, as so
 
 test("the input of a task for members goes to no stranger, whom a node may call its executor", async () => {
   const { uploadToExecutor } = await load("tasks/inputs.js");
-  for (const [preferences, admitted, expected] of [[{}, false, 1], [{ servers: "members" }, false, 0], [{ verify: true }, false, 0], [{ verify: true }, true, 1]]) {
+  for (const [preferences, admitted, expected] of [[{ servers: "any" }, false, 1], [{}, false, 0], [{ servers: "members" }, false, 0], [{ verify: true }, false, 0], [{ verify: true }, true, 1]]) {
     let uploads = 0;
     const session = {
       trust: Object.assign(new Trust(vectors.genesis, vectors.genesis_id), { serverKey: () => wallet.rsaSpki }),
@@ -105,4 +105,24 @@ test("the input of a task for members goes to no stranger, whom a node may call 
     await uploadToExecutor(session, { id: task, state: "ASSIGNED", executor: 9, reason: { code: "UNAVAILABLE" } }, () => {});
     assert.equal(uploads, expected);
   }
+});
+
+test("a lost audit of an unchecked result is thrown once, and only if f + 1 validators report it", async () => {
+  const { lookForLies, noteUnchecked } = await load("tasks/lies.js");
+  const lost = { id: task, state: "REFUNDED", reason: { code: "LOST_DISPUTE" } };
+  const servers = trust.validators.map((address, id) => ({ id, signer: hex0x(address) }));
+  const sessionWhere = (reporting) => ({
+    trust, weakQuorumSize: 2, standby: [], overtaken: new Set(), link: { roundTrips: new Map() }, unchecked: { deliveredMs: new Map(), lookedMs: 0 },
+    urlsInOrder: () => ["0", "1"], isDemoted: () => false, serverUrl: ({ id }) => String(id), getListing: async () => ({ servers }),
+    askSeveral: async (method, path, accept, { among }) => among.map((url) => {
+      const state = reporting.includes(url) ? lost : { id: task, state: "SETTLED" };
+      return [url, accept(JSON.stringify(path.includes("?") ? { items: [state] } : state))];
+    }),
+  });
+  const [slandered, cheated] = [sessionWhere(["0"]), sessionWhere(["1", "2", "3"])];
+  for (const session of [slandered, cheated]) noteUnchecked(session, task);
+  await lookForLies(slandered, true);
+  await lookForLies(cheated); // it is not due yet
+  await assert.rejects(lookForLies(cheated, true), { code: "untrusted" });
+  await lookForLies(cheated, true);
 });

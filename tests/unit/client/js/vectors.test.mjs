@@ -242,7 +242,7 @@ test("the same servers make the same price, time and refusals", async () => {
       serverUrl: ({ keys }) => keys?.public_url ?? null, isDemoted: () => false, askSeveral: async (method, path, accept, { among }) => [[among[0], null]],
     };
     const found = await outcomeOf(async () => {
-      const [quote] = await quoteOrders(session, [order], { maxPrice, deadlineMs });
+      const [quote] = await quoteOrders(session, [order], { maxPrice, deadlineMs, servers: "any" });
       const { source, price, maxPrice: most, maximum, settling, expectedMs, desiredMs, timeToDeadlineMs: patienceMs, servers, refusals } = quote;
       return { source, price, most, maximum: String(maximum), settling: String(settling), times: [expectedMs, desiredMs, patienceMs], servers, refusals };
     });
@@ -297,9 +297,9 @@ test("a stranger gets no task for members, no repeat of its own failure, and unl
   const session = sessionWithStranger();
   assert.deepEqual(await placed(session, { servers: "members" }), [0, MEMBERS]);
   assert.deepEqual(await placed(session, { verify: true }), [0, 0]);
-  assert.deepEqual(await placed(session, await afterFailureOf(session, order, {}, 4)), [0, MEMBERS]);
+  assert.deepEqual(await placed(session, await afterFailureOf(session, order, { servers: "any" }, 4)), [0, MEMBERS]);
   for (const server of (await session.getListing()).servers.slice(0, 4)) Object.assign(server, { tasks: 9, last: server.id === 0 });
-  assert.deepEqual(await placed({ ...session, nodes: ["proxy"], byNearness: ["proxy"] }, {}), [1, 0]);
+  assert.deepEqual(await placed({ ...session, nodes: ["proxy"], byNearness: ["proxy"] }, { servers: "any" }), [1, 0]);
 });
 
 test("a plan's second attempt fits into its deadline", async () => {

@@ -2,6 +2,7 @@
 
 import functools
 import io
+import json
 import re
 import sys
 from collections.abc import Callable, Mapping
@@ -23,6 +24,7 @@ __all__ = ["CALL_MARK", "Batch", "Outcome", "RemoteTraceback"]
 
 CALL_MARK = re.compile(rb"\x1d(\d{5})\x1d")
 """On the standard error of a native pack: the place of a call that begins."""
+_ADDRESS = re.compile(r" at 0x[0-9a-f]{6,}")
 
 
 class RemoteTraceback(Exception):
@@ -96,6 +98,16 @@ class _WrittenFiles:
                 raise error from outcome.error
 
 
+def _sections(stdout: bytes) -> tuple[int, int, int]:
+    """An output is: what bypassed `sys.stdout`, binary data, a JSON document, and the sizes of the last two."""
+    end = len(stdout) - 8
+    middle = end - int.from_bytes(stdout[-4:])
+    start = middle - int.from_bytes(stdout[-8:-4])
+    if start < 0:
+        raise malformed("it ends too early; did the function call os._exit?")
+    return start, middle, end
+
+
 class Batch(NamedTuple):
     """Calls of one function that run as one task, in order."""
 
@@ -125,16 +137,21 @@ class Batch(NamedTuple):
             outcomes = [each._replace(save=functools.partial(files.save, each)) for each in outcomes]
         return outcomes
 
-    def read(self, stdout: bytes) -> list[Outcome]:
-        """Return an outcome for each call, from the task's output. Raises Refused if that is not an answer.
+    def without_prints(self, stdout: bytes) -> tuple[bytes, str]:
+        """Return what two servers' outputs must have in common. Raises Refused."""
+        start, middle, end = _sections(stdout)
+        try:
+            # Numbers stay text, since 1 == 1.0 and 0.0 == -0.0.
+            values, errors, _ = json.loads(
+                stdout[middle:end], parse_int=str.encode, parse_float=str.encode, object_pairs_hook=tuple
+            )
+        except (ValueError, TypeError, RecursionError) as error:
+            raise malformed(error) from None
+        return stdout[start:middle], _ADDRESS.sub("", repr((values, errors))) if errors else repr(values)
 
-        The output is: what bypassed `sys.stdout`, binary data, a JSON document, and the sizes of the last two.
-        """
-        end = len(stdout) - 8
-        middle = end - int.from_bytes(stdout[-4:])
-        start = middle - int.from_bytes(stdout[-8:-4])
-        if start < 0:
-            raise malformed("it ends too early; did the function call os._exit?")
+    def read(self, stdout: bytes) -> list[Outcome]:
+        """Return an outcome for each call, from the task's output. Raises Refused if that is not an answer."""
+        start, middle, end = _sections(stdout)
         match decode(stdout[middle:end], memoryview(stdout)[start:middle], self.sent):
             case [list(values), list(errors), list(printed), *_] if min(1, self.calls) <= len(values) <= self.calls:
                 outcomes = list(map(Outcome, values))

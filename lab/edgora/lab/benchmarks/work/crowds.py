@@ -26,13 +26,15 @@ from edgora.wire.errors import Broken
 
 __all__ = ["CrowdRow", "bench_crowds"]
 
-_SYSTEMS = "edgora", "release", "dask", "ray"
+_SYSTEMS = "edgora", "unchecked", "release", "dask", "ray"
 
 
 class CrowdRow(msgspec.Struct):
     name: str
     what: str
     edgora: float | None
+    unchecked: float | None
+    """With `verify=False`. Dask and Ray check nothing either."""
     release: float | None
     dask: float | None
     ray: float | None
@@ -51,6 +53,7 @@ def bench_crowds(sizes: CrowdSizes, runs: int, release: Path | None, progress: C
     with tempfile.TemporaryDirectory(prefix="edgora-bench-") as name:
         folder = Path(name)
         systems: dict[str, Callable[[], dict[str, _Figure]]] = {"edgora": lambda: _on_edgora(sys.executable, sizes)}
+        systems["unchecked"] = lambda: _on_edgora(sys.executable, sizes._replace(is_unchecked=True))
         if release is not None:
             systems["release"] = lambda: _on_edgora(str(release.absolute()), sizes)
         systems["dask"] = lambda: _on_dask(folder, sizes)

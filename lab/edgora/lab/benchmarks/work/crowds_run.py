@@ -45,6 +45,8 @@ class CrowdSizes(NamedTuple):
     seconds: float = 10
     channel_calls: int = 5_000
     has_allocators: bool = True
+    is_unchecked: bool = False
+    """Whether the clients give `verify=False`. Otherwise they have their release's defaults."""
 
 
 class Apart(Scenario, frozen=True):
@@ -52,6 +54,11 @@ class Apart(Scenario, frozen=True):
 
     def delays_ms(self, index: int) -> tuple[int, ...]:
         return tuple(DELAY_MS * (peer != index) for peer in range(self.consortium.nodes))
+
+
+def _client(sizes: CrowdSizes, *arguments: Any, **options: Any) -> AsyncClient:
+    client = AsyncClient(*arguments, **options)
+    return client.limited(verify=False) if sizes.is_unchecked else client
 
 
 def trivial_in(folder: Path) -> Callable[[int], int]:
@@ -138,7 +145,7 @@ async def _measured(work: Awaitable[tuple[float, int]]) -> dict[str, Any]:
 
 async def _one_user(urls: list[str], folder: Path, sizes: CrowdSizes) -> dict[str, Any]:
     trivial, rows = trivial_in(folder), {}
-    async with AsyncClient(urls, new_wallets(1)[0], journal=Journal(folder / "journal")) as edge:
+    async with _client(sizes, urls, new_wallets(1)[0], journal=Journal(folder / "journal")) as edge:
         await edge.fund(_DEPOSIT_WEI)
         call = partial(edge.call, trivial)
         await _one_by_one(call, sizes.lone_calls // 5)
@@ -157,7 +164,7 @@ async def _crowd(urls: list[str], folder: Path, sizes: CrowdSizes) -> AsyncItera
     """Each user has its own key, and is near one of the servers."""
     async with AsyncExitStack() as users:
         edges = [
-            await users.enter_async_context(AsyncClient([*urls[n % len(urls) :], *urls[: n % len(urls)]], wallet))
+            await users.enter_async_context(_client(sizes, [*urls[n % len(urls) :], *urls[: n % len(urls)]], wallet))
             for n, wallet in enumerate(new_wallets(sizes.clients))
         ]
         await asyncio.gather(*(edge.fund(_DEPOSIT_WEI // 100) for edge in edges))
@@ -175,7 +182,7 @@ async def _many_users(urls: list[str], folder: Path, sizes: CrowdSizes) -> dict[
 async def _in_turns(urls: list[str], folder: Path, sizes: CrowdSizes) -> None:
     """For `paired`: answer each line of the input, which names a load, with its figure."""
     journal = Journal(folder / "journal")
-    async with AsyncClient(urls, new_wallets(1)[0], journal=journal) as edge, _crowd(urls, folder, sizes) as callers:
+    async with _client(sizes, urls, new_wallets(1)[0], journal=journal) as edge, _crowd(urls, folder, sizes) as callers:
         await edge.fund(_DEPOSIT_WEI)
         call = partial(edge.call, trivial_in(folder))
         while load := (await asyncio.to_thread(sys.stdin.readline)).strip():
@@ -189,7 +196,7 @@ async def _far_apart(folder: Path, sizes: CrowdSizes) -> dict[str, Any]:
     scenario = Apart(**msgspec.structs.asdict(load(None, [])))
     async with (
         node_processes(scenario, Console(stderr=True), allocators=sizes.has_allocators) as nodes,
-        AsyncClient(list(nodes.urls.values()), new_wallets(1)[0]) as edge,
+        _client(sizes, list(nodes.urls.values()), new_wallets(1)[0]) as edge,
     ):
         await edge.fund(_DEPOSIT_WEI)
         call = partial(edge.call, trivial_in(folder))

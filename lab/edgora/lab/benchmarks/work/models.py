@@ -180,9 +180,9 @@ class _User(NamedTuple):
         inputs = {name: array if task == "classify" else array[:, :_TOKENS] for name, array in inputs.items()}
         session, model = _session(ready), self.edge.model(task, runtime=where)
         (expected,) = session(inputs)
-        verified, cold = self.edge.model(task, runtime=where, verify=True), set(self.nodes.urls)
+        cold = set(self.nodes.urls)
         for _ in range(_MOST_WARM_UPS):
-            if not (cold := cold - set(verified.run(inputs).result.servers)):
+            if not (cold := cold - set(model.run(inputs).result.servers)):
                 break
         difference = _difference(model.run(inputs)[0], expected)
         with (

@@ -45,7 +45,7 @@ function mountAudits(root, platform, params) {
     showRecord(root, platform, "/v1/info", ({ params: { audit_bps } }) => h("p", {}, `The ledger draws ${audit_bps / 100} % of the repeatable results at random, and more of a server whose stake is small for its work. A result is also audited if its user asks, or if its draw comes late, as it often does on a busy machine. Native Python runs may differ without a lie: nobody is fined for them, and they are counted here only if confirmed.`)),
     showList(root, platform, params, {
       name: "audits", path: "/v1/audits", caption: "Verdicts, newest first",
-      empty: ["No audit yet. Send more tasks, or ask for one with ", h("code", {}, "edgora submit --verify"), "."],
+      empty: ["No audit yet. Send a task, for example with ", h("code", {}, "edgora submit"), "."],
       headings: ["Task", "Verdict", "Run by", "The majority", "Outvoted", "When", "On the ledger"],
       cells: ({ task, upheld, executor, agreeing, against, time_ms, height }) => [
         taskLink(task), upheld ? h("span", { class: "tag", "data-kind": "good" }, "confirmed") : link(`#/lie/${task}`, "refuted", { class: "tag", "data-kind": "bad" }), executor === null ? "" : serverLink(executor),

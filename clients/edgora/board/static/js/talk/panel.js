@@ -1,6 +1,6 @@
 // Hold a button and speak, or type. The answer appears as it is made, and then its price and its check.
 
-import { announce, append, formatCallCost, h, setChildren, setText, taskLink } from "../dom.js";
+import { announce, formatCallCost, h, setChildren, setText, taskLink } from "../dom.js";
 import { errorText } from "../tryit/rpc.js";
 import { MOST_SECONDS, record } from "./microphone.js";
 
@@ -128,14 +128,8 @@ export class TalkPanel {
     } finally {
       this.client.textListeners.delete(turn);
     }
-    const repeat = h("button", { type: "button", onclick: () => {
-      repeat.remove();
-      setText(check, "Other servers are repeating it.");
-      this.client.call("auditTurn", turn).then((cost) => setText(check, `Other servers repeated it and got the same, for ${formatCallCost(cost, this.#paysGas)}.`), showFault).finally(this.onPaid);
-    } }, "Pay other servers to repeat it");
     this.client.call("certifyTurn", turn).then(() => {
-      setChildren(check, `Checked: server ${parts.at(-1).server} signed this, and a quorum certified that it filed the same.`, parts.flatMap(({ task }) => [" ", taskLink(task)]));
-      append(card, repeat);
+      setChildren(check, `Checked: server ${parts.at(-1).server} signed this, and a quorum certified that another server computed the same.`, parts.flatMap(({ task }) => [" ", taskLink(task)]));
     }, showFault).finally(this.onPaid);
   }
 }

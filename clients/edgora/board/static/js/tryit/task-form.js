@@ -185,7 +185,7 @@ export class TaskForm {
       if (job.model) await this.client.openModel(job.model, (sentence) => revision === this.#revision && setText(this.priceLine, sentence));
       if (revision !== this.#revision) return; // `send` submits what was quoted last
       // `here`: this device computes. `why` explains an advised place. `missing` is the wei that the deposit lacks.
-      const { here, why, maximum, settling, expectedMs, limits, missing = 0n } = await this.client.call("quote", job);
+      const { here, why, maximum, checking, settling, expectedMs, limits, missing = 0n } = await this.client.call("quote", job);
       if (revision !== this.#revision) return;
       this.#missingWei = missing;
       this.depositButton.hidden = !missing;
@@ -195,8 +195,9 @@ export class TaskForm {
       if (here) return setText(this.priceLine, why || "Free, and nothing is sent.");
       const moneyNote = this.platform.config.development ? " of play money" : "";
       const gasNote = settling ? [", ", money(settling), " of that for gas"] : [];
+      const checkNote = checking ? [", ", money(checking), " of that for checking"] : [];
       const timeNote = job.model ? "" : `, and ${Math.ceil(limits?.seconds ?? expectedMs / 1000)} s of computing, usually far less`;
-      setChildren(this.priceLine, "At most ", money(maximum), moneyNote, ...gasNote, `${timeNote}. Nothing is sent yet. ${why}`);
+      setChildren(this.priceLine, "At most ", money(maximum), moneyNote, ...checkNote, ...gasNote, `${timeNote}. Nothing is sent yet. ${why}`);
     } catch (error) {
       if (revision !== this.#revision) return;
       this.submitRow.hidden = false;

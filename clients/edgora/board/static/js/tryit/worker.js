@@ -17,7 +17,7 @@ const PREVIEW_OCTETS = 4_000;
 
 const submissionStore = pageStorage("edgora-album");
 const submissions = new Map();
-const turns = new Map(); // for each turn of a conversation, its channels and their closes
+const turns = new Map(); // for each turn of a conversation, the closes of its channels
 let ue = null; // the connected client
 let connectWith = null; // connects to the page's nodes
 let lastQuoted = null; // the last quoted job, which `send` submits
@@ -97,23 +97,16 @@ const callPage = connectRpc(self, {
     cameraChannel = null;
     await (await closing)?.close();
   },
-  // Each call has a channel of its own, so that it is certified at once and can be audited alone.
+  // Each call has a channel of its own, so that it is checked at once.
   async generate(turn, skill, input) {
     const channel = await ue.channel(skill);
     return channel.call({ ...input, onText: (text) => callPage("text", turn, text) }).finally(() => {
       const closed = channel.close();
       closed.catch(() => {}); // `certifyTurn` reports it
-      turns.set(turn, [...turns.get(turn) ?? [], { channel, closed }]);
+      turns.set(turn, [...turns.get(turn) ?? [], closed]);
     });
   },
-  certifyTurn: (turn) => Promise.all(turns.get(turn).map(({ closed }) => closed)),
-  // Return what the audits cost.
-  async auditTurn(turn) {
-    const cost = () => turns.get(turn).reduce((sum, { channel }) => sum + channel.cost, 0n);
-    const before = cost();
-    for (const { channel } of turns.get(turn)) await channel.audit();
-    return cost() - before;
-  },
+  certifyTurn: (turn) => Promise.all(turns.get(turn)),
   async send() {
     const { job, kernel, input, options, here } = lastQuoted;
     const submission = { kernel: job.kernel, name: job.name, beganMs: Date.now(), before: job.picture ? job.file : null, texts: job.texts };
