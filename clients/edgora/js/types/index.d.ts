@@ -131,6 +131,8 @@ export interface Options extends Bounds {
   files?: Files;
   /** The same for files that anybody may read. They are not encrypted, and all users share one copy. */
   publicFiles?: Files;
+  /** Makes your own module's run repeatable: its random bytes follow from this number below 2 ** 128, and its clock starts in 2000. */
+  seed?: number | bigint;
   /** The most processor time for your own module. The default is what the servers allow. */
   seconds?: number;
   /** The most memory for your own module, in bytes or as "1GB". By default it is raised as needed. */
@@ -156,6 +158,8 @@ export interface Options extends Bounds {
   top?: number;
   /** The least score of a box that `detect` returns. The default is 0.8. */
   threshold?: number;
+  /** With true, `embed` cuts a text that is longer than the model reads. By default it refuses such a text. */
+  truncate?: boolean;
   /** Where a model runs. The default is native if enough servers have installed it. */
   runtime?: "native" | "sandbox";
   /**
@@ -388,7 +392,7 @@ export declare class EdgoraError extends Error {
 export declare function toPng(picture: Picture): Promise<Octets>;
 
 /** `maxCost` is for all calls of the channel. */
-export interface ChannelOptions extends Pick<Options, "args" | "env" | "files" | "publicFiles" | "seconds" | "memory" | "maxCost" | "maxPrice" | "top" | "threshold" | "runtime" | "verify" | "servers"> {
+export interface ChannelOptions extends Pick<Options, "args" | "env" | "files" | "publicFiles" | "seed" | "seconds" | "memory" | "maxCost" | "maxPrice" | "top" | "threshold" | "truncate" | "runtime" | "verify" | "servers"> {
   /** Whether f + 1 servers compute every segment, each of which is paid. They do, unless `verify` is false. */
   audit?: boolean;
 }
