@@ -19,6 +19,9 @@ const again = await ue.quote(classify, pixels);
 const second = await ue.compute(classify, pixels, { agreed: again, resumable: false });
 const refusal = (options) => ue.compute(classify, pixels, options).catch(({ field }) => field);
 const refused = [await refusal({ runtime: "native" }), await refusal({ maxCost: again.maximum / 2n }), await refusal({ top: 0 })];
+const [embed, long] = [await ue.model(classify.url.replace("classify", "embed")), "red ".repeat(17)];
+refused.push(await ue.compute(embed, long).catch(({ field }) => field));
+await ue.quote(embed, long, { truncate: true });
 const { uploaded, fuelUsed } = second;
 console.log(JSON.stringify({ uploaded, fuelUsed, expected: again.expectedFuel, limit: again.fuelLimit, refused, ue: ue.address }));
 """
@@ -39,5 +42,5 @@ def test_the_manuals_example_runs_in_a_sandbox_that_is_installed_for_it(
         assert len(platform.json(f"/v1/tasks?ue={told['ue']}")["items"]) == 3, "what is refused is not signed"
     assert label.startswith("red, in the runtime onnx, for ")
     assert vectors == "2 4"
-    assert (told["uploaded"], told["refused"]) == (0, ["runtime", "maxCost", "top"])
+    assert (told["uploaded"], told["refused"]) == (0, ["runtime", "maxCost", "top", "truncate"])
     assert told["fuelUsed"] == told["expected"] < told["limit"] < 2 * told["expected"]

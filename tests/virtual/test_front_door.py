@@ -190,6 +190,7 @@ def test_bad_input_for_a_model_costs_nothing(http):
         ("dense.onnx", b'{"x":' + b"[" * 10**5),
         ("tokens", b'{"ids":[[1.5]],"mask":[[1]]}'),
         ("embed", b""),
+        ("embed", b"red " * 17),
     ):
         assert http.post(f"/v1/run/{name}", content=body).status_code == 400, name
     for query in ("top=many", "top=0", "model=elsewhere"):
@@ -240,6 +241,10 @@ def test_openais_client_gets_embeddings_with_the_token_as_its_key(platform, owne
         assert [model.id for model in client.models.list()] == ["embed"]
         with pytest.raises(openai.NotFoundError, match="name one of embed"):
             client.embeddings.create(model="text-embedding-3-small", input="red")
+        with pytest.raises(openai.BadRequestError, match=r"text 0 .* has 17 tokens.* reads 16 tokens.*extra_body"):
+            client.embeddings.create(model="embed", input="red " * 17)
+        (item,) = client.embeddings.create(model="embed", input="red " * 17, extra_body={"truncate": True}).data
+        assert item.embedding == [0, 16, 0, 0]
         with pytest.raises(openai.BadRequestError, match="send texts"):
             client.embeddings.create(model="embed", input=[[1, 2]])
         with pytest.raises(openai.AuthenticationError):
@@ -360,7 +365,7 @@ def test_a_limit_is_obeyed_or_refused_wherever_it_stands(http):
 
 @pytest.mark.slow
 def test_embeddings_take_other_servers_fields_and_tell_what_is_cut(http):
-    body = {"model": DEFAULTS["embed"].name, "input": ["red", "blue " * 17], "dimensions": 4}
+    body = {"model": DEFAULTS["embed"].name, "input": ["red", "blue " * 17], "dimensions": 4, "truncate": True}
     answer = http.post("/v1/embeddings", json=body | {"prompt": "green "})
     assert [(one["embedding"], "truncated" in one) for one in answer.json()["data"]] == [
         ([0, 1, 1, 0], False),
@@ -369,6 +374,7 @@ def test_embeddings_take_other_servers_fields_and_tell_what_is_cut(http):
     assert answer.headers["edgora-truncated"] == "1"
     assert http.post("/v1/embeddings", json=body | {"normalize": True}).json()["data"][1]["embedding"] == [0, 0, 0, 1]
     for name, value in (
+        ("truncate", None),
         ("truncate", False),
         ("truncate", "NONE"),
         ("dimensions", 2),
@@ -402,8 +408,8 @@ def test_too_many_values_are_refused_unparsed(http, path, start, item, said):
 @pytest.mark.slow
 def test_the_marks_inside_a_text_are_no_values(http):
     texts = ["red \\", 'blue ",[{' * 70_000]
-    assert len(http.post("/v1/embeddings", json={"input": texts}).json()["data"]) == 2
-    assert len(http.post("/v1/run/embed", json=texts).json()) == 2
+    assert len(http.post("/v1/embeddings", json={"input": texts, "truncate": True}).json()["data"]) == 2
+    assert len(http.post("/v1/run/embed?truncate=true", json=texts).json()) == 2
 
 
 @pytest.mark.slow

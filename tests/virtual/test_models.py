@@ -157,9 +157,11 @@ def test_a_map_joins_items_of_equal_shapes_and_finds_the_one_at_fault(edge, plat
     edgora("verify", "proof.jsonl", "--genesis-id", platform.genesis_id)
 
 
-def test_rows_that_affect_each_other_are_not_joined(edge):
-    nodes = [helper.make_node("Softmax", ["x"], ["y"], axis=0)]
-    model = model_of(nodes, [("x", FLOAT, ["sequence", 3])], [("y", FLOAT, ["sequence", 3])])
+@pytest.mark.parametrize("first", [{"op_type": "Abs"}, {"op_type": "Einsum", "equation": "ij->ij"}], ids=str)
+def test_rows_that_affect_each_other_are_not_joined(edge, first):
+    """The client cannot follow rows through Einsum, and the axis's name is no reason to join them."""
+    nodes = [helper.make_node(inputs=["x"], outputs=["a"], **first), helper.make_node("Softmax", ["a"], ["y"], axis=0)]
+    model = model_of(nodes, [("x", FLOAT, ["batch", 3])], [("y", FLOAT, ["batch", 3])])
     items = [sample(model, seed) for seed in range(30)]
     answers = list(edge.model(save(model, "m.onnx")).map(items))
     for answer, item in zip(answers, items, strict=True):
@@ -242,6 +244,9 @@ def test_the_command_line(edge, platform, installed):
     assert np.load("v.npy").tolist() == [[0, 2, 0, 0], [0, 0, 0, 0], [1, 0, 0, 1]]
     assert json.loads(edgora("embed", "--file", "-", "--model", installed["embed"], input="green")) == [0, 0, 1, 0]
     edgora("embed", "texts.txt", "--model", installed["embed"], status=2)
+    too_long = "embed", "red", "blue " * 17, "--model", installed["embed"]
+    assert "--truncate" in json.loads(edgora(*too_long, "--json", status=2))["error"]["fix"]
+    assert "1 too long and cut, first text 1" in edgora(*too_long, "--truncate", "--out", "v.npy")
 
 
 @RUNTIMES
@@ -271,10 +276,9 @@ def test_the_manuals_commands(edge, tmp_path, monkeypatch):
         small_models.ready(task, folder_for(default.name, default.revision))
     save(small_models.convolutional(), "resnet50.onnx")
     Image.new("RGB", (90, 60), "red").save("photo.jpg")
-    Path("sentences.txt").write_text("red\n" + "blue " * 17)
+    Path("sentences.txt").write_text("red\nblue")
     lines = "".join(blocks("docs/models.md", "sh")).splitlines()
     said = "".join(edgora(*line.split()[1:]) for line in lines if "model save" not in line)
-    assert "1 too long and cut, first text 2" in said
     assert "resnet50.onnx is removed" in said
 
 

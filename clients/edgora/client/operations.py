@@ -608,7 +608,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
 
         Here `max_cost` and `progress` are for all texts together, and `proof` names a file for their proof.
         `prompt` stands before each text, and `prompt_name` chooses one of the model's; without them its default does.
-        A text that is too long is cut with a warning. `truncate=True` cuts it without one, and False refuses it.
+        A text that is longer than the model reads is refused at no cost, unless `truncate=True` lets the client cut it.
         """
         return await self._models().embed(texts, model, options)
 

@@ -34,6 +34,10 @@ RUNTIME_HEADER = "Edgora-Runtime"
 MAX_TEXTS = 2_048
 """As at OpenAI. Their vectors are megabytes of JSON."""
 TEXTS_FIX = f"send at most {MAX_TEXTS:,} texts at once"
+_TRUNCATE_FIX = (
+    'split long texts, or have them cut: add "truncate": true to the body of /v1/embeddings '
+    "(extra_body in OpenAI's client), or ?truncate=true to /v1/run"
+)
 _KEPT_LIMITS = 4
 _LIKE_JSON = re.compile(r'\s*(\[\s*["{\[]|\{\s*"|\[\s*\]\s*$)')
 
@@ -53,7 +57,7 @@ class TextOptions(NullAsAbsent, extra="forbid"):
 
     prompt: str | None = None
     prompt_name: str | None = None
-    truncate: bool = Field(default=True, validation_alias=AliasChoices("truncate", "truncation"))
+    truncate: bool = Field(default=False, validation_alias=AliasChoices("truncate", "truncation"))
 
     @field_validator("truncate", mode="before")
     @classmethod
@@ -128,7 +132,12 @@ class Models:
             raise Refused(f"there are {len(texts):,} texts; 1 to {MAX_TEXTS:,} are allowed", field="input")
         source, way = await self._source(entry), await self._way(entry, limits, output, proof=output.folder.new_path())
         reading = how.model_dump(include=set(TextOptions.model_fields))
-        vectors = await self._client.embed(texts, model=source, progress=False, **reading, **way)
+        try:
+            vectors = await self._client.embed(texts, model=source, progress=False, **reading, **way)
+        except Refused as error:
+            if error.field == "truncate":
+                error.fix = _TRUNCATE_FIX
+            raise
         if vectors.truncated:
             output.headers[TRUNCATED_HEADER] = listed(vectors.truncated)
         output.proof, output.headers[RUNTIME_HEADER] = way.get("proof"), str(vectors.runtime)

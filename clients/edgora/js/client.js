@@ -25,7 +25,7 @@ import { isImageRequest, isProgram, decodeOutput, readRequest, prepareOrders } f
 /** @import { Work } from "./ticket.js" */
 
 const DEFAULT_DEPOSIT_WEI = 10n ** 16n;
-const CHANNEL_OPTIONS = ["args", "env", "files", "publicFiles", "seconds", "memory", "maxCost", "maxPrice", "audit", "verify", "top", "threshold", "runtime", "servers"];
+const CHANNEL_OPTIONS = ["args", "env", "files", "publicFiles", "seconds", "memory", "maxCost", "maxPrice", "audit", "verify", "top", "threshold", "truncate", "runtime", "servers"];
 const QUOTE_WAIT_MS = 30_000; // how long a quote waits for unavailable nodes
 const MAX_WAIT_MS = 120_000; // how long a deposit or an exit waits
 const CLOSE_MS = 2_000;
@@ -86,7 +86,7 @@ class UE {
     const { checkOptions, modelProgram, openModel } = await import("./models/index.js");
     checkOptions(options);
     const model = await openModel(kernel.url);
-    const tensors = await model.tensorsOf(file, this.readPicture);
+    const tensors = await model.tensorsOf(file, this.readPicture, options.truncate);
     return session.retryUnavailable((turn) => modelProgram(turn, model, tensors, options, this.report), QUOTE_WAIT_MS, this.report);
   }
 

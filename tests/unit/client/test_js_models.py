@@ -19,10 +19,10 @@ import {{ pictureTensor }} from "{MODELS.as_uri()}/pictures.js";
 import {{ packTensors }} from "{MODELS.as_uri()}/tensors.js";
 import {{ textReader }} from "{MODELS.as_uri()}/texts.js";
 
-for (const {{ rule, width, height, data, tokenizer, maxTokens, card, texts }} of JSON.parse(readFileSync(0, "utf8"))) {{
+for (const {{ rule, width, height, data, tokenizer, maxTokens, card, texts, truncate }} of JSON.parse(readFileSync(0, "utf8"))) {{
   try {{
     const tensors = rule ? {{ pixels: pictureTensor(rule, {{ width, height, data: Buffer.from(data, "hex") }}) }}
-      : (await textReader(tokenizer, maxTokens, card))(texts);
+      : (await textReader(tokenizer, maxTokens, card))(texts, truncate);
     console.log(Buffer.from(packTensors(tensors)).toString("hex"));
   }} catch (error) {{
     console.log(error.detail);
@@ -73,7 +73,7 @@ def test_pictures_are_scaled_and_cropped_as_by_pillow() -> None:
 
 
 def check_tokens(tokenizer: Tokenizer, max_tokens: int) -> None:
-    case = {"tokenizer": json.loads(tokenizer.to_str()), "maxTokens": max_tokens}
+    case = {"tokenizer": json.loads(tokenizer.to_str()), "maxTokens": max_tokens, "truncate": True}
     [ids, mask], many, no_text = prepared([case | {"texts": texts} for texts in (TEXTS, ["red"] * 700, [1])])
     tokenizer.enable_truncation(max_tokens)
     tokenizer.enable_padding()
@@ -82,6 +82,8 @@ def check_tokens(tokenizer: Tokenizer, max_tokens: int) -> None:
     assert mask.tolist() == [text.attention_mask for text in wanted]
     assert many.startswith("700 texts are too many")
     assert no_text == "this model takes texts"
+    refusal = f"text 3 (counted from 0) has 302 tokens; the model reads {max_tokens} tokens"
+    assert prepared([case | {"texts": ["red", "", "red", "红 " * 300], "truncate": False}]) == [refusal]
 
 
 def test_texts_become_the_same_tokens_and_are_cut_alike() -> None:
@@ -91,5 +93,5 @@ def test_texts_become_the_same_tokens_and_are_cut_alike() -> None:
     tokenizer.post_processor = processors.BertProcessing(("[SEP]", 3), ("[CLS]", 2))
     check_tokens(tokenizer, 12)
     case = {"tokenizer": json.loads(tokenizer.to_str()), "maxTokens": 4, "texts": ["red", "red wagons"]}
-    [[ids, _]] = prepared([case | {"card": {"prompt": ", ", "truncation_side": "left"}}])
+    [[ids, _]] = prepared([case | {"truncate": True, "card": {"prompt": ", ", "truncation_side": "left"}}])
     assert ids.tolist() == [[2, 7, 4, 3], [2, 5, 6, 3]]

@@ -62,11 +62,21 @@ def test_a_recording_that_ends_badly_is_read_as_far_as_it_goes(how):
     assert Recording(file + bytes(999)).seconds == pytest.approx(6, abs=0.3)
 
 
-def test_damage_in_the_middle_is_skipped_with_a_warning(caplog):
-    file = bytearray(encoded(tone(6), "mp3", "mp3"))
-    file[9_000:9_400] = bytes(400)
-    assert 5.5 < Recording(file).seconds < 6
-    assert "damaged" in caplog.text
+@pytest.mark.parametrize(
+    "how",
+    [("mp3", "mp3"), ("flac", "flac"), ("ogg", "libopus"), ("webm", "libopus"), ("ipod", "aac"), ("mpegts", "mp2")],
+    ids=str,
+)
+def test_a_recording_that_has_lost_sound_in_its_middle_is_refused(how):
+    file = bytearray(encoded(tone(12), *how))
+    lost = len(file) // 10
+    file[4 * lost : 5 * lost] = bytes(lost)
+    with pytest.raises(Refused, match=r"damaged or has a gap after [345]\.\d s"):
+        Recording(file)
+
+
+def test_a_piece_of_a_stream_may_begin_within_a_packet():
+    assert Recording(encoded(tone(6), "ac3", "ac3", 48_000)[777:]).seconds == pytest.approx(6, abs=0.2)
 
 
 @pytest.mark.slow

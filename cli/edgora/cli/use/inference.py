@@ -125,7 +125,7 @@ def embed(
     as_json: Json = False,
     prompt: Annotated[str | None, typer.Option(help="What stands before each text. Default: the model's.")] = None,
     prompt_name: Annotated[str | None, typer.Option(help="One of the model's prompts, such as query.")] = None,
-    truncate: Annotated[bool, typer.Option(help="Cut a text that is too long and say so, or refuse it.")] = True,
+    truncate: Annotated[bool, typer.Option(help="Cut a text that is too long, instead of refusing it.")] = False,
 ) -> CommandResult:
     """Turn texts into vectors, for search and clustering. The model is downloaded at first use."""
     require_libraries()
@@ -139,15 +139,20 @@ def embed(
     check_writable(out, proof)
     lines = texts if file is None else _lines(file)
     with agreed_client(node, key, genesis_id, limits.max_cost, asks=not (yes or as_json)) as edge:
-        vectors = edge.embed(
-            lines or (),
-            model=model,
-            proof=proof,
-            prompt=prompt,
-            prompt_name=prompt_name,
-            truncate=truncate,
-            **limits.keywords(),
-        )
+        try:
+            vectors = edge.embed(
+                lines or (),
+                model=model,
+                proof=proof,
+                prompt=prompt,
+                prompt_name=prompt_name,
+                truncate=truncate,
+                **limits.keywords(),
+            )
+        except Refused as error:
+            if error.field == "truncate":
+                error.fix = "split long texts, or give --truncate to cut them"
+            raise
     count, size = vectors.shape
     document = {
         "texts": count,
@@ -160,7 +165,7 @@ def embed(
         f"{count:,} x {size} numbers, computed {_WHERE[vectors.runtime or 'sandbox']} for {format_money(vectors.cost)}"
     )
     if cut := vectors.truncated:
-        summary += f" ({len(cut):,} too long and cut, first text {cut[0] + 1:,})"
+        summary += f" ({len(cut):,} too long and cut, first text {cut[0]:,}, counted from 0)"
     if out is not None:
         _save_vectors(vectors, out)
         return CommandResult({**document, "out": str(out)}, f"{summary}, in {out}")

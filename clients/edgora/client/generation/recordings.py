@@ -1,7 +1,6 @@
 """Decodes a recording with FFmpeg's libraries, and cuts it at pauses into the windows that Whisper takes."""
 
 import io
-import logging
 import os
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -16,7 +15,6 @@ from edgora.wire.tasks.generation import SAMPLE_RATE, WINDOW_SAMPLES
 
 __all__ = ["AudioWindow", "Recording"]
 
-_log = logging.getLogger("edgora.speech")
 _OPTIONS: Final = {
     "format_whitelist": "wav,w64,mp3,mov,ogg,matroska,flac,aac,aiff,caf,amr,mpeg,mpegts,asf,avi,flv,au,ac3,eac3,"
     "dts,truehd,loas,wv,ape,tta,tak,mpc,mpc8,rm,voc,nistsphere,ircam,sox,dss,qcp,oma,dsf,nut,mxf",
@@ -28,6 +26,8 @@ _ANY_TAGS: Final[dict[str, Any]] = {"metadata_errors": "ignore"} if int(av.__ver
 _TAGS: Final = (b"ID3", b"TAG", b"APETAGEX", b"LYRICS")
 """Where MP3 files were joined, these stand between the sound."""
 _FIX: Final = "give WAV, MP3, M4A, OGG, WebM or FLAC"
+_MAX_GAP_S: Final = 0.5
+"""The timestamps of a live recording jitter, but by less."""
 _PAUSE_SAMPLES: Final = SAMPLE_RATE // 4
 _LEAST_LAST_SAMPLES: Final = 2 * SAMPLE_RATE
 _SILENCE: Final = 16
@@ -82,12 +82,9 @@ class Recording:
         is_empty = (
             self._source.is_file() and not self._source.stat().st_size if isinstance(self._source, Path) else not audio
         )
-        self._faults = 0
         self.seconds = 0 if is_empty else sum(map(len, self._decoded())) / 2 / SAMPLE_RATE
         if not self.seconds:
-            raise Refused(f"{self._name} {'is damaged' if self._faults else 'has no sound'}", field="file", fix=_FIX)
-        if self._faults:
-            _log.warning("%s is damaged or cut short; %.1f s of it can be read", self._name, self.seconds)
+            raise Refused(f"{self._name} has no sound that can be read", field="file", fix=_FIX)
 
     def windows(self) -> Generator[AudioWindow, None, None]:
         start, waiting = 0, bytearray()
@@ -115,15 +112,35 @@ class Recording:
             raise Refused(f"{self._name}: {error.strerror}", field="file") from None
 
     def _frames(self, container: av.container.InputContainer) -> Iterator[av.AudioFrame]:
-        """Like a player, it skips a packet that cannot be decoded, and ends where no further one can be found."""
+        """Raises Refused where sound is lost, because words would be missing and later times would be early.
+
+        Only the first and the last packet may be unreadable, as in a piece of a stream.
+        """
+        seconds, is_broken = 0.0, False
+        expected: float | None = None
         try:
-            for packet in container.demux(stream := container.streams.audio[0]):
+            for number, packet in enumerate(container.demux(stream := container.streams.audio[0])):
+                if is_broken and packet.size:
+                    raise self._damaged(seconds)
                 try:
-                    yield from stream.decode(packet)
+                    frames = stream.decode(packet)
                 except av.FFmpegError:
-                    self._faults += not bytes(packet).startswith(_TAGS)
+                    is_broken = number > 0 and not bytes(packet).startswith(_TAGS)
+                    continue
+                for frame in frames:
+                    length = frame.samples / frame.sample_rate
+                    if frame.time is not None:  # most containers skip a damaged part without an error
+                        if expected is not None and frame.time > expected + _MAX_GAP_S:
+                            raise self._damaged(seconds)
+                        expected = frame.time + length
+                    seconds += length
+                    yield frame
         except av.FFmpegError:
-            self._faults += 1
+            raise self._damaged(seconds) from None
+
+    def _damaged(self, seconds: float) -> Refused:
+        fix = "copy it again, or keep what can be read: `ffmpeg -i FILE -af aresample=async=1 repaired.wav`"
+        return Refused(f"{self._name} is damaged or has a gap after {seconds:.1f} s", field="file", fix=fix)
 
 
 def _mixed(frames: Iterator[av.AudioFrame]) -> Iterator[bytes]:

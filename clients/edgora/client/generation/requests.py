@@ -9,7 +9,6 @@ from typing import Any, NamedTuple
 from edgora.client.generation.tools import checked_text, chosen_tools, earlier_call, present, schema_text
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.generation import (
-    MAX_PROMPT_LENGTH,
     MAX_SEED,
     MAX_STOP_LENGTH,
     MAX_STOPS,
@@ -25,6 +24,8 @@ __all__ = ["MAX_TOKENS", "TEMPERATURE", "ChatRequest", "Messages", "chat_request
 Messages = str | Sequence[Mapping[str, Any]]
 
 MAX_TOKENS, TEMPERATURE = 512, 0.3
+_PROMPT_BYTES = 221
+"""Whisper reads 222 tokens of a prompt, to which it adds a space. The client has no tokenizer, and a byte can be a token."""
 _ROLES: Mapping[str, Any] = {role: role for role in ("system", "user", "assistant", "tool")} | {"developer": "system"}
 _OWN_KEYS = {"assistant": ("tool_calls", "parsed"), "tool": ("tool_call_id",)}
 """Beside role, content and name. OpenAI's client repeats a typed answer's content as `parsed`."""
@@ -87,7 +88,10 @@ def speech_request(language: object, prompt: object, temperature: object) -> Lon
     language = language or ""
     if not (isinstance(language, str) and re.fullmatch("|[a-z]{2,3}", language)):
         raise Refused(f"the language is {language!r:.60}", field="language", fix='give its code, such as "en"')
-    text = checked_text(prompt or "", "prompt")[-MAX_PROMPT_LENGTH:]  # the model reads even less
+    text = checked_text(prompt or "", "prompt").strip()
+    if (size := len(text.encode())) > _PROMPT_BYTES:
+        detail = f"the prompt has {size:,} bytes, and only {_PROMPT_BYTES} are sure to fit the model's 222 tokens"
+        raise Refused(detail, field="prompt", fix=f"shorten it to {_PROMPT_BYTES} bytes of UTF-8")
     return LongSpeechCall(b"", language, text, round(1000 * _number(temperature or 0, "temperature", Real, 0, 1)))
 
 

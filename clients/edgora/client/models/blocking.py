@@ -75,9 +75,9 @@ class Model(ModelBase):
         batches: Batching = True,
         **options: Any,
     ) -> Map[Outputs]:
-        """Like `run` for each item, in batches and on many servers at once.
+        """Like `run` for each item, on many servers at once. Items are joined into batches where that changes no result.
 
-        batches: With False, each item is a task of its own. "join" says that the first axis is a batch, where the graph does not show it.
+        batches: "join" joins items along their first axis even if the graph does not show that this is safe. With False, each item is a task of its own.
         options: `ordered`, `return_exceptions`, `progress`, `proof` and the limits, as for `Client.map`.
         """
         return self._models.map(self._caller, items, outputs, options, batches=batches)

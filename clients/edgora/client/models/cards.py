@@ -90,7 +90,7 @@ class Card(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True
     picture: Picture | None = None
     labels: list[str] = []
     max_tokens: Annotated[int, msgspec.Meta(ge=0)] = 0
-    """Longer texts are cut."""
+    """A longer text is refused, or cut if the user asks for that."""
     truncation_side: Literal["left", "right"] = "right"
     prompt: str = ""
     """It stands before each text, unless the user gives another."""

@@ -26,8 +26,6 @@ from edgora.wire.tasks.runtimes import ONNX, RUNTIMES
 
 __all__ = ["ModelFile", "TensorInfo", "external_files", "without_zipmap"]
 
-_BATCH = re.compile(r".*batch.*|n|b", re.IGNORECASE)
-"""How exporters name the axis along which items do not affect each other."""
 _NAMED = re.compile(r"(?!none$|unk$|dynamic$)[a-z_].*", re.IGNORECASE)
 """Other words, such as "?" and "None", stand for any length."""
 _OTHER_FORMATS = {
@@ -94,11 +92,9 @@ class ModelFile:
 
     @property
     def takes_batches(self) -> bool:
-        """Whether items may be joined along the first axis."""
-        firsts = {(info.shape or (None,))[0] for info in (*self.inputs, *self.outputs) if not info.is_optional}
-        if self._rows != "unknown":
-            return self._rows == "apart" and not any(isinstance(axis, int) for axis in firsts)
-        return len(firsts) == 1 and isinstance(axis := firsts.pop(), str) and bool(_BATCH.fullmatch(axis))
+        """Whether its operators show that joining items along the first axis changes no result."""
+        firsts = ((info.shape or (None,))[0] for info in (*self.inputs, *self.outputs) if not info.is_optional)
+        return self._rows == "apart" and not any(isinstance(axis, int) for axis in firsts)
 
     @property
     def mixes_rows(self) -> bool:

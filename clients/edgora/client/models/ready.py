@@ -1,8 +1,8 @@
 """From photos and texts to the inputs of a ready model, and from its outputs to labels, boxes and vectors."""
 
 import os
-import warnings
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from copy import copy
 from io import BytesIO
 from typing import Any
 
@@ -13,7 +13,7 @@ from PIL import Image, ImageOps
 from edgora.client.models import require_libraries
 from edgora.client.models.arrays import Arrays
 from edgora.client.models.calls import Caller
-from edgora.client.models.cards import DEFAULTS, GRAPH, TOKENIZER, Purpose, cached_folder, read_card
+from edgora.client.models.cards import DEFAULTS, GRAPH, TOKENIZER, Purpose, cache_folder, cached_folder, read_card
 from edgora.client.models.fitting import fitted
 from edgora.client.models.results import Box, Found, Label, ModelSource, Outputs, Photo, Where
 from edgora.client.models.sources import ready_folder, version_of
@@ -42,7 +42,7 @@ class Vectors(np.ndarray[Any, np.dtype[np.float32]]):
     tokens: int = 0
     """Of all texts, as far as the model read them."""
     truncated: tuple[int, ...] = ()
-    """The numbers of the texts that were longer than the model reads."""
+    """The numbers of the texts that `truncate=True` has cut."""
 
     def __array_wrap__(self, array: Any, context: Any = None, return_scalar: bool = False, /) -> Any:
         return array[()] if return_scalar else array.view(np.ndarray)
@@ -115,16 +115,28 @@ class Ready:
             raise Refused(f"the texts are a {type(texts).__name__}", field="texts", fix="give a str, or a list of them")
         prompt = self._prompt(prompt, prompt_name)
         read = [self._tokens(n, prompt, text) for n, text in enumerate([texts] if isinstance(texts, str) else texts)]
-        if (cut := tuple(number for number, (_, is_cut) in enumerate(read) if is_cut)) and not truncate:
-            which = f"text {cut[0]:,} is" if len(cut) == 1 else f"text {cut[0]:,} and {len(cut) - 1:,} more are"
-            detail = f"{which} longer than the {self.card.max_tokens:,} tokens that {self.card.title} reads"
-            if truncate is not None:
-                raise Refused(detail, field="truncate", fix="split long texts, or let `truncate` cut them")
-            warnings.warn(f"{detail}; the rest is cut. Split long texts, or give truncate=True", stacklevel=1)
+        if (cut := tuple(number for number, (_, too_long) in enumerate(read) if too_long)) and not truncate:
+            raise self._too_long(cut, read[cut[0]][1])
         (shape,) = (info.shape for info in self.caller.file.outputs if info.name == "vectors")
         size = shape[-1] if shape and isinstance(shape[-1], int) else 0
-        most = 0 if self.caller.file.mixes_rows else _BATCH_TOKENS
+        file = self.caller.file
+        # A converted network is one that sentence-transformers runs in batches too, unless it was quantised since.
+        is_converted = bool(self.card.source) or self._folder.parent == cache_folder()
+        most = _BATCH_TOKENS if file.takes_batches or (is_converted and not file.mixes_rows) else 0
         return Batches([tokens for tokens, _ in read], size, cut, most, is_one=isinstance(texts, str))
+
+    def _too_long(self, numbers: Sequence[int], first: str) -> Refused:
+        size = f"{len(first):,} characters"
+        if len(first) <= _CHARACTERS_PER_TOKEN * self.card.max_tokens:
+            counter = copy(self._tokenizer)  # other threads may be using ours
+            counter.no_truncation()
+            size = f"{len(counter.encode(first.encode(errors='replace').decode())):,} tokens"
+        detail = (
+            f"text {numbers[0]:,} (counted from 0) has {size}; {self.card.title} reads {self.card.max_tokens:,} tokens"
+        )
+        if len(numbers) > 1:
+            detail += f", and {len(numbers):,} texts are too long"
+        return Refused(detail, field="truncate", fix="split long texts, or give truncate=True to cut them")
 
     def _prompt(self, prompt: object, name: str | None) -> str:
         card = self.card
@@ -142,14 +154,14 @@ class Ready:
             raise Refused(detail, field="prompt", fix='give prompt="", or pool the states of `edge.model` yourself')
         return prompt
 
-    def _tokens(self, number: int, prompt: str, text: object) -> tuple[NDArray[np.int32], bool]:
-        """Also return whether the text was cut."""
+    def _tokens(self, number: int, prompt: str, text: object) -> tuple[NDArray[np.int32], str]:
+        """Return the tokens that the model reads, and the whole text with its prompt if that is too long."""
         if not isinstance(text, str):
             raise Refused(f"text {number:,} is the {type(text).__name__} {text!r:.40}", field="texts", fix="give str")
         whole, most = prompt + text, _CHARACTERS_PER_TOKEN * self.card.max_tokens
         kept = whole[-most:] if self.card.truncation_side == "left" else whole[:most]
         encoding = self._tokenizer.encode(kept.encode(errors="replace").decode())
-        return np.array(encoding.ids, np.int32), len(whole) > most or bool(encoding.overflowing)
+        return np.array(encoding.ids, np.int32), whole if len(whole) > most or encoding.overflowing else ""
 
     def _label(self, number: int) -> str:
         return self.card.labels[number] if 0 <= number < len(self.card.labels) else str(number)

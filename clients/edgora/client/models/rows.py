@@ -80,8 +80,16 @@ class _Values:
         elif operator == "Reshape" and inputs[0] in self.ranks:
             if inputs[1] in self._shapes:
                 self.ranks[node.output[0]] = self._shapes[inputs[1]]
-            elif (shape := self._integers(inputs[1]))[:1] == [-1]:
+            elif (shape := self._integers(inputs[1]))[:1] == [-1] or (
+                shape[:1] == [0] and self.ranks[inputs[0]] > 0 and not given.get("allowzero")  # 0 copies the axis
+            ):
                 self.ranks[node.output[0]] = len(shape)
+        elif operator == "Gather" and not varying and not given.get("axis"):
+            table, indices = (self._constants[name].dims for name in inputs)
+            # Only its shape is known, as of a weight in another file.
+            self._constants[node.output[0]] = onnx.TensorProto(
+                dims=[*indices, *table[1:]], data_location=onnx.TensorProto.EXTERNAL
+            )
         elif operator == "Cast" and inputs[0] in self.ranks:
             self.ranks[node.output[0]] = self.ranks[inputs[0]]
         elif varying and all(self.ranks.get(name, 0) > 0 for name in varying):
@@ -100,6 +108,8 @@ class _Values:
             return [rank + len(constants[0]) - 1]
         if varying == inputs[1:] and operator == "ArrayFeatureExtractor" and len(constants[0]) == 1:
             return [_LOOKED_UP]
+        if varying == inputs and operator == "MatMul" and rank > 2:  # one product for each row, as in attention
+            return [rank]
         is_bias_varying = operator == "Gemm" and varying == inputs[::2]
         if varying != (inputs if operator == "Concat" else inputs[:1]) and not is_bias_varying:
             return ()

@@ -110,7 +110,7 @@ class ModelWork(ProgramWork):
         ends = list(accumulate((len(next(iter(unit.payload.values()))) for unit in units), initial=0))
         for name, array in whole.items():
             if array.shape[:1] != (ends[-1],):
-                self._stays_apart = True  # its first axis only has the name of a batch
+                self._stays_apart = True  # its outputs do not have one row for each row of its inputs
                 raise Refused(f"{name!r} has the shape {list(array.shape)} for a batch of {ends[-1]}", field="outputs")
 
         def share(total: int, start: int, end: int) -> int:

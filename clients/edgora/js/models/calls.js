@@ -24,7 +24,8 @@ const SPARE_FUEL = 1.25; // in the sandbox, fuel depends a little on the values
 const SANDBOX_OUTPUT_BYTES = 2 ** 22; // enough for the vectors of a batch of the shortest texts
 
 /** Throw unless the options suit a model. @param {Options} options */
-export function checkOptions({ top = 1, threshold = 0, runtime }) {
+export function checkOptions({ top = 1, threshold = 0, truncate = false, runtime }) {
+  if (typeof truncate !== "boolean") throw refused(`truncate is ${truncate}`, { field: "truncate", fix: "give true or false" });
   if (!(Number.isInteger(top) && top >= 1)) throw refused(`top is ${top}`, { field: "top", fix: "give a whole number from 1" });
   if (!(threshold >= 0 && threshold <= 1)) throw refused(`threshold is ${threshold}`, { field: "threshold", fix: "give a number from 0 to 1" });
   if (![undefined, "native", "sandbox"].includes(runtime)) throw refused(`runtime is ${runtime}`, { field: "runtime", fix: 'give "native" or "sandbox", or leave it out' });

@@ -39,7 +39,7 @@ export function openModel(address) {
 
 /** @implements {Interface} */
 export class Model {
-  /** @type {Promise<(texts: unknown) => Tensors> | undefined} */
+  /** @type {Promise<(texts: unknown, truncate?: boolean) => Tensors> | undefined} */
   #textReader;
   /** @type {Map<string, number>} the fuel of the last run in the sandbox, by the shape of its input */
   sandboxFuel = new Map();
@@ -58,13 +58,13 @@ export class Model {
     };
   }
 
-  /** @param {InputFile | undefined} input @param {Settings["readPicture"]} readPicture @returns {Promise<Tensors>} */
-  async tensorsOf(input, readPicture) {
+  /** @param {InputFile | undefined} input @param {Settings["readPicture"]} readPicture @param {boolean} [truncate] @returns {Promise<Tensors>} */
+  async tensorsOf(input, readPicture, truncate) {
     const { picture, max_tokens: maxTokens = 0 } = this.card;
     if (!picture) {
       this.#textReader ??= Promise.all([import("./texts.js"), get(`${this.url}/tokenizer.json`)]).then(async ([{ textReader }, response]) => textReader(await response.json(), maxTokens, this.card));
       this.#textReader.catch(() => { this.#textReader = undefined; });
-      return (await this.#textReader)(input);
+      return (await this.#textReader)(input, truncate);
     }
     if (arePixels(input)) return { pixels: pictureTensor(picture, input) };
     if (!readPicture || !input || typeof input === "string" || Array.isArray(input)) {

@@ -7,14 +7,14 @@ import { refused } from "../wire/errors.js";
 
 const LIBRARY = new URL("../vendor/huggingface-tokenizers/tokenizers.min.mjs", import.meta.url).href;
 const MAX_BATCH_TOKENS = 2_048; // with padding. A first offer in the sandbox has fuel for so many
-const CHARACTERS_PER_TOKEN = 100; // more than any token has; the rest of a text would be cut anyway
+const CHARACTERS_PER_TOKEN = 100; // more than any token has, so a longer text need not be read to its end
 
 /**
  * Return a function that gives the tensors of a batch of texts.
  * @param {object} description the content of tokenizer.json
- * @param {number} maxTokens longer texts are cut, with a warning
+ * @param {number} maxTokens a longer text is refused, or cut with `truncate`
  * @param {Partial<Card>} card
- * @returns {Promise<(texts: unknown) => Tensors>}
+ * @returns {Promise<(texts: unknown, truncate?: boolean) => Tensors>}
  */
 export async function textReader(description, maxTokens, { prompt = "", truncation_side: side, include_prompt: includesPrompt = true } = {}) {
   if (prompt && !includesPrompt) throw refused("the model has include_prompt = false, which Edgora cannot follow", { field: "model" });
@@ -23,7 +23,7 @@ export async function textReader(description, maxTokens, { prompt = "", truncati
   const encode = (text, special = true) => tokenizer.encode(text, { add_special_tokens: special }).ids;
   const [framed, bare] = [encode("a"), encode("a", false)];
   const closing = framed.length - 1 - framed.lastIndexOf(bare[bare.length - 1]); // such as [SEP], which a cut text keeps
-  return (given) => {
+  return (given, truncate = false) => {
     const texts = typeof given === "string" ? [given] : given;
     if (!Array.isArray(texts) || !texts.length || texts.some((text) => typeof text !== "string")) {
       throw refused("this model takes texts", { field: "FILE", fix: "give a string, or a list of strings" });
@@ -34,8 +34,14 @@ export async function textReader(description, maxTokens, { prompt = "", truncati
     if (texts.length > MAX_BATCH_TOKENS) throw tooMany();
     const most = CHARACTERS_PER_TOKEN * maxTokens;
     const rows = texts.map((text) => encode(side === "left" ? (prompt + text).slice(-most) : (prompt + text).slice(0, most)));
-    const cut = rows.flatMap((row, index) => (row.length > maxTokens || prompt.length + texts[index].length > most ? [index] : []));
-    if (cut.length) console.warn(`edgora: the model reads ${maxTokens} tokens, so these texts are cut: ${cut.join(", ")}`);
+    const lengths = texts.map((text) => prompt.length + text.length);
+    const long = truncate ? -1 : rows.findIndex((row, index) => row.length > maxTokens || lengths[index] > most);
+    if (long >= 0) {
+      const size = lengths[long] > most ? `${lengths[long]} characters` : `${rows[long].length} tokens`;
+      throw refused(`text ${long} (counted from 0) has ${size}; the model reads ${maxTokens} tokens`, {
+        field: "truncate", fix: "split long texts, or give the option truncate: true to cut them",
+      });
+    }
     if (rows.some((row) => !row.every(Number.isInteger))) {
       throw refused("the model's tokenizer gives no number for one of these words", { field: "model", fix: "use a model with WordPiece, BPE or Unigram" });
     }

@@ -127,12 +127,13 @@ def test_labels_stay_whole_and_several_can_be_true(tmp_path):
         classify(classifier(tmp_path / "c", {"num_labels": 3}), BLACK)
 
 
-def test_a_text_that_is_cut_is_told_or_refused(tmp_path):
+def test_a_long_text_is_refused_unless_it_may_be_cut(tmp_path):
     folder, texts = embedder(tmp_path / "model"), ["red " * 14, "red " * 15, " " * 10_000 + "red"]
-    with pytest.warns(UserWarning, match="text 1 and 1 more are longer than the 16 tokens"):
-        assert embed(folder, texts).truncated == (1, 2)
-    with pytest.raises(Refused, match="text 1 is longer"):
-        embed(folder, texts[:2], truncate=False)
+    assert embed(folder, texts, truncate=True).truncated == (1, 2)
+    with pytest.raises(Refused, match=r"text 1 .* has 17 tokens; model reads 16 tokens, and 2 texts are too long"):
+        embed(folder, texts)
+    with pytest.raises(Refused, match=r"text 0 .* has 10,003 characters"):
+        embed(folder, texts[2])
 
 
 @pytest.mark.parametrize(

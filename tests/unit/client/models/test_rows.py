@@ -2,15 +2,24 @@
 
 import numpy as np
 import pytest
-from onnx import helper
+from onnx import helper, numpy_helper
 
 from edgora.client.models.graphs import ModelFile
-from edgora.client.models.sources import locate
+from edgora.client.models.ready import Ready
+from edgora.client.models.sources import locate, ready_folder
+from support.samples import saved_models, small_models
 from support.samples.small_models import FLOAT, model_of, reference, save, weights
 
 pytestmark = pytest.mark.usefixtures("own_cache")
 node = helper.make_node
 X = np.random.default_rng(0).normal(size=(60, 4)).astype("f")
+
+
+def integers(name, values):
+    return node("Constant", [], [name], value=numpy_helper.from_array(np.array(values, np.int64)))
+
+
+SQUARES = integers("shape", [0, 2, 2]), node("Reshape", ["x", "shape"], ["a"])
 
 
 @pytest.mark.parametrize(
@@ -24,6 +33,11 @@ X = np.random.default_rng(0).normal(size=(60, 4)).astype("f")
         (None, [node("Gemm", ["x", "x"], ["a"], transB=1), node("MatMul", ["a", "x"], ["y"])], False),
         (None, [node("ReduceMax", ["x"], ["a"], axes=[1], keepdims=0), node("Sub", ["x", "a"], ["y"])], False),
         (None, [node("Add", ["x", "w"], ["y"])], False),
+        ("batch", [node("Einsum", ["x"], ["a"], equation="ij->j"), node("Sub", ["x", "a"], ["y"])], False),
+        (None, [*SQUARES, node("MatMul", ["a", "a"], ["b"]), node("Flatten", ["b"], ["y"])], True),
+        ("batch", [*SQUARES, node("ReduceMax", ["a"], ["b"], keepdims=0), node("Div", ["x", "b"], ["y"])], False),
+        (None, [integers("i", 1), node("Gather", ["w", "i"], ["a"]), node("Add", ["x", "a"], ["y"])], True),
+        (None, [integers("i", [0, 1, 2, 3]), node("Gather", ["w", "i"], ["a"]), node("Add", ["x", "a"], ["y"])], False),
     ],
 )
 def test_rows_are_joined_exactly_where_onnxruntime_gives_the_same(tmp_path, axis, nodes, joins):
@@ -31,6 +45,23 @@ def test_rows_are_joined_exactly_where_onnxruntime_gives_the_same(tmp_path, axis
     alone = [reference(model, {"x": row[None]})["y"][0] for row in X[:4]]
     assert np.allclose(reference(model, {"x": X[:4]})["y"], alone, atol=1e-5) == joins
     assert ModelFile(save(model, tmp_path / "m.onnx")).takes_batches == joins
+
+
+@pytest.mark.parametrize("make", [saved_models.classifier, saved_models.embedder])
+def test_resnet_and_bert_take_batches_as_they_are_converted(tmp_path, make):
+    assert ModelFile(ready_folder(make(tmp_path / "saved")) / "model.onnx").takes_batches
+
+
+def test_texts_share_a_batch_only_if_that_is_known_to_change_no_vector(tmp_path):
+    folder, texts = small_models.ready("embed", tmp_path / "words"), ["red", "blue blue"]
+    assert len(Ready("embed", folder, {}).batches(texts)) == 1
+    model = small_models.word_counts()
+    model.graph.node[-1].output[0] = "counts"
+    model.graph.node.extend(
+        [node("Einsum", ["counts"], ["all"], equation="ij->j"), node("Add", ["counts", "all"], ["vectors"])]
+    )
+    save(model, folder / "model.onnx")
+    assert saved_models.embed(folder, texts).tolist() == [[0, 2, 0, 0], [0, 0, 0, 4]]
 
 
 @pytest.mark.slow

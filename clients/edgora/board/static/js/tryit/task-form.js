@@ -202,7 +202,8 @@ export class TaskForm {
       if (revision !== this.#revision) return;
       this.submitRow.hidden = false;
       this.priceLine.classList.add("try-fault");
-      setText(this.priceLine, errorText(error));
+      // The form has no option `truncate`, which the client's fix names.
+      setText(this.priceLine, error.field === "truncate" ? `${error.message}: shorten it` : errorText(error));
       const isTransient = error.passing;
       if (isTransient) this.#quoteTimer = setTimeout(() => this.#showQuote(revision), RETRY_MS);
     }
