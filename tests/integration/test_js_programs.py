@@ -55,9 +55,23 @@ COPY = """
 """Prints its environment and its input, and copies the file that its first argument names to `copy`.
 
 Its exit status is the number of further arguments."""
+LOOK = r"""
+(module
+  (import "wasi_snapshot_preview1" "clock_time_get" (func $time (param i32 i64 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "random_get" (func $random (param i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
+  (memory (export "memory") 1)
+  (data (i32.const 0) "\10\00\00\00\18")
+  (func (export "_start")
+    (drop (call $time (i32.const 0) (i64.const 0) (i32.const 16)))
+    (drop (call $random (i32.const 24) (i32.const 16)))
+    (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 8)))))
+"""
+"""Writes the time and 16 random bytes."""
 _COMMAND = '(module (memory (export "memory") 1) (func (export "_start") (local $n i32) {}))'
 MODULES = {
     "copy": COPY,
+    "look": LOOK,
     "count": _COMMAND.format(
         "(loop (br_if 0 (i32.lt_u (local.tee $n (i32.add (local.get $n) (i32.const 1))) (i32.const 1000))))"
     ),

@@ -25,7 +25,7 @@ import { isImageRequest, isProgram, decodeOutput, readRequest, prepareOrders } f
 /** @import { Work } from "./ticket.js" */
 
 const DEFAULT_DEPOSIT_WEI = 10n ** 16n;
-const CHANNEL_OPTIONS = ["args", "env", "files", "publicFiles", "seconds", "memory", "maxCost", "maxPrice", "audit", "verify", "top", "threshold", "truncate", "runtime", "servers"];
+const CHANNEL_OPTIONS = ["args", "env", "files", "publicFiles", "seed", "seconds", "memory", "maxCost", "maxPrice", "audit", "verify", "top", "threshold", "truncate", "runtime", "servers"];
 const QUOTE_WAIT_MS = 30_000; // how long a quote waits for unavailable nodes
 const MAX_WAIT_MS = 120_000; // how long a deposit or an exit waits
 const CLOSE_MS = 2_000;
@@ -85,6 +85,7 @@ class UE {
     if (!isModel(kernel)) return (await import("./programs/index.js")).readProgram(/** @type {Octets} */ (kernel), file, options);
     const { checkOptions, modelProgram, openModel } = await import("./models/index.js");
     checkOptions(options);
+    checkSeed(kernel, options);
     const model = await openModel(kernel.url);
     const tensors = await model.tensorsOf(file, this.readPicture, options.truncate);
     return session.retryUnavailable((turn) => modelProgram(turn, model, tensors, options, this.report), QUOTE_WAIT_MS, this.report);
@@ -164,6 +165,7 @@ class UE {
   async channel(kernel, options = {}) {
     const [unfit] = Object.entries(options).find(([name, value]) => !CHANNEL_OPTIONS.includes(name) && value !== undefined) ?? [];
     if (unfit) throw refused(`a channel has no option ${unfit}`, { field: unfit, fix: `there are ${CHANNEL_OPTIONS.join(", ")}` });
+    checkSeed(kernel, options);
     if (options.verify || this.#trusting.verify) throw refused("a channel answers first, and is checked afterwards", { field: "verify", fix: "leave it out" });
     if (!globalThis.WebSocket) throw refused("a channel needs WebSocket", { field: "channel", fix: "use Node 22, or node --experimental-websocket" });
     const { Channel, Packs, kernelWork, programWork } = await import("./channels/work.js"); // few pages need it
@@ -280,6 +282,11 @@ class UE {
 
 /** @param {Runnable} kernel @returns {kernel is Model} */
 const isModel = (kernel) => typeof kernel === "object" && "card" in kernel;
+
+/** Throw if a seed would have no effect. @param {Runnable} kernel @param {Pick<Options, "seed">} options */
+function checkSeed(kernel, { seed }) {
+  if (seed !== undefined && (typeof kernel === "string" || isModel(kernel))) throw refused("the option seed is for a module of your own", { field: "seed", fix: "leave it out" });
+}
 
 /** @param {any} account */
 const balanceOf = ({ free, reserved, spent }) => ({ free: BigInt(free), reserved: BigInt(reserved), spent: BigInt(spent) });

@@ -27,11 +27,21 @@ test("a kernel pays fine prices, and the ledger charges what the result says", a
 
 test("a program gets arguments, environment and files, and what it wrote survives its exit status", async () => {
   const files = Object.fromEntries(Array.from({ length: 80 }, (_, at) => [`ü/${at} b`, `text ${at}`.repeat(at)]));
-  const result = await ue.compute(copy, "typed", { args: ["ü/3 b", "exit", "2"], env: { NOTE: "a=b" }, files, publicFiles: [new File(["open"], "model")] });
+  const result = await ue.compute(copy, "typed", { args: ["ü/3 b", "exit", "2"], env: { NOTE: "a=b" }, files, publicFiles: [new File(["open"], "model")], verify: false });
   assert.deepEqual([result.code, result.exitStatus, result.reason], ["TRAP", 2, "exit status 2"]);
   assert.equal(text(result.output), "NOTE=a=b\0typed");
   assert.deepEqual([...result.files].map(([path, content]) => [path, text(content)]), [["copy", files["ü/3 b"]]]);
   writeFileSync("copied.json", JSON.stringify(result.proof));
+});
+
+test("a program gets the time and fresh random bytes, unless it has a seed", async () => {
+  const look = async (options) => Buffer.from((await ue.compute(readFileSync("look.wasm"), "", options)).output);
+  const [one, other, seeded, again] = await Promise.all([{}, {}, { seed: 7 }, { seed: 7 }].map(look));
+  const msOf = (output) => Number(output.readBigUInt64LE() / 1_000_000n);
+  assert.ok(Math.abs(msOf(one) - Date.now()) < 60_000);
+  assert.notDeepEqual(one.subarray(8), other.subarray(8));
+  assert.deepEqual([seeded, msOf(seeded)], [again, Date.UTC(2000, 0)]);
+  for (const refusal of [ue.compute("spin", "", { seed: 1 }), ue.channel("chat", { seed: 1 })]) await assert.rejects(refusal, { field: "seed" });
 });
 
 test("a task for members has the flag and file keys of its own, and its log comes with the result", async (context) => {

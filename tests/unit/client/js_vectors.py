@@ -330,13 +330,14 @@ def program(market: Domain) -> Json:
     files = (FileRef(keccak(b"file"), 2**31), FileRef(bytes(32), 0))
     long = LongOffer.of(offer(), fine_price=1_001, run_ms=600_000, runs=2, module_bytes=9, runtime="wasi", files=files)
     paths = (InputFile("a/\u00fc", Extent(0, 0, 3)), InputFile("b", Extent(1, 0, 0)))
+    env = ("A=b", f"EDGORA_SALT={2**100 + 255:032x}")
     return {
         "offer": {**msgspec.to_builtins(offer_body(long)), "nonce": str(long.nonce)},
         "packed": hex0x(encode(long)),
         "task": hex0x(long.digest(market)),
         "max_cost": str(long.max_cost),
         "file": hex0x(SealedBytes(b"7" * (CHUNK_BYTES + 1), bytes(32)).manifest.id),
-        "input": hex0x(ProgramInput(("task", "two words"), ("A=b",), b"in", paths, (bytes(32), b"")).pack()),
+        "input": hex0x(ProgramInput(("task", "two words"), env, b"in", paths, (bytes(32), b"")).pack()),
         "large": hex0x(salted_digest(bytes(32), 1, bytes(2**24 + 1))),
     }
 

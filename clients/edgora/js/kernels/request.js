@@ -31,7 +31,7 @@ import { TaskInput } from "../wire/structures.js";
  *   numbered from 0 and built on demand; `strips` is null unless a picture takes several tasks
  */
 
-const PROGRAM_OPTIONS = /** @type {const} */ (["files", "publicFiles", "env", "seconds", "memory"]);
+const PROGRAM_OPTIONS = /** @type {const} */ (["files", "publicFiles", "env", "seed", "seconds", "memory"]);
 const DEFAULT_OUTPUT_OCTETS = 1_048_576; // for the user's own module
 
 /** @param {InputFile} file @returns {Promise<Octets>} */

@@ -38,7 +38,7 @@ import { WASI } from "./program.js";
  * @property {Octets} plaintext
  * @property {{id: Octets, size: number}[]} files
  * @property {number} source
- * @property {string} job names the module with all that it is given
+ * @property {string} job names all that the module is given, but for the time and a fresh salt
  * @property {Ladder} ladder
  * @property {AttemptLimits} first
  * @property {number} runMs the most processor time of an attempt
@@ -119,9 +119,10 @@ export async function makePlan(session, storage, program, preferences, report, s
   const uploads = [];
   for (const file of program.uploads) uploads.push(await Upload.of(session, storage, file, report, signal, isForMembers(preferences)));
   const files = uploads.map(({ known, file }) => ({ id: known.id, size: file.blob.size }));
-  const plaintext = program.plaintext(uploads.map(({ known }) => known.key));
+  const keys = uploads.map(({ known }) => known.key);
+  const plaintext = program.plaintext(keys);
   const holder = await winningHolder(session, uploads, sources);
-  const job = hex0x(await sha256(concat(plaintext, ...files.map(({ id }) => id))));
+  const job = hex0x(await sha256(concat(program.plaintext(keys, false), ...files.map(({ id }) => id))));
   const known = /** @type {KnownRun | undefined} */ (module.length ? await storage.get(needsKey(module)) : undefined);
   const exact = known?.job === job && known.ended ? known.needs : undefined;
   ({ ladder, runMs } = ladderFor(executors, exact));

@@ -3,6 +3,7 @@
 import { readModule } from "../kernels/modules.js";
 import { argumentList } from "../kernels/request.js";
 import { formatBytes, formatCount, PAGE_BYTES, parseBytes } from "../wire/amounts.js";
+import { hex0x } from "../wire/bytes.js";
 import { refused, tooLarge } from "../wire/errors.js";
 import { pack } from "../wire/msgpack.js";
 import { isPlainPath } from "./results.js";
@@ -25,7 +26,7 @@ const MAX_PATHS = 65_536;
 const MAX_STRINGS = 65_536;
 
 /** No large file is read yet. @param {Octets} wasm @param {InputFile | undefined} stdin @param {Options} options */
-export async function readProgram(wasm, stdin, { args = [], env = {}, files, publicFiles, seconds, memory, memoryPages, fuelLimit, outputOctets, ...others }) {
+export async function readProgram(wasm, stdin, { args = [], env = {}, files, publicFiles, seed, seconds, memory, memoryPages, fuelLimit, outputOctets, ...others }) {
   const { module, initialPages } = readModule(wasm);
   if (seconds !== undefined && !(seconds >= 0.001 && seconds < Infinity)) {
     throw refused(`${seconds} seconds are no time to run in`, { field: "seconds", fix: "give a number above 0" });
@@ -44,7 +45,9 @@ export async function readProgram(wasm, stdin, { args = [], env = {}, files, pub
     if (!name || name.includes("=")) throw refused(`'${name}' is not the name of a variable`, { field: "env" });
     return `${name}=${value}`;
   });
-  if (argv.length + variables.length > MAX_STRINGS) throw tooLarge(`more than ${formatCount(MAX_STRINGS)} arguments and variables`, { field: "args" });
+  const seeded = seed === undefined ? [] : [saltOfSeed(seed)];
+  const fresh = seed === undefined ? freshVariables() : [];
+  if (argv.length + variables.length + seeded.length + fresh.length > MAX_STRINGS) throw tooLarge(`more than ${formatCount(MAX_STRINGS)} arguments and variables`, { field: "args" });
   for (const [field, texts] of Object.entries({ args: argv, env: variables })) {
     const wrong = texts.find((text) => text.includes("\0"));
     if (wrong) throw refused(`${JSON.stringify(wrong)} has a NUL, which no program can be given`, { field });
@@ -69,9 +72,20 @@ export async function readProgram(wasm, stdin, { args = [], env = {}, files, pub
     runtime: WASI, module, initialPages, uploads, inputBytes,
     /** The user's limits; each may be undefined. */
     limits: { fuel: fuelLimit, memoryPages, outputBytes: outputOctets, runMs: seconds && Math.round(1000 * seconds) },
-    /** The ProgramInput of edgora.wire.tasks.inputs, given the key of each upload. */
-    plaintext: (/** @type {Octets[]} */ keys) => pack([argv, variables, stdinField, paths, keys]),
+    /** The ProgramInput of edgora.wire.tasks.inputs, given the key of each upload. To recognise the same work, leave out what is fresh. */
+    plaintext: (/** @type {Octets[]} */ keys, withFresh = true) => pack([argv, [...variables, ...seeded, ...(withFresh ? fresh : [])], stdinField, paths, keys]),
   };
+}
+
+/** The sandbox derives a run's random bytes from its whole input, and starts its clock at EDGORA_TIME_MS. */
+const freshVariables = () => [`EDGORA_SALT=${hex0x(crypto.getRandomValues(new Uint8Array(16))).slice(2)}`, `EDGORA_TIME_MS=${String(Date.now()).padStart(15, "0")}`];
+
+/** @param {number | bigint} seed */
+function saltOfSeed(seed) {
+  if (!(typeof seed === "bigint" || Number.isSafeInteger(seed)) || seed < 0 || seed >= 2n ** 128n) {
+    throw refused(`seed is ${seed}`, { field: "seed", fix: "give a whole number from 0 to 2 ** 128 - 1, as a bigint if it is large" });
+  }
+  return `EDGORA_SALT=${seed.toString(16).padStart(32, "0")}`;
 }
 
 /** @param {unknown} content @param {string} field */

@@ -165,7 +165,7 @@ test("long offers, files and programs are the same bytes", async () => {
   const cipher = await fileCipher(new Uint8Array(32));
   const hashes = await Promise.all([2 ** 20, 1].map(async (length, index) => sha256(await cipher.seal(index, utf8("7".repeat(length))))));
   assert.equal(hex0x(await sha256(packManifest(true, 2 ** 20 + 1, hashes))), file);
-  const options = { args: ["two words"], env: { A: "b" }, files: { "./a/ü": "abc" }, publicFiles: [new File([], "b")] };
+  const options = { args: ["two words"], env: { A: "b" }, seed: 2n ** 100n + 255n, files: { "./a/ü": "abc" }, publicFiles: [new File([], "b")] };
   const program = await readProgram(unhex(vectors.modules[0].wasm), "in", options);
   assert.equal(hex0x(program.plaintext([new Uint8Array(32), new Uint8Array()])), input);
   assert.equal(hex0x(await saltedDigest(new Uint8Array(32), 1, new Uint8Array(2 ** 24 + 1))), large);
@@ -307,6 +307,16 @@ test("a plan's second attempt fits into its deadline", async () => {
   const { plan } = await makePlan(session, new Map(), await readProgram(unhex(vectors.modules[0].wasm), "", {}), wishes, () => {});
   const [{ expectedMs }] = await quoteOrders(session, [orderOf(plan, rungAbove(plan.ladder, plan.first, "fuel", {}))], wishes);
   assert.ok(expectedMs > 24_000);
+});
+
+test("each run has its own salt and time, which the name of its work leaves out", async () => {
+  const planned = async (options) => (await makePlan(sessionWithStranger(), new Map(), await readProgram(unhex(vectors.modules[0].wasm), "", options), {}, () => {})).plan;
+  const [one, other, seeded, again] = await Promise.all([{}, {}, { seed: 0 }, { seed: 0n }].map(planned));
+  const [[, salt, timeMs], [, otherSalt]] = [one, other].map(({ plaintext }) => /EDGORA_SALT=([0-9a-f]{32}).EDGORA_TIME_MS=(\d{15})/.exec(new TextDecoder().decode(plaintext)));
+  assert.ok(salt !== otherSalt && Math.abs(Date.now() - Number(timeMs)) < 60_000);
+  assert.ok(one.job === other.job && one.job !== seeded.job);
+  assert.deepEqual(seeded.plaintext, again.plaintext);
+  for (const seed of [-1, 0.5, 2 ** 53, 2n ** 128n, "1", null]) await assert.rejects(planned({ seed }), { field: "seed" });
 });
 
 test("a server that is away has no room for a task", async () => {
