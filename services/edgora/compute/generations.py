@@ -1,4 +1,5 @@
 """The generations of engines. What a run yields never changes under an id, so each change begins a generation.
+The exception is the clock, which follows the version of the rules (`Limits.has_caller_time`).
 
 1  the engines of all releases up to 0.2.0
 2  a program that was refused memory ends as MEMORY even if it exits with 0, so that a quorum certifies the refusal.

@@ -60,6 +60,8 @@ class Limits:
     """For its executor: end before a further run that would make the task slow at this speed (`times.is_slow`)."""
     filed_fuel: int = 0
     """For its auditors: end after the run with which the executor did."""
+    has_caller_time: bool = True
+    """Whether the input sets the clock (`wasi.host`). False for a task that was opened before version 11 of the rules."""
 
     def __post_init__(self) -> None:
         largest = RUNTIMES[WASI]  # the ledger holds an offer to the limits of its own runtime

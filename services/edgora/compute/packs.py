@@ -101,7 +101,14 @@ def run_pack(
             return ending(ResultCode.WALL, RunLog(f"not done after {limits.wall_ms:,} ms"))
         room = Octets(limits.output_octets - size)
         left = Limits(
-            Fuel(limits.fuel - fuel), limits.memory_pages, room, Millis(wall_ms), cpu_ms, stop_fuel, limits.cores
+            Fuel(limits.fuel - fuel),
+            limits.memory_pages,
+            room,
+            Millis(wall_ms),
+            cpu_ms,
+            stop_fuel,
+            limits.cores,
+            has_caller_time=limits.has_caller_time,
         )
         if isinstance(one_input, ShareInput):
             assert isinstance(pack, SharedInput)

@@ -15,7 +15,7 @@ from edgora.market.audits.channels import is_abandoned
 from edgora.market.machine import BatchView, Market
 from edgora.market.model import rules
 from edgora.market.model.records import ENDED_UNPAID, LAST_DRAW, Lock, Task, with_run
-from edgora.market.tasks import checkers, debts, fine_limits, lifecycle, turns
+from edgora.market.tasks import caller_time, checkers, debts, fine_limits, lifecycle, turns
 from edgora.market.tasks.checks import AUDIT_EXTRA_MS, AUDIT_RUN_FACTOR, tasks_awaiting_draw
 from edgora.wire.encoding.codec import to_u128
 from edgora.wire.market import times
@@ -92,6 +92,8 @@ class RunDuty(NamedTuple):
     cancelled: bool = False
     reopened: bool = False
     """Whether another server had the task before."""
+    has_caller_time: bool = True
+    """Whether the task's input sets the sandbox's clock."""
 
 
 class AuditDuty(NamedTuple):
@@ -121,6 +123,7 @@ class AuditDuty(NamedTuple):
     """In the last draw it asks at least until this time; 0 in the others."""
     code: ResultCode | None = None
     """What the executor has filed."""
+    has_caller_time: bool = True
 
 
 class SettlementDuty(NamedTuple):
@@ -154,7 +157,7 @@ def likely_run(market: Market, offer_id: bytes, offer: Offer, server: int, now_m
     run = lifecycle.new_run(execution, offer, record, now_ms + expected_ms)
     file_by_ms = run.excused_ms + market.params.slack_ms + market.params.file_ms
     task = replace(task, executor=server, assigned_ms=now_ms, expected_ms=expected_ms, file_by_ms=file_by_ms)
-    return _run_duty(market, with_run(task, run))
+    return _run_duty(market, with_run(task, run))._replace(has_caller_time=market.rules.caller_time)
 
 
 def _run_duty(market: Market, task: Task) -> RunDuty:
@@ -174,6 +177,7 @@ def _run_duty(market: Market, task: Task) -> RunDuty:
         min(promised_ms, budget_ms),
         bool(run.cancel_ms),
         task.reopened,
+        caller_time.applies_to(market.execution, task),
     )
 
 
@@ -226,7 +230,8 @@ def likely_check(market: Market, offer_id: bytes, offer: Offer, server: int, now
     if not execution.is_trusted(source.id) or server not in likely_checkers(market, offer_id, offer):
         return None
     task = Task(offer_id, offer, 0, now_ms, executor=source.id)
-    return _check_duty(market, with_run(task, lifecycle.new_run(execution, offer, source, now_ms)), server)
+    duty = _check_duty(market, with_run(task, lifecycle.new_run(execution, offer, source, now_ms)), server)
+    return duty._replace(has_caller_time=market.rules.caller_time)
 
 
 def _check_duty(market: Market, task: Task, server: int) -> AuditDuty:
@@ -235,6 +240,7 @@ def _check_duty(market: Market, task: Task, server: int) -> AuditDuty:
     assert task.executor is not None
     by_ms, budget_ms = offer.deadline_ms + market.params.file_ms, _CHECK_BUDGETS * budget_ms_at(task, advert.speed)
     duty = AuditDuty(task.offer_id, offer, task.executor, by_ms, True, task.run.engine, advert.speed, budget_ms)
+    duty = duty._replace(has_caller_time=caller_time.applies_to(market.execution, task))
     return duty if task.result is None else duty._replace(code=task.code, fuel=task.result.filing.fuel_used)
 
 
@@ -260,6 +266,7 @@ def _audit_duty(market: Market, task: Task, server: int, by_ms: int) -> AuditDut
     needs_proof = task.offer_id in execution.state.run_proofs
     duty = AuditDuty(task.offer_id, offer, task.executor, by_ms, needs_proof, execution.engine_of(task), advert.speed)
     duty = duty._replace(fetch_ms=fetch_ms_at(execution, task, advert, offer.file_bytes + offer.call_bytes))
+    duty = duty._replace(has_caller_time=caller_time.applies_to(market.execution, task))
     if market.rules.grace:
         octets = offer.input_octets + offer.file_bytes + offer.call_bytes + (offer.module_bytes or MAX_MODULE)
         patience_ms = AUDIT_RUN_FACTOR * fetch_ms_at(execution, task, advert, octets) + AUDIT_EXTRA_MS

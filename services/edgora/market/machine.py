@@ -27,6 +27,7 @@ from edgora.market.payments import facts, restarts, settlement, stakes
 from edgora.market.queries import BatchView, MarketView, RoundView
 from edgora.market.tasks import (
     absence,
+    caller_time,
     checks,
     debts,
     fine_limits,
@@ -136,6 +137,7 @@ class Market(MarketView):
         if block.validators:  # empty in the first epoch, whose validators the genesis document names
             execution.set_validators(block.validators)
             permits.enforce(execution)  # a former validator needs an approval like any seller
+        caller_time.note_start(execution)
         standstills.notice(execution)
         if block.restart is not None:
             restarts.begin(execution, *block.restart)

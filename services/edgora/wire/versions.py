@@ -185,6 +185,8 @@ class RuleSet:
     """A lost audit or a late task counts as slower than the server's own record, however slow that is."""
     private_modules: bool = False
     """A user's module serves only accounts that have uploaded it. Nodes of 0.9.0 could not fetch it, or would give it away."""
+    caller_time: bool = False
+    """The sandbox's clock starts at the time that a task's input names, if the task was opened under this rule."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -341,12 +343,14 @@ _ELEVENTH = replace(
     "Two alike servers of four can verify a native task. "
     "An executor that is down when a verified task is audited comes last, and is not fined. "
     "A lost audit or a late task always lowers a server's reputation. "
-    "A user's own module goes only to servers that have a duty for it, and runs only for accounts that have uploaded it.",
+    "A user's own module goes only to servers that have a duty for it, and runs only for accounts that have uploaded it. "
+    "The clock of a program or script starts at its caller's time.",
     checkers=True,
     few_verify_natively=True,
     crashes_spare_stakes=True,
     faults_lower_reputation=True,
     private_modules=True,
+    caller_time=True,
 )
 _IN_ORDER = _FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH, _SIXTH, _SEVENTH, _EIGHTH, _NINTH, _TENTH, _ELEVENTH
 _RULES = dict(enumerate(_IN_ORDER, start=1))

@@ -7,7 +7,7 @@ from edgora.market.audits import slow_runs, verdicts
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import PackRecord, Task
 from edgora.market.model.rules import Refusal, require
-from edgora.market.tasks import lifecycle, standing
+from edgora.market.tasks import caller_time, lifecycle, standing
 from edgora.wire.encoding.codec import encode
 from edgora.wire.market.channels import Answered, ChannelOutput
 from edgora.wire.market.transactions import (
@@ -65,6 +65,8 @@ def refute(execution: Execution, proof: Refute, *, dry: bool) -> None:
     if execution.rules.faults_lower_reputation:  # the offer may be made up, to gain reputation by the fault
         require(1 <= proof.offer.desired_ms <= MAX_DESIRED_MS, Code.NOT_REFUTED)
     offer_id = proof.offer.digest(execution.market_domain)
+    # With another clock, an honest server gives other answers to the same calls.
+    require(caller_time.had_same_rule(execution, offer_id, proof.offer, repeat), Code.NOT_REFUTED)
     signed = Answered(offer_id, proof.calls, proof.answers).digest(execution.ledger_domain)
     liar = execution.server_of(execution.recover(signed, proof.signature))
     if liar is None or proof.offer.deadline_ms > execution.now_ms + MAX_DEADLINE_MS:

@@ -29,6 +29,7 @@ __all__ = [
     "Ban",
     "BanCauses",
     "BatchRecord",
+    "CallerTimeStart",
     "Checker",
     "Checkers",
     "Confirmation",
@@ -320,6 +321,14 @@ class Checker(_Record, frozen=True):
     @property
     def is_at_work(self) -> bool:
         return self.is_current and self.confirmation is None
+
+
+class CallerTimeStart(_Record, frozen=True):
+    """The first block of version 11, in a consortium that began with earlier rules."""
+
+    order: U64
+    """Tasks with a lower `order` were opened before that block."""
+    time_ms: U48
 
 
 class Checkers(_Record, frozen=True):

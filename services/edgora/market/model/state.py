@@ -16,7 +16,7 @@ The tables by letter, with the record's key in parentheses (`records` and `work_
     D sample (offer id)    O debts for audits (id)    R repayment (offer id)
     V permit (subject)    W endorsement (id)    L vote for a preference (id)    M preference
     H standing (id)    N standing of unproven strangers    F first pay (id)    T turn (ue)    Q sweep
-    E end    C recent fines (id)    Z restart
+    E end    C recent fines (id)    Z restart    I start of the caller's time
 
 An id is a server's. An order is a number from `next_order`. A fact is an event of the contract, and its place is its
 position in the chain's log.
@@ -141,6 +141,7 @@ class State:
         self._restart = bytes_keyed_table("Z", records.Restart)
         self.checkers = bytes_keyed_table("K", records.Checkers)
         self.late_checkers = int_keyed_table("J", 2, records.LateCheckers)
+        self._caller_time_start = bytes_keyed_table("I", records.CallerTimeStart)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
         self._reset_indexes()
@@ -306,6 +307,14 @@ class State:
     @restart.setter
     def restart(self, restart: records.Restart | None) -> None:
         self._restart.put(b"", restart)
+
+    @property
+    def caller_time_start(self) -> records.CallerTimeStart | None:
+        return self._caller_time_start.get(b"")
+
+    @caller_time_start.setter
+    def caller_time_start(self, start: records.CallerTimeStart) -> None:
+        self._caller_time_start.put(b"", start)
 
     # ---- records with indexes
 

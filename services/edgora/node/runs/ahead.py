@@ -6,6 +6,7 @@ result only from the server that it has assigned, so a wrong guess costs nobody 
 Rule 1: a guess needs a signed and funded task, which this node expects the ledger to assign to it.
 Rule 2: a guess that the ledger has not confirmed after `MAX_GUESS_S` is stopped, and only `_MAX_GUESSES` are open.
 Rule 3: wrong guesses may use a twentieth of a core. An account whose task was never ordered gets none for a minute.
+Rule 4: a guess whose result would be false under a newer version of the rules is filed only once it is confirmed.
 """
 
 import asyncio
@@ -21,6 +22,7 @@ from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
 from edgora.wire.market.short_calls import is_short_call
 from edgora.wire.market.transactions import LongOffer, Offer
+from edgora.wire.tasks.runtimes import CLASSIC
 
 __all__ = ["MAX_GUESS_S", "Guess", "GuessLimits", "Guesses", "may_run_ahead"]
 
@@ -52,7 +54,13 @@ class Guess:
         """Whether the run has the terms of this assignment."""
         guessed = self.duty
         is_same = (duty.engine, duty.speed, duty.budget_ms) == (guessed.engine, guessed.speed, guessed.budget_ms)
-        return is_same and duty.promised_ms == guessed.promised_ms and not duty.reopened
+        is_same &= (duty.promised_ms, duty.has_caller_time) == (guessed.promised_ms, guessed.has_caller_time)
+        return is_same and not duty.reopened
+
+    @property
+    def may_get_other_clock(self) -> bool:
+        """Whether version 11 could begin before the task is ordered, and change its result. This node may lag behind."""
+        return not self.duty.has_caller_time and self.duty.offer.runtime != CLASSIC
 
     def confirm(self, duty: RunDuty) -> None:
         self.duty = duty

@@ -174,7 +174,7 @@ class Checks:
         holders = list(dict.fromkeys((duty.offer.source, duty.executor)))
         record = record or await self._bulk.sealed_input(duty.offer_id, duty.offer, holders)
         async with what_it_needs(member, self._bulk, self._runner, duty.offer, holders) as (files, wasm):
-            control = RunControl(duty.budget_ms)
+            control = RunControl(duty.budget_ms, has_caller_time=duty.has_caller_time)
             outcome = await self._runner.run(
                 record, wasm, duty.by_ms - member.ledger_ms(), files=files, control=control
             )

@@ -39,6 +39,8 @@ class RunControl:
     """The speed at which the ledger values processor time."""
     is_compared: bool = True
     """Whether another server may compute the task too."""
+    has_caller_time: bool = True
+    """As the duty says (`market.tasks.caller_time`)."""
 
     def cancel(self) -> None:
         """Stop the run because its UE asks for that."""
@@ -75,7 +77,7 @@ class AuditControl(RunControl):
         self._repeats_stop = duty.stopped is not None and duty.offer.runtime_kind.stops_at_fuel
         budget_ms = duty.budget_ms if duty.stopped is None or self._repeats_stop else duty.stop_ms
         super().__init__(budget_ms or None, stop_fuel=duty.fuel if self._repeats_stop else None)
-        self.out_of_budget = False
+        self.has_caller_time, self.out_of_budget = duty.has_caller_time, False
 
     async def prepare(self, record: InputRecord) -> None:
         """Fetch what the run needs besides its sealed input, files and module. An ordinary task needs nothing."""

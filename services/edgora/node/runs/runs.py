@@ -221,7 +221,7 @@ class Runs:
             self.on_start_ahead(offer_id, offer)
 
     def _start(self, duty: RunDuty, control: RunControl, guess: Guess | None = None) -> None:
-        control.speed = duty.speed
+        control.speed, control.has_caller_time = duty.speed, duty.has_caller_time
         work = self._works[duty.offer_id] = _ActiveTask(control, self._member.ledger_ms(), guess=guess)
         self._workers.start(duty.offer_id, self._serve_traced(duty, work))
 
@@ -563,6 +563,8 @@ class Runs:
         member, work = self._member, self._works.get(duty.offer_id)
         if (guess := None if work is None else work.open_guess) is not None and not held:
             await guess.confirmed.wait()  # nobody waits for a failure, and it may not be this server's to report
+        elif guess is not None and guess.may_get_other_clock:
+            await guess.confirmed.wait()
         began_ms = member.clock.now_ms()
         self._filing.add(duty.offer_id)
         if outcome.proof_key is not None:  # a paid run yields this key; signing with it proves that we ran the task

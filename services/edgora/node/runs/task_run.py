@@ -139,6 +139,7 @@ class TaskRunner:
             control.stop_fuel,
             offer.cores,
             offer.is_shared,
+            has_caller_time=control.has_caller_time,
         )
         try:
             readers: Sequence[Readable] = ()

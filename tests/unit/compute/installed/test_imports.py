@@ -70,6 +70,19 @@ def test_warm_and_cold_servers_agree_and_tasks_share_no_state(call_of):
     assert fuel == pytest.approx(run(Sandbox(generation=FIRST), batch)[1], rel=0.25)  # no work is free
 
 
+@pytest.mark.parametrize("has_caller_time", [False, True])
+def test_a_function_gets_the_callers_time_and_no_clock_goes_back_after_the_imports(call_of, has_caller_time):
+    batch = call_of(
+        "import time\nBEGAN = time.monotonic()\n"
+        "def f(): return time.time(), time.monotonic() - BEGAN, os.stat('/tmp').st_mtime"
+    )()
+    result = result_of(Sandbox(generation=NEWEST), batch, replace(AMPLE, has_caller_time=has_caller_time))
+    now_s, since_s, file_s = batch.read(ProgramOutput.unpack(result.output).stdout)[0].unwrap()
+    assert now_s == pytest.approx(dt.datetime.now(dt.UTC).timestamp(), abs=600)
+    assert -1 < since_s < 86_401
+    assert file_s == pytest.approx(now_s if has_caller_time else 946_684_800, abs=1)
+
+
 @pytest.mark.slow
 def test_warm_and_cold_servers_agree_wherever_a_limit_is_met(call_of):
     batch = call_of("def f(): return sum(n * n for n in range(300_000))")()

@@ -225,7 +225,9 @@ def test_a_cancel_ends_a_run(server):
 def audited(server, stopped, fuel, result):
     """What an auditor with this result files about an executor that says it stopped with this fuel."""
     offer = SimpleNamespace(runtime=(runtime := server.model_class.runtime), runtime_kind=kind_of(runtime))
-    duty = SimpleNamespace(offer=offer, stopped=stopped, fuel=fuel, budget_ms=60_000, stop_ms=60_000)
+    duty = SimpleNamespace(
+        offer=offer, stopped=stopped, fuel=fuel, budget_ms=60_000, stop_ms=60_000, has_caller_time=True
+    )
     filed = AuditControl(duty).conclude(result)
     return filed.code, filed.fuel_used, filed.output
 

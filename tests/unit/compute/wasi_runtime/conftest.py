@@ -33,10 +33,11 @@ def launch(sandbox):
     def launches(module, *, files=None, fuel=10**11, pages=512, output=2**22, cpu_ms=None, stop_fuel=None, **more):
         wasm = assemble(module) if isinstance(module, str) else module
         handles = {name: more.pop(name, None) for name in ("stop", "progress")}
+        has_caller_time = more.pop("has_caller_time", True)
         sources = [Held(file) if isinstance(file, bytes) else file for file in (files or {}).values()]
         paths = tuple(InputFile(path, Extent(i, 0, sources[i].size)) for i, path in enumerate(files or ()))
         plaintext = ProgramInput(files=paths, **more).pack()
-        limits = Limits(fuel, pages, output, 3_600_000, cpu_ms, stop_fuel)
+        limits = Limits(fuel, pages, output, 3_600_000, cpu_ms, stop_fuel, has_caller_time=has_caller_time)
         return sandbox.run(wasm, plaintext, limits, digest=module_digest(wasm), runtime=WASI, files=sources, **handles)
 
     return launches

@@ -43,6 +43,40 @@ def test_a_sleep_sets_the_clock_forward_and_costs_no_more_than_a_call(script):
     assert abs(long.fuel_used - short.fuel_used) < 1000
 
 
+@pytest.mark.parametrize(
+    ("values", "start_ns"),
+    [
+        (["001800000000123"], 1_800_000_000_123 * 10**6),
+        (["5", "7"], 7 * 10**6),
+        *(([value], YEAR_2000_NS) for value in ("", "-1", "1e3", " 1", "1\n", "\u0663", "1" * 16)),
+        (["5", "soon"], YEAR_2000_NS),
+    ],
+    ids=repr,
+)
+def test_the_clock_starts_at_the_callers_time_and_the_program_sees_neither_variable(script, values, start_ns):
+    env = ("EDGORA_SALTED=1", "EDGORA_SALT=any", *(f"EDGORA_TIME_MS={value}" for value in values))
+    *shown, _, now = lines(script("show", "time", env=env))
+    assert shown == ["task", "EDGORA_SALTED=1"]
+    assert 0 < int(now) - start_ns < 10**6
+
+
+def test_a_time_beyond_the_clocks_range_is_its_end(script):
+    assert lines(script("stat tmp", "time", env=(f"EDGORA_TIME_MS={'9' * 15}",))) == ["-2", "-1"]
+
+
+def test_before_version_11_both_are_ordinary_variables(script):
+    env = ("EDGORA_SALT=00", "EDGORA_TIME_MS=001800000000123")
+    *shown, _, now = lines(script("show", "time", env=env, has_caller_time=False))
+    assert shown == ["task", *env]
+    assert 0 < int(now) - YEAR_2000_NS < 10**6
+
+
+@pytest.mark.parametrize("has_caller_time", [False, True])
+def test_the_salt_decides_the_random_bytes(script, has_caller_time):
+    drawn = [script("random", env=(f"EDGORA_SALT={salt}",), has_caller_time=has_caller_time).output for salt in "112"]
+    assert drawn[0] == drawn[1] != drawn[2]
+
+
 def test_random_bytes_follow_from_the_task_and_not_from_its_keys(script):
     first = script("random", "random", keys=(b"a" * 32,))
     again = script("random", "random", keys=(b"b" * 32,))

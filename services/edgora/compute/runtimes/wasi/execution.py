@@ -183,7 +183,7 @@ class WasiRun:
         self._file_bytes = self._peak_bytes = self._wanted_bytes = 0
         self._refused_bytes = 0
         """The memory that the last refused `memory.grow` would have led to."""
-        self._host = self._host_class(task, sources, seed, limits.output_octets, self)
+        self._host = self._host_class(task, sources, seed, limits, self)
         self._store = wasmtime.Store(code.engine)
         self._fuel = native.FuelGauge(self._store)
         _RUNS[id(self)] = self

@@ -3,17 +3,22 @@
 Time is virtual: it advances with the fuel used, and a sleep returns at once with the clocks set forward. Random bytes
 come from a seed. There are no sockets, signals or threads.
 
+Two variables of the input are meant for the host, and the program does not see them. EDGORA_TIME_MS is the Unix time at
+which the clock starts. EDGORA_SALT only varies the seed, which is a digest of the whole input. Without
+`Limits.has_caller_time`, both are variables like any other.
+
 A function is the method of its name, with the parameters that `wire.tasks.wasi` lists. It raises CallFailed for an
 errno. The structures are those of wasi_snapshot_preview1.witx.
 """
 
 import hashlib
+import re
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, NoReturn
 
-from edgora.compute.limits import Readable
+from edgora.compute.limits import Limits, Readable
 from edgora.compute.runtimes.classic.wasi import MAX_LOG_OCTETS
 from edgora.compute.runtimes.wasi import costs
 from edgora.compute.runtimes.wasi.buffers import BUFFER_BYTES, BUFFERED_FDS, Buffers
@@ -36,7 +41,8 @@ KEEPS_BUFFERS: Final = frozenset(("fd_read", "fd_write", "clock_time_get", "rand
 """The functions that may be called while buffers are open. Before any other, call `Host.close_buffers`."""
 
 _BOOT_NS: Final = 946_684_800 * 10**9
-"""The real-time clock starts on 1 January 2000. Some formats, such as ZIP, have no dates as early as 1970."""
+"""The real-time clock's default start, 1 January 2000. Some formats, such as ZIP, have no dates as early as 1970."""
+_TIME_PREFIX, _SALT_PREFIX = "EDGORA_TIME_MS=", "EDGORA_SALT="
 _REALTIME, _MONOTONIC, _CLOCKS = 0, 1, 4
 _U64: Final = 2**64 - 1
 _MAX_FDS: Final = 1024
@@ -99,29 +105,38 @@ class _Descriptor:
     """Whether it was read or written since the last call of another kind. A buffer pays off only then."""
 
 
+def _start_ns(env: Sequence[str]) -> int:
+    """Return when the real-time clock starts. The last EDGORA_TIME_MS decides, and a malformed one gives the default."""
+    given = next((each.removeprefix(_TIME_PREFIX) for each in reversed(env) if each.startswith(_TIME_PREFIX)), "")
+    return min(int(given) * 10**6, _U64) if re.fullmatch("[0-9]{1,15}", given) else _BOOT_NS
+
+
 class Host:
     """The state of one program outside its memory."""
 
     def __init__(
-        self,
-        task: TaskInput | ProgramInput,
-        sources: Sequence[Readable],
-        seed: bytes,
-        output_limit: int,
-        account: Account,
+        self, task: TaskInput | ProgramInput, sources: Sequence[Readable], seed: bytes, limits: Limits, account: Account
     ) -> None:
         if isinstance(task, TaskInput):
             self._arguments = b"task\0" + (task.args + b"\0" if task.args else b"")
             task = ProgramInput(stdin=task.data)
         else:
             self._arguments = "".join(f"{argument}\0" for argument in task.argv).encode()
-        self._variables = "".join(f"{variable}\0" for variable in task.env).encode()
-        self._seed, self._output_limit, self._account = seed, output_limit, account
-        self._random_pieces = self._slept_ns = 0
+        env, start_ns = task.env, _BOOT_NS
+        if limits.has_caller_time:
+            env = tuple(each for each in task.env if not each.startswith((_TIME_PREFIX, _SALT_PREFIX)))
+            start_ns = _start_ns(task.env)
+        self._variables = "".join(f"{variable}\0" for variable in env).encode()
+        self._seed, self._output_limit, self._account = seed, limits.output_octets, account
+        self._random_pieces = 0
+        # The monotonic clock starts as if the program had slept since the default start. A snapshot of imports did sleep
+        # until its day, and what it read from that clock must not lie in the future.
+        self._boot_ns = min(start_ns, _BOOT_NS)
+        self._slept_ns = start_ns - self._boot_ns
         self.memory = memoryview(bytearray())
         """The program's memory. It may grow between calls, so the caller sets it before each."""
         self.buffers = Buffers(self.memory)
-        self.files = FileSystem(task.files, sources, account, _BOOT_NS)
+        self.files = FileSystem(task.files, sources, account, start_ns)
         self.stdin = File(task.stdin)
         self._stdout, self._stderr = _Stream(), _Stream()
         self.stdout = self._stdout.content
@@ -221,7 +236,7 @@ class Host:
         now = self._account.fuel_used() // costs.FUEL_PER_NS
         if clock in {_REALTIME, _MONOTONIC}:  # the others count processor time
             now += self._slept_ns
-        return min(now + _BOOT_NS if clock == _REALTIME else now, _U64)
+        return min(now + self._boot_ns if clock == _REALTIME else now, _U64)
 
     def clock_res_get(self, clock: int, result: int) -> None:
         self._now(clock)

@@ -52,6 +52,7 @@ class PackRun:
             job.limits.wall_ms,
             None if job.limits.cpu_ms is None else max(1, job.limits.cpu_ms - self._cpu_ms),
             None if stop_fuel is None else max(1, stop_fuel - before),
+            has_caller_time=job.limits.has_caller_time,
         )
         call, progress = transcript.calls[len(transcript.answers)], RunProgress(job.progress, before, self._cpu_ms)
         own = replace(job, plaintext=call, limits=limits, progress=progress, resident=self._resident)
