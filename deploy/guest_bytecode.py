@@ -1,4 +1,4 @@
-"""Compiles the guest's most used files with the sandbox's Python, for `edgora.client.functions.guest_code`."""
+"""Compiles the guest's most used files with the sandbox's Python, for `edgora.client.programs.guest_code`."""
 
 from hashlib import sha256
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 import msgspec
 
 from edgora.client import Program
-from edgora.client.functions.guest_code import BYTECODE, COMPILED, source_of
+from edgora.client.programs.guest_code import BYTECODE, COMPILED, source_of
 from edgora.compute.limits import MAX_WALL_MS, Limits
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.tasks.inputs import ProgramOutput
@@ -34,7 +34,7 @@ def bytecode() -> bytes:
     sandbox, limits, compiled = Sandbox(), Limits(Fuel(10**10), 4_096, Octets(2**20), Millis(MAX_WALL_MS)), {}
     for name in COMPILED:
         program = Program(COMPILER, source_of(name), args=[f"<edgora {name}>"], runtime="python")
-        result = sandbox.run(None, program.plaintext(), limits, digest=program.info.digest, runtime="python")
+        result = sandbox.run(None, program.input().pack(), limits, digest=program.info.digest, runtime="python")
         if result.code:
             raise SystemExit(f"{name} does not compile: {result.reason} {result.log.stderr.decode()}")
         written = ProgramOutput.unpack(result.output).stdout

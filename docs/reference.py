@@ -81,6 +81,7 @@ INTERNAL_BASES = {
 
 TOOL_VALUES = {
     "LIMITS": "The names of the limits that every operation, command and route takes.",
+    "RECORD": "The path in a script's certified output of its record of lookups, which `Result.files` leaves out.",
     "SANDBOX": "The value of `runtime` that asks for the sandbox.",
     "SILENCE_MESSAGE": "How the progress begins that says that no node answers.",
     "Arrays": "The type of numpy arrays by name.",

@@ -17,7 +17,6 @@ from sklearn import datasets, linear_model, model_selection
 
 from api.test_environments import edge, make_up_results, platform, science, start, told, with_async_client  # noqa: F401 - fixtures
 from edgora import ProgramFailed, Refused
-from edgora.client.functions.calls import Function
 from edgora.client.keys.trust import Untrusted
 from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.compute.runtimes.environments.lock import read_lock
@@ -231,20 +230,25 @@ def test_joblib_gives_each_call_its_own_data_and_passes_failures_on(edge):
         joblib.Parallel()([joblib.delayed(abs)(1)])
 
 
-def test_what_would_stay_on_the_server_is_said_before_payment(platform, edge, tmp_path):
+def test_a_change_that_would_stay_in_a_servers_copy_is_refused(edge, tmp_path):
     def fill(output, at):
         output[at] = 1
 
-    mapped = np.memmap(tmp_path / "out", "f8", "w+", shape=3)
-    with pytest.raises(Refused, match="writes to the memory map output"):
-        edge.call(fill, mapped[1:], 0)
-    with pytest.raises(Refused, match="writes to the memory map mapped"):
-        edge.map(lambda value: mapped.fill(value), [1])  # noqa: PLW0108 - the write is to be seen
-    with pytest.warns(UserWarning, match="gets a copy of the memory map"):
-        Function(lambda at: fill(mapped, at))
-    with pytest.warns(UserWarning, match=r"writes out\.csv, which stays on the server"):
-        Function(lambda table: table.to_csv("out.csv"))
-    assert not offers(platform)
+    def change(first, second):
+        first[0] += 9
+        return second[0]
+
+    mapped, table = np.memmap(tmp_path / "out", "f8", "w+", shape=3), np.arange(6).reshape(3, 2)
+    for call in (
+        lambda: edge.call(fill, mapped[1:], 0),
+        lambda: list(edge.map(lambda value: mapped.fill(value), [1])),  # noqa: PLW0108 - the write is to be seen
+        lambda: edge.call(lambda at: fill(mapped, at), 0),
+        lambda: edge.call(change, table, table[:1]),
+    ):
+        with pytest.raises(Refused, match="a memory map, or arrays that share memory"):
+            call()
+    assert edge.call(change, table[:, 0], table[:, 1]) == 1
+    assert edge.call(change, table, table).tolist() == [9, 10]
     assert edge.call(len, mapped) == 3
 
 

@@ -107,8 +107,7 @@ def test_what_is_missing_or_differs_is_named_before_anything_is_paid(platform, e
     program = single_call(np.sqrt, (4,), {}, runtime=None).program
     assert program.wanted.versions == (("numpy", metadata.version("numpy")),)
     program.run_natively(program.wanted._replace(versions=(("numpy", "1.26.4"),)))
-    with pytest.warns(UserWarning, match=r"science has numpy 2.*, and you have 1\.26\.4"):
-        edge.plan(program)
+    assert edge.plan(program).environment  # another version is no error
     assert not told(platform, events.TaskOpened)
 
 
@@ -229,7 +228,7 @@ async def test_a_channel_keeps_one_process_and_pays_for_the_time_of_its_calls(pl
     def rows(count):
         yield from np.eye(count)
 
-    async with edge.channel(total) as near:
+    async with edge.channel(total, accept_differences=True) as near:
         answers = [await near(np.arange(size)) for size in range(1, 6)]
     assert [(sums[-1], count) for sums, count in answers] == [(0, 1), (1, 2), (3, 3), (6, 4), (10, 5)]
     (offer,) = (opened.offer for opened in told(platform, events.TaskOpened))

@@ -9,6 +9,7 @@ import pytest
 import sklearn
 
 from api.test_environments import edge, platform, science  # noqa: F401 - fixtures
+from edgora import Refused
 from edgora.client.functions.calls import Function
 from support.runtimes.science import MARKS
 from unit.client.functions.native import call
@@ -63,10 +64,12 @@ def test_a_dict_that_a_library_holds_under_two_names_is_changed_in_place(script,
 @pytest.mark.parametrize(
     ("setting", "name"),
     [
-        ("html.entities.html5.update(pi=(n for n in 'a'))", "html.entities.html5 cannot be sent"),
-        ("polars.Config.set_tbl_rows(None)", "Config.set_tbl_rows; call that inside"),
+        ("html.entities.html5.update(pi=(n for n in 'a'))", "your change to the content of html.entities.html5"),
+        ("polars.Config.set_tbl_rows(None)", "set with .*Config.set_tbl_rows"),
     ],
 )
 def test_a_setting_that_stays_at_home_is_named(script, setting, name):
-    with mock.patch.dict(html.entities.html5), pytest.warns(UserWarning, match=name):
-        Function(script(f"import html.entities, polars\n{setting}\ndef f(): html, polars").f, runtime="native")
+    with mock.patch.dict(html.entities.html5), pytest.raises(Refused, match=name):
+        Function(script(f"import html.entities, polars\n{setting}\ndef f(): html, polars").f, runtime="native").encode(
+            ()
+        )

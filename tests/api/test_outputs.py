@@ -157,8 +157,7 @@ def test_each_call_that_updates_a_common_file_is_saved_once_or_refused(edge, nam
 
 
 def test_calls_that_only_replace_a_common_file_leave_the_last(edge, log):
-    with pytest.warns(UserWarning, match="only the last is kept"):
-        list(edge.map(log.write_text, "abc", outputs="data"))
+    list(edge.map(log.write_text, "abc", outputs="data"))
     assert log.read_text() == "c"
 
 
@@ -186,7 +185,7 @@ def test_a_file_stays_if_its_new_place_is_not_an_output(edge, runtime, log):
     for function, argument in (rotate, "new"), (os.rename, "elsewhere"), (shutil.move, "/tmp/far"):
         with pytest.raises(Refused, match="may have moved 'data/log'"):
             edge.call(function, log, argument, files=log, outputs=log, runtime=runtime)
-    with pytest.warns(UserWarning, match="removed 'data/log', which stays"):
+    with pytest.raises(Refused, match="removed 'data/log', which stays"):
         edge.call(os.remove, log, outputs="data", runtime=runtime)
     assert log.read_text() == "old\n"
 
@@ -211,8 +210,8 @@ def test_rows_are_not_lost_to_an_exception_an_unsaved_archive_or_a_false_size(ed
     assert log.read_text() == "old\n"
 
 
-def test_all_calls_may_make_the_same_missing_file(edge):
-    with pytest.warns(UserWarning, match="several calls"):
+def test_calls_that_each_find_a_file_missing_are_refused_as_they_may_be_counting(edge):
+    with pytest.raises(Refused, match="another call has written"):
         list(edge.map(WAYS["write_if_missing"], ["data/new"] * 5, "aaaaa", outputs="data"))
     assert Path("data/new").read_text() == "a"
 
@@ -231,7 +230,7 @@ def test_a_channel_notices_a_row_in_the_log_of_an_open_database(edge):
         near = edge.channel(rows, files="data/log.db")
         assert near("data/log.db") == ["old", "a"]
         mine.execute("insert into lines values('b')")
-        with pytest.warns(UserWarning, match=r"log\.db has changed"), near:
+        with pytest.raises(Refused, match=r"log\.db has changed"), near:
             near("data/log.db")
 
 
@@ -304,7 +303,7 @@ def test_an_open_transaction_is_neither_sent_nor_overwritten(edge, monkeypatch):
 
 def test_the_journal_of_another_database_is_named(edge, log):
     Path("data/log.wal").touch()
-    with pytest.warns(UserWarning, match=r"log\.wal is not sent"):
+    with pytest.raises(Refused, match=r"log\.wal"):
         edge.call(log.read_text, files=log)
 
 

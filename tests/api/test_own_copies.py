@@ -3,14 +3,16 @@
 import asyncio
 import copy
 import random
+from contextlib import nullcontext
 from functools import partial
 
 import pytest
 
-from edgora.client.functions.calls import Function, single_call
+from edgora import Refused
+from edgora.client.functions.calls import Function
 from support.plugins.sizes import sized
 from support.runtimes.python_runtime import INSTALL_S, python_offered
-from unit.client.functions.native import outcomes, run
+from unit.client.functions.native import call, outcomes, run
 from virtual import Virtual
 
 pytestmark = pytest.mark.timeout(INSTALL_S)
@@ -91,7 +93,7 @@ def test_every_way_to_call(platform, seed):
             yield item
 
     async def use():
-        async with platform.async_client() as edge, edge.channel(function) as near:
+        async with platform.async_client() as edge, edge.channel(function, accept_differences=True) as near:
             assert await asyncio.gather(*map(near, in_one_buffer(items))) == right
             assert [value async for value in edge.map(function, arriving())] == right
 
@@ -161,8 +163,10 @@ def test_calls_that_change_nothing_share_one_copy():
     assert {outcome.unwrap() for outcome in outcomes(copies, [(0,)] * 9)} == {1}
 
 
-def test_a_second_call_with_the_same_generator_is_warned_of():
-    draw = random.Random(63).random
-    single_call(draw, (), {})
-    with pytest.warns(UserWarning, match="same values as an earlier one"):
-        single_call(draw, (), {})
+def test_a_second_call_that_draws_from_the_same_state_is_refused():
+    for draws in (False, True):
+        generator = random.Random(63)
+        first = call(lambda generator: generator.random(), generator)
+        assert first == random.Random(63).random()
+        with pytest.raises(Refused, match="values repeat") if draws else nullcontext():
+            call(lambda generator, draws: draws and generator.random(), generator, draws)

@@ -130,8 +130,9 @@ def test_outputs_come_back_wherever_they_are_and_other_files_are_named(edge, run
     assert {Path(each).read_text() for each in (*targets, beside)} == {"A"}
     assert given.stat().st_ino == before
     for target in ("newer", given.with_name("c")):
-        with pytest.warns(UserWarning, match=f"shout wrote '{target}'"):
+        with pytest.raises(Refused, match=f"shout wrote '{target}'") as raised:
             edge.call(shout, given, target, files=given.parent, outputs="new")
+        assert list(raised.value.files.values()) == [b"A"]
         assert not Path(target).exists()
 
 
@@ -163,7 +164,8 @@ def test_compiled_code_finds_absolute_paths_and_no_others(edge, tmp_path):
     source, target, secret = (str(tmp_path / name) for name in ("table", "out.db", "secret"))
     pd.DataFrame({"a": [1, 2], "b": [3, 4]}).to_parquet(source, partition_cols=["b"])
     Path(secret).write_text("not sent")
-    assert edge.call(convert, source, target, secret, files=[source], outputs=[target]) is None
+    options = {"files": [source], "outputs": [target], "accept_differences": True}
+    assert edge.call(convert, source, target, secret, **options) is None
     with closing(sqlite3.connect(target)) as database:
         assert database.execute("select sum(a) from t").fetchone() == (3,)
 

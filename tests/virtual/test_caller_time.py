@@ -35,8 +35,7 @@ OLD, NEW = "the year 2000 and the variables", "today and no variable"
 
 
 def look(stdin=b""):
-    env = {"EDGORA_SALT": "0" * 32, "EDGORA_TIME_MS": f"{time.time_ns() // 10**6:015d}"}
-    return Program(LOOK, stdin, env=env, fuel_limit=10**7)
+    return Program(LOOK, stdin, fuel_limit=10**7)
 
 
 def seen(result):

@@ -366,7 +366,7 @@ async def test_a_budget_buys_as_much_from_a_busy_server(platform, edge):
 
         platform.runners[server].run = run
     assert await answers_within_budget() >= 0.9 * when_idle > 20
-    cpu_ms = 150  # now packs are paid by their time
+    cpu_ms = 400  # now packs are paid by their time
     assert 0 < await answers_within_budget() < 0.9 * when_idle
 
 

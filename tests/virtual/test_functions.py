@@ -159,6 +159,7 @@ def test_a_function_gives_what_it_gives_at_home(platform, tmp_path, name):
         user, edge = script(SCRIPTS[name]), platform.edge
         there = {outcome(lambda: edge.call(user.f, *user.ARGS))}
         if user.ARGS and name != "networkx":  # which takes seconds to import
+            user = script(SCRIPTS[name])  # the call has used up its iterators
             there.add(outcome(lambda: list(edge.map(user.f, *zip(user.ARGS)))[-1]))
         assert there == {outcome(partial(user.f, *user.ARGS))}
 

@@ -42,7 +42,8 @@ def kept(http):
 
 def zero(tmp_path, content):
     (file,) = (file for file in tmp_path.glob("gateway/spool/*/*") if file.read_bytes() == content)
-    file.write_bytes(bytes(len(content)))
+    with file.open("r+b") as kept:  # a gateway that stores the job meanwhile must not find it empty
+        kept.write(bytes(len(content)))
 
 
 def unfetched(http):

@@ -140,7 +140,6 @@ def files_here():
 
 
 @pytest.mark.parametrize("name", APPS)
-@pytest.mark.filterwarnings("ignore:.* which stays on the server")
 def test_an_app_cannot_tell_where_it_ran(platform, name, tmp_path, caplog):
     async def both():
         async with phone_on(platform) as phone:
@@ -185,7 +184,7 @@ def test_the_examples_frames_leave_and_match_those_at_home_through_a_tunnel(plat
     assert min(places[:10].count("edge"), places[12:].count("edge")) >= 5
 
 
-def test_a_variable_that_is_set_after_the_first_calls_warns(platform, monkeypatch):
+def test_a_variable_that_is_set_after_the_first_calls_brings_the_call_home(platform, monkeypatch):
     def rate(n):
         return os.environ.get("SHOP_RATE", n)
 
@@ -196,7 +195,7 @@ def test_a_variable_that_is_set_after_the_first_calls_warns(platform, monkeypatc
                 await asyncio.sleep(1)  # of virtual time, in which the first trial ends
             assert away(fast)
             monkeypatch.setenv("SHOP_RATE", "7")
-            with pytest.warns(UserWarning, match="SHOP_RATE, which is not sent"):
-                await fast(0)
+            assert await fast(0) == "7"
+            assert "SHOP_RATE, which is not sent" in fast.decisions[-1].reason
 
     platform.run(shop())

@@ -54,7 +54,7 @@ def remember(number):
 @pytest.mark.slow
 @on_platform()
 async def test_each_call_has_a_fresh_state_and_its_own_exception(platform, edge):
-    outcomes = await together(*(edge.call(remember, number) for number in range(-6, 6)))
+    outcomes = await together(*(edge.call(remember, number, accept_differences=True) for number in range(-6, 6)))
     assert isinstance(outcomes.pop(6), ZeroDivisionError)
     assert outcomes == [([n], (False, False), 12 // n) for n in range(-6, 6) if n]
     assert tasks(platform) <= 5
@@ -66,6 +66,7 @@ async def test_each_has_its_own_limits_and_the_costs_add_up_to_what_is_paid(plat
     greedy = "x = bytearray(90_000_000); print(len(x))"
     programs = [script("print(0)"), script("print(1)"), script("print(sum(range(200_000)))"), script(greedy)]
     programs += [script(greedy, memory="64MB"), script("raise SystemExit('no')"), script("print(2)", max_cost=1)]
+    first = await edge.run(script("pass"))  # it uploads the code that starts scripts
     *results, poor = await together(*(edge.run(program, share=True) for program in programs))
     _, small, large, allowed, forbidden, failed = results
     assert isinstance(poor, OverBudget)
@@ -73,7 +74,7 @@ async def test_each_has_its_own_limits_and_the_costs_add_up_to_what_is_paid(plat
     assert (failed.exit_status, failed.stderr, small.stderr) == (1, b"no\n", b"")
     assert sum(result.delivery.share is not None for result in results) >= 4
     assert large.cost > 3 * small.cost
-    assert sum(result.cost for result in results) == await paid(platform, edge)
+    assert sum(result.cost for result in (first, *results)) == await paid(platform, edge)
 
 
 @pytest.mark.slow

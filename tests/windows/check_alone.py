@@ -1,6 +1,5 @@
 """What a user does on Windows without a server."""
 
-import gzip
 import json
 import os
 from pathlib import Path
@@ -87,39 +86,6 @@ def test_a_paper_is_solved():
 def test_a_figure_is_reproduced():
     edgora("reproduce mta.fig4 --quick --out figures")
     assert os.listdir("figures")
-
-
-def read(name):
-    with open(name) as file:
-        return file.read()
-
-
-@pytest.mark.parametrize(
-    ("function", "argument", "warning"),
-    [
-        (read, "a.txt", "UTF-8, not cp1252"),
-        (lambda path: path.read_text(), Path("a.txt"), "UTF-8, not cp1252"),
-        (lambda name: gzip.open(name, "rt"), "a.gz", "UTF-8, not cp1252"),  # noqa: SIM115
-        (lambda path: path.open("w", encoding="utf-8"), Path("a.txt"), "line ends"),
-        (os.linesep.join, ["a", "b"], None),
-        (lambda text: text + os.linesep, "a", "line ends"),
-        (lambda name: os.path.basename(name)[:-4], r"data\a.txt", "a drive or a backslash"),
-        (lambda name: os.path.basename(name)[:-4], r"./year=2024\a.txt", "a drive or a backslash"),
-        (lambda name: os.path.basename(name)[:-4], r"\data\a.txt", "a drive or a backslash"),
-        (lambda job: Path(job["in"][0]).name, {"in": ["C:/data/a.txt"]}, "a drive or a backslash"),
-        (lambda _: Path(r"data\a.txt").read_bytes(), 0, "a drive or a backslash"),
-        (lambda name: os.path.join("data", name), "a.txt", "how paths are spelt"),
-        (lambda path: f"{path}", Path("data/a.txt"), "how paths are spelt"),
-        (lambda path: list(path.glob("*.jpg")), Path("photos"), "how paths are spelt"),
-        (lambda path: path.read_text("utf-8") + path.name, Path("data/a.txt"), None),
-        (lambda path: path.open("w", encoding="utf-8", newline=""), Path("a.txt"), None),
-        (lambda path: path.open(mode="rb"), Path("a.txt"), None),
-        (lambda text: text.upper(), r"C:\data", None),
-    ],
-)
-def test_what_would_differ_on_a_server_gets_a_warning(function, argument, warning, recwarn):
-    single_call(function, (argument,), {})
-    assert {warning is not None and warning in str(each.message) for each in recwarn} == ({True} if warning else set())
 
 
 @pytest.mark.skipif(os.name != "nt", reason="needs drives")

@@ -9,9 +9,10 @@ from os import path as os_path
 from os.path import isfile, join
 from pathlib import Path
 
+import pytest
 from user import edgora, output_of, python
 
-from edgora import AsyncClient, Client, Journal
+from edgora import AsyncClient, Client, Journal, Refused
 from edgora.kernels.images import photo
 from edgora.outbound.clients import http_client
 
@@ -68,7 +69,7 @@ def test_each_way_to_call():
     edgora("verify proof")
 
 
-def test_files_are_found_and_saved(recwarn):
+def test_files_are_found_and_saved():
     def copy(source, target):
         target.write_bytes(source.read_bytes())
         return listdir("data"), isfile(join("data", "é.txt")), os_path.getsize(os_path.join("data", "é.txt"))
@@ -79,7 +80,6 @@ def test_files_are_found_and_saved(recwarn):
     with Client() as edge:
         assert edge.call(copy, source, target, files=[source, "data"], outputs=[target]) == (["é.txt"], True, 3)
     assert target.read_bytes() == b"a\r\n"
-    assert any("a drive or" in str(each.message) for each in recwarn) == bool(source.drive)
 
     Path("size.py").write_text("import sys\nprint([len(open(name, 'rb').read()) for name in sys.argv[1:]])\n")
     assert "[3, 3]" in edgora(
@@ -122,3 +122,18 @@ def test_the_gateway_serves_until_ctrl_c():
         url = next(filter(None, (re.match("gateway: (.*?);", line) for line in gateway.stderr)))[1]
         assert b"6.0" in http.post(f"{url}/v1/run/matmul", json={"a": [[2]], "b": [[3]]}).content
         output_of(gateway)
+
+
+@pytest.mark.skipif(os.name != "nt", reason="needs its paths and line ends")
+def test_text_files_are_as_at_home_and_a_backslash_is_refused():
+    def note(text):
+        Path("note.txt").write_text(text)
+        return Path("note.txt").read_text(), os.linesep
+
+    with Client() as edge:
+        there = edge.call(note, "é\n", outputs="note.txt"), Path("note.txt").read_bytes()
+        assert there == (note("é\n"), Path("note.txt").read_bytes())
+        for function in (lambda name: os.path.basename(name)[:-4], lambda name: Path(name).stem):
+            assert edge.call(function, "data/a.txt") == "a"
+            with pytest.raises(Refused, match="no drives or backslashes"):
+                edge.call(function, r"data\a.txt")

@@ -7,6 +7,7 @@ asked to be parallel. Such a loop begins at home, and leaves only if it proves l
 import threading
 import time
 import traceback
+import warnings
 from collections.abc import Callable, Iterator, Sequence, Sized
 from concurrent.futures import Future
 from contextlib import ExitStack
@@ -22,7 +23,6 @@ from edgora.client.functions.guest import science
 from edgora.client.functions.handed import parts_of
 from edgora.client.functions.imports import origin_of
 from edgora.client.functions.opaque import Opaque
-from edgora.client.functions.surroundings import warn
 from edgora.client.maps.executor import Executor, open_clients, when_done
 from edgora.client.raising import contextmanager, fix_shown
 from edgora.client.sync import Client
@@ -161,9 +161,8 @@ class Backend(joblib.ParallelBackendBase):  # type: ignore[misc]  # joblib has n
             return _at_home(call)
         value = future.result()
         if _is_sklearns_wrapper(call[0]) and any(type(part) in {Opaque, Missing} for part in parts_of([value], {})):
-            warn(
-                "scikit-learn cannot use an opaque result, so its call is repeated at home; Client(unpickle=True) avoids that"
-            )
+            detail = "scikit-learn cannot use an opaque result, so its call is repeated at home"
+            warnings.warn(f"{detail}; Client(unpickle=True) avoids that", stacklevel=1)
             return _at_home(call)
         return value
 

@@ -15,7 +15,7 @@ from edgora.client.account.readers import ANY, MEMBERS, checked_servers
 from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.programs.environments import SANDBOX, Wanted, checked_choice, checked_cores
 from edgora.client.programs.plans import Plan
-from edgora.client.programs.program import Program, expected_ms
+from edgora.client.programs.program import Program, checked_acceptance, expected_ms
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused
 from edgora.wire.numpy_values import from_numpy
@@ -34,7 +34,7 @@ _MEASURES: Mapping[str, Callable[[Any, str], int]] = {
     "price": exact_price,
 }
 """In the units of an offer: milliseconds, pages, wei, and wei per fuel."""
-CHOICES = ("cores", "expected_seconds")
+CHOICES = ("cores", "expected_seconds", "accept_differences")
 """These concern only Python, and are no bounds: an operation's own takes the place of the client's."""
 
 
@@ -56,6 +56,7 @@ class Limits(Trusting):
     """A choice and no bound: the last one holds. A client's choice passes over work that has only one runtime."""
     cores: int | None = None
     expected_seconds: float | None = None
+    accept_differences: bool | None = field(default=None, compare=False)
     unpickle: bool = field(default=False, compare=False)
     """The client's own setting, which no operation changes."""
     servers: str | None = None
@@ -78,6 +79,7 @@ class Limits(Trusting):
         choices = self.choices | {name: value for name in CHOICES if (value := given.pop(name, None)) is not None}
         checked_cores(choices.get("cores", 1))
         expected_ms(choices.get("expected_seconds", 1))
+        checked_acceptance(choices.get("accept_differences"))
         refuse_unknown(given, "a limited client")
         for name, value in given.items():
             if name not in {"verify", "servers"} and value is not None:
@@ -134,6 +136,8 @@ class Limits(Trusting):
         within.memory_pages = self._least("memory", program.memory_pages)
         within.max_cost = self._least("max_cost", program.max_cost)
         if program.runtime == PYTHON:
+            if program.accept_differences is None:
+                within.accept_differences = self.accept_differences
             within.ask_for(
                 None if program.has_own_cores else self.cores, None if program.expected_ms else self.expected_seconds
             )

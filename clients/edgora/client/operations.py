@@ -263,10 +263,12 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         packages: Installed packages to send besides those that the function is seen to use.
         files: Files and folders that it may read, as for a `Program`.
         outputs: Files and folders that it writes, to be saved here. A function that accepts this keyword gets it instead.
+        seed: Makes the call repeat exactly, as for a `Program`. A function that accepts this keyword gets it instead.
         """
         with fix_shown():
             runtime = runtime_for(self.limits.runtime, self.limits.cores)
             make = partial(single_call, function, args, keywords, runtime=runtime, unpickle=self.limits.unpickle)
+            make = partial(make, accept_differences=self.limits.accept_differences)
             batch = await self.perform(in_thread(make))  # it reads packages
             batch.program.may_share = True  # the `run` of a subclass may not take `share`
             result = await self.outcome(self.client.run(batch.program))
@@ -546,7 +548,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         audio: WAV, MP3, M4A, OGG, WebM or FLAC, as a path, bytes or an open file.
         language: A code such as "en". With None, the model finds it for each segment.
         on_segment: Gets each `Segment` when it is done.
-        prompt: A text whose spelling the model should follow, such as a list of names. Only its last 222 tokens count.
+        prompt: A text whose spelling the model should follow, such as a list of names. It may have up to 221 bytes.
         temperature: From 0 to 1. A segment in which the model repeats itself without end is tried again at higher ones.
         """
         with fix_shown():

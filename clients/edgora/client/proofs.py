@@ -4,6 +4,7 @@ A document holds the genesis document, the offer and the ledger's proofs, but no
 certifies a salted digest of the output. If the UE includes the salt, an output file can be compared with that digest.
 """
 
+from bisect import insort
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated, Any, Literal
@@ -22,6 +23,7 @@ from edgora.client.keys.trust import (
     unhex,
 )
 from edgora.client.programs.environments import ONE_SERVERS_WORD
+from edgora.client.programs.findings import RECORD
 from edgora.client.programs.results import program_output
 from edgora.client.tasks.evidence import verify_payment
 from edgora.client.tasks.flow import Delivery, Ticket
@@ -81,11 +83,13 @@ class Strip(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=Tru
     """The same for the extra rows below."""
 
 
-class Written(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True):
+class Written(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """What it takes to rebuild a program's output from its stdout and files. Only that comparison verifies it."""
 
     exit_status: Annotated[int, msgspec.Meta(ge=0, lt=2**32)] | None
     files: list[str]
+    record: bytes = b""
+    """That of a script's lookups. It is one more of the output's files, which the user does not get."""
 
 
 class ShareProof(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True):
@@ -125,8 +129,10 @@ class ProofDocument(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fi
     def program_output(self, stdout: bytes, files: Mapping[str, bytes]) -> bytes:
         """Return the output of a program that wrote this, for `check_document`."""
         assert self.written is not None
-        contents = tuple(OutputFile(path, files[path]) for path in self.written.files)
-        return ProgramOutput(stdout, self.written.exit_status, contents).pack()
+        contents = [OutputFile(path, files[path]) for path in self.written.files]
+        if self.written.record:
+            insort(contents, OutputFile(RECORD, self.written.record), key=lambda file: file.path)
+        return ProgramOutput(stdout, self.written.exit_status, tuple(contents)).pack()
 
 
 _Documents = ProofDocument | Annotated[list[ProofDocument], msgspec.Meta(min_length=1)]
@@ -154,7 +160,8 @@ def document_of(
     confirmations = _items(delivery.proofs.confirmations) if delivery.confirmed_by else []
     written = None
     if with_salt and (output := program_output(ticket, delivery)) is not None:
-        written = Written(exit_status=output.exit_status, files=[file.path for file in output.files])
+        files = {file.path: file.content for file in output.files}
+        written = Written(exit_status=output.exit_status, record=files.pop(RECORD, b""), files=list(files))
     share = None
     if with_salt and delivery.share is not None:
         index, salt = delivery.share

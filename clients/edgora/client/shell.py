@@ -187,6 +187,7 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         unless the code needs a C extension or threads, or is given a value of numpy. "sandbox" also holds for ONNX models.
         cores: How many cores of one server each Python task reserves and pays for. With more than one, it runs natively.
         expected_seconds: How long a native call takes, if you know. Its first attempt then gets eight times as long.
+        accept_differences: Return Python's results even where they may differ from those at home, as after a missed file.
         servers: With "any", a task with `verify=False` may go to any seller. By default only validators and admitted
         servers can read input and result, and with "members", no operation can change that.
         """

@@ -257,6 +257,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         results = {
             "outputs": list(outputs) if isinstance(outputs, Iterator) else outputs,
             "unpickle": self._limits.unpickle,
+            "accepts_differences": bool(limits.get("accept_differences")),
         }
         deadline = Deadline.after(self._timeout_s)
         return Executor(self.session, self._maps, packages, files, budget, limits, runtime, deadline, **results)

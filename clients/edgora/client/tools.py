@@ -25,6 +25,7 @@ from edgora.client.models.sources import locate, ready_folder
 from edgora.client.network.nodes import SILENCE_MESSAGE
 from edgora.client.network.steps import OpenLock
 from edgora.client.programs.environments import SANDBOX
+from edgora.client.programs.findings import RECORD
 from edgora.client.programs.program import MAX_MODULE_FILE, read_file
 from edgora.client.proofs import Check, ProofDocument, check_document, document_of, read_documents, with_payment
 from edgora.client.sharing.signed import bills_with_tasks
@@ -39,6 +40,7 @@ __all__ = [
     "DEFAULTS",
     "LIMITS",
     "MAX_MODULE_FILE",
+    "RECORD",
     "SANDBOX",
     "SILENCE_MESSAGE",
     "Check",

@@ -55,7 +55,7 @@ class Limits(BaseModel):
 
 
 class RunOptions(Limits):
-    """Further parameters are those of a kernel or a ready model, such as `radius` or `top`."""
+    """Further parameters are those of a kernel or a ready model, such as `radius` or `top`, or a program's `seed`."""
 
     model_config = ConfigDict(extra="allow")
 

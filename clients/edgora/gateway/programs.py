@@ -1,6 +1,7 @@
 """The work of kernels, modules and scripts."""
 
 import asyncio
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -108,7 +109,9 @@ def _keep_kernel_result(result: KernelResult, output: Output) -> None:
 def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> JobPlan:
     assert entry.path is not None
     fix = "give the program a value with arg=VALUE or env=NAME=VALUE, or as a form's field; /docs lists the options"
-    options.refuse(entry.name, *options.model_extra or (), fix=fix)
+    others = dict(options.model_extra or {})
+    seed = others.pop("seed", None)  # it is no field of the options, because a kernel may have its own
+    options.refuse(entry.name, *others, fix=fix)
     env = {}
     for variable in options.env:  # on the command line, a bare name would fetch the owner's value
         name, equals, env[name] = variable.partition("=")
@@ -137,8 +140,11 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Jo
                 env=env,
                 files=files,
                 max_cost=max_cost,
+                seed=int(seed) if re.fullmatch("[0-9]{1,39}", str(seed)) else seed,
+                accept_differences=True,  # this machine's files and variables are no caller's business
                 **options.keywords("max_cost", "runtime"),
             )
+            program.is_for_another = True
             program = in_runtime(program, options.runtime)
             if in_channel:
                 key = program.fingerprint(), *options.keywords().items()

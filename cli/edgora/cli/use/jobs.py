@@ -90,6 +90,22 @@ class SubmitOptions(LimitOptions):
             rich_help_panel=_PROGRAM,
         ),
     ] = None
+    seed: Annotated[
+        int | None,
+        typer.Option(
+            "--seed",
+            help="Make the run repeat exactly. By default it gets fresh random bytes and your date.",
+            rich_help_panel=_PROGRAM,
+        ),
+    ] = None
+    accept_differences: Annotated[
+        bool,
+        typer.Option(
+            "--accept-differences",
+            help="Take a script's result even if the script has missed a file or a variable that you have.",
+            rich_help_panel=_PROGRAM,
+        ),
+    ] = False
     fuel_limit: Annotated[int | None, limit_option("--fuel-limit", "The most fuel. Default: as much as is needed.")] = (
         None
     )
@@ -113,7 +129,8 @@ class SubmitOptions(LimitOptions):
     def is_metered_by_hand(self) -> bool:
         """Whether a module is given --fuel-limit and nothing else of a program. It is then treated like a kernel."""
         of_programs = (self.files, self.public_files, self.env, self.words, self.verify, self.memory, self.max_cost)
-        return self.fuel_limit is not None and self.seconds is None and not any(of_programs) and not self.is_script
+        is_plain = self.seconds is None and self.seed is None and not any(of_programs) and not self.is_script
+        return self.fuel_limit is not None and is_plain
 
     def checked(self) -> "SubmitOptions":
         """Return the job with FILE in its place, if that followed `--`. Raises Refused for options that do not fit."""
@@ -143,6 +160,7 @@ class SubmitOptions(LimitOptions):
             ("public-file", self.public_files),
             ("env", self.env),
             ("max-output", self.max_output),
+            ("seed", self.seed is not None),
         ):
             if value and self.kernel is not None:
                 raise Refused(f"--{option} is for your own program", field=option, fix="leave it out, or use --module")

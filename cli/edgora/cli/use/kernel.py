@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -79,7 +79,7 @@ def kernel_check(
         raise Refused("--json and --out - both need standard output", field="out", fix="name a file")
     check_writable(None if out == STDOUT else out, None)
     check_out_dir(out_dir)
-    program = build_program(job)
+    program = build_program(replace(job, accept_differences=True))
     result = _run(program, CLASSIC if classic else program.runtime, Millis(1000 * seconds))
     is_packed = result.output and not classic
     output = ProgramOutput.unpack(result.output) if is_packed else ProgramOutput(result.output)
@@ -121,7 +121,7 @@ def _run(program: Program, runtime: str, wall_ms: Millis) -> "RunResult":
     if pages > most.memory_pages:
         detail = f"{format_bytes(pages * PAGE)} of memory; at most {format_bytes(most.memory_pages * PAGE)} are allowed"
         raise Refused(detail, field="memory")
-    limits = Limits(Fuel(most.fuel), pages, Octets(most.output_bytes), wall_ms)
+    limits = Limits(Fuel(most.fuel), pages, Octets(most.output_bytes), wall_ms, has_caller_time=True)
     if runtime in INSTALLED:
         from edgora.deploy.setup.runtimes import install_with_progress
 
@@ -133,7 +133,7 @@ def _run(program: Program, runtime: str, wall_ms: Millis) -> "RunResult":
     if runtime == CLASSIC:
         plaintext = TaskInput("\0".join(program.args).encode(), program.stdin_bytes()).pack()
     else:
-        plaintext = program.plaintext()
+        plaintext = program.plaintext([b""] * len(program.files))
     with progress.status("running"):
         sources = [_Chunks(file) for file in program.files]
         return sandbox.run(program.module, plaintext, limits, digest=digest, runtime=runtime, files=sources)

@@ -67,7 +67,7 @@ class LimitOptions:
         str | None,
         limit_option(
             "--servers",
-            "With `any` and --no-verify, any seller may read input and result. Default: only trusted servers.",
+            "With `any` and --no-verify, any server may read input and result. Default: only trusted servers.",
             "members|any",
         ),
     ] = None

@@ -19,6 +19,7 @@ from edgora.cli.use.submit import ProofFile, check_writable, kernel_work
 from edgora.cli.use.ue_client import open_client
 from edgora.client import Client, KernelResult, Result
 from edgora.client.tools import (
+    RECORD,
     Header,
     NamedProof,
     Part,
@@ -92,7 +93,8 @@ def map_folder(
             if isinstance(result, Exception):
                 failed[index] = {"file": str(files[index]), "error": str(result)}
                 told = f"{files[index]}: {result}" if not str(result).startswith(f"{files[index]} ") else str(result)
-                print_wrapped(progress, told, style="red")
+                fix = result.fix if isinstance(result, Refused) else None
+                print_wrapped(progress, f"{told}; fix: {fix}" if fix else told, style="red")
             else:
                 _save(result, out_dir / names[index])
     spent = results.progress
@@ -179,7 +181,8 @@ def differing_files(folder: Path) -> Callable[[Header, Part, bytes], Iterator[st
             is_plain = part.document.offer.long is None or not part.document.offer.long.runtime
             written = ProgramOutput(output) if is_plain else ProgramOutput.unpack(output)
             beside = PurePosixPath(name).with_suffix(_FILES_SUFFIX)
-            expected = [(name, written.stdout), *((f"{beside}/{file.path}", file.content) for file in written.files)]
+            files = (file for file in written.files if file.path != RECORD)
+            expected = [(name, written.stdout), *((f"{beside}/{file.path}", file.content) for file in files)]
             return written.exit_status != 0 or all(saved(path, "") == content for path, content in expected)
         whole = saved(name, header.name)
         if part.tile is None or whole is None:

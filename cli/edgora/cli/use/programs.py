@@ -67,6 +67,8 @@ def build_program(job: SubmitOptions, *, lock: bool = False) -> Program:
             fuel_limit=job.fuel_limit,
             output_bytes=job.output_bytes,
             lock=lock,
+            seed=job.seed,
+            accept_differences=job.accept_differences,
             name="task" if job.is_metered_by_hand else job.module.stem,
             **job.keywords("memory", "runtime"),
         )

@@ -7,8 +7,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
-from edgora.client.channels.differences import Differences
 from edgora.client.channels.dispatch import Dispatcher
+from edgora.client.channels.sent_values import SentValues
 from edgora.client.deadlines import Deadline, asyncio_bound
 from edgora.client.functions.calls import Outcome
 from edgora.client.maps.calls import FunctionWork
@@ -25,7 +25,7 @@ MAX_UNDER_WAY = 256
 
 class ChannelBase:
     def __init__(self, calls: Dispatcher, open_channels: set[Any]) -> None:
-        self._differences = Differences(calls.work)
+        self._sent_values = SentValues(calls.work)
         self._open_channels = open_channels
         open_channels.add(self)
         self._calls, self.work = calls, calls.work
@@ -68,7 +68,7 @@ class ChannelBase:
         return list(work.units(0, item, kwargs) if isinstance(work, FunctionWork) else work.units(0, item))
 
     def _unwrap(self, outcomes: Sequence[Any]) -> Any:
-        return self.work.value([self._differences.after_call(outcome) for outcome in outcomes])
+        return self.work.value(outcomes)
 
     def _save_proof(self, path: str | os.PathLike[str] | None) -> Path:
         first = b"".join(self.tasks[:1]).hex()[:8]
@@ -85,7 +85,7 @@ class AsyncChannel(ChannelBase):
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         """Return what to await. For a generator, return what to iterate over with `async for`."""
-        self._differences.before_call()
+        self._sent_values.require_unchanged()
         item = self.work.read(args, kwargs) if isinstance(self.work, FunctionWork) else self._item(args, kwargs)
         return (self._values if self._yields else self._value)(item, kwargs)
 
@@ -119,7 +119,7 @@ class AsyncChannel(ChannelBase):
         whole.add_done_callback(lambda _: pieces.put_nowait(None))
         try:
             while (piece := await pieces.get()) is not None:
-                yield self._differences.after_call(piece).unwrap()
+                yield piece.unwrap()
             await whole
         finally:
             if not whole.cancel() and not whole.cancelled():
@@ -146,8 +146,6 @@ class AsyncChannel(ChannelBase):
             await self._calls.close(is_interrupted=is_interrupted)
         finally:  # not earlier, so that a client which closes meanwhile waits for its checks
             self._open_channels.discard(self)
-        if not is_interrupted:
-            self._differences.after_close()
 
     async def __aenter__(self) -> Self:
         return self

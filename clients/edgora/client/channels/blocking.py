@@ -131,8 +131,6 @@ class Channel(ChannelBase):
             finally:
                 self._has_stopped = True
                 self._loop.stop()
-            if not is_interrupted:
-                self._differences.after_close()
 
     def __enter__(self) -> Self:
         return self
@@ -152,7 +150,7 @@ class Channel(ChannelBase):
                 return await call(units)
 
         deadline = self._deadline()
-        self._differences.before_call()
+        self._sent_values.require_unchanged()
         item = self._item(args, kwargs)
         with blocking_bound(deadline):
             if not self._calls.is_open:
@@ -170,7 +168,7 @@ class Channel(ChannelBase):
         whole.add_done_callback(lambda _: pieces.put(None))
         try:
             while (piece := _next_of(pieces)) is not None:
-                yield self._differences.after_call(piece).unwrap()
+                yield piece.unwrap()
             self._unwrap(whole.result())
         finally:
             whole.cancel()

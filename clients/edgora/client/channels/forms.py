@@ -112,7 +112,7 @@ class ResidentFunction(FreshRuns):
         if answer.code != ResultCode.OK:
             return FreshRuns.outcome(self, unit, ticket, server, CallResult(answer.code, answer.fuel, b""), log)
         start = max((end for _, end in piece_spans(answer.output, 0)), default=0) + FRAME_HEAD
-        return self.read(answer.output[start:])
+        return self.batch.given(unit.payload.arguments).read(answer.output[start:])[0]
 
     def read(self, frame: bytes) -> Outcome:
         return self.batch.read(frame)[0]

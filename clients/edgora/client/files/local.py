@@ -4,7 +4,6 @@ import os
 import stat
 import sys
 import time
-import warnings
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -182,6 +181,12 @@ class LocalFile:
             self._checksums = _lasting_checksums.get(self.stamp) or self._read_checksums()
         return sha256(b"".join(self._checksums)).digest()
 
+    def times(self) -> Iterator[tuple[str, int]]:
+        """Yield the path of each file from the disk, and when it was last changed, in ns. A database's copy has no time."""
+        for entry, part in zip(self.entries, self._parts, strict=True):
+            if isinstance(part, _OnDisk) and part.snapshot is None:
+                yield entry.path, part.version.modified_ns
+
     def _read_checksums(self) -> list[bytes]:
         written_back_ns = time.time_ns() - _WRITE_BACK_NS
         checksums = [checksum(self._chunk(index)) for index in range(chunk_count(self.size))]
@@ -320,7 +325,8 @@ def _file(path: Path, status: os.stat_result, databases: Databases, *, is_alone:
     if databases != "none" and (has_journal(path) or (databases == "all" and is_in_wal_mode(path))):
         return _copy_of_database(path.resolve())
     if databases != "none" and is_alone and os.path.exists(journal := f"{path.absolute()}.wal"):  # noqa: PTH110 - it never raises
-        warnings.warn(f"the journal {journal} is not sent; close the database first, or send its folder", stacklevel=1)
+        fix = "close the database first, or send its folder"
+        raise Refused(f"{path} would lack what its journal {journal} holds", field="files", fix=fix)
     # Linux gives the major number 0 to file systems in memory, on the network, or on top of others.
     return _OnDisk(path.absolute(), Version.of(status), sys.platform == "linux" and os.major(status.st_dev) != 0)
 

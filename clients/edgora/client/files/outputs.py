@@ -7,7 +7,6 @@ of the task is saved. Names are paths inside the task (see `places`).
 import os
 import threading
 import time
-import warnings
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -61,7 +60,7 @@ class Report(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Unfinished(Refused):
-    """A call has raised an exception, and so may have left a file half rewritten."""
+    """A written file is not saved: it is no output, or its call has raised and may have left it half rewritten."""
 
 
 class _Earlier(NamedTuple):
@@ -137,20 +136,21 @@ class Outputs:
 
     def save(
         self, written: Mapping[str, bytes], report: Report, unasked: Mapping[str, bytes], user: str, *, has_raised: bool
-    ) -> None:
-        """Make a task's changes. `unasked` are its files outside the outputs, as they are shown. Raises Refused."""
+    ) -> list[tuple[str, str]]:
+        """Make a task's changes, and return those that cannot be made, each with a fix. Raises Refused.
+
+        `unasked` are its files outside the outputs, as they are shown.
+        """
         try:
             with _saving:
-                notices = self._save(databases.merge_journals(written), report, unasked, user, has_raised=has_raised)
+                return self._save(databases.merge_journals(written), report, unasked, user, has_raised=has_raised)
         except (OSError, databases.Error) as error:
             fix = "check the rights and the disk's space, and end open transactions"
             raise Refused(f"the files of {user} cannot be saved: {error}", field="outputs", fix=fix) from None
-        for notice in notices:
-            warnings.warn(notice, stacklevel=1)
 
     def _save(
         self, written: Mapping[str, bytes], report: Report, unasked: Mapping[str, bytes], user: str, *, has_raised: bool
-    ) -> list[str]:
+    ) -> list[tuple[str, str]]:
         targets, hidden = dict[str, Path](), dict[str, bytes]()
         for name, content in written.items():
             if enclosing(name.rpartition("/")[0], written) is not None:
@@ -163,7 +163,7 @@ class Outputs:
         self._require_content(written, targets, report, user)
         removed = [name for name in sorted(report.removed - written.keys(), reverse=True) if self._path(name)]
         deleted = {name: gone for name in removed if (gone := self._removable(name))}
-        overwritten = self._require_unchanged({**targets, **deleted}, written, report, user)
+        self._require_unchanged({**targets, **deleted}, written, report, user)
         if has_raised or unasked or hidden:
             rewritten = self._rewritten({**targets, **deleted}, written)
             self._require_no_move(rewritten, report, [*unasked, *hidden], user)
@@ -188,12 +188,11 @@ class Outputs:
             detail = f"{user} wrote {some(list(hidden))}, and something hidden is in the way; its other files are saved"
             raise Refused(detail, field="outputs", fix="name the hidden file or folder itself in outputs=")
         kept = [_shown(each) for each in map(self._path, removed) if each and each.is_file()]
-        notices = {
-            "{} removed {}, which stays here; to have a file removed, name it in files= too": kept,
-            "several calls of {} wrote {}, and only the last is kept": overwritten,
-            "{} made the link {}, which stays on the server; write a copy instead": list(report.links),
-        }
-        return [text.format(user, some(names)) for text, names in notices.items() if names]
+        unsaved = [
+            ("removed {}, which stays here", kept, "to have a file removed, name it in files= too"),
+            ("made the link {}, which stays on the server", list(report.links), "write a copy instead"),
+        ]
+        return [(text.format(some(names)), fix) for text, names, fix in unsaved if names]
 
     def _removable(self, name: str) -> Path | None:
         """Return the path of a file that a task may delete: one that it was sent, and could have replaced."""
@@ -240,9 +239,8 @@ class Outputs:
 
     def _require_unchanged(
         self, paths: Mapping[str, Path], written: Mapping[str, bytes], report: Report, user: str
-    ) -> list[str]:
-        """Raise Refused if saving would undo a change. Return the files of other calls that are simply replaced."""
-        overwritten = []
+    ) -> None:
+        """Raise Refused if saving would undo a change. A call may replace another's file, as it would at home."""
         for name, path in paths.items():
             if Path(f"{path}.wal").exists() and f"{name}.wal" not in paths:
                 raise _not_saved(f"{_shown(path)!r} has a journal beside it", "close the database before the call")
@@ -254,13 +252,9 @@ class Outputs:
             if path not in _saved or _saved[path] != _version(path):
                 fix = "call it again, and leave the file alone meanwhile"
                 raise _not_saved(f"{_shown(path)!r} has changed here since {user} was sent", fix)
-            # Each call may make the same file if it is missing. That cannot be told from a count, so it is warned of.
-            is_same = report.first_uses.get(name) == "missed" and has_content(path, written.get(name, b""))
-            if not (is_replaced or is_same):
+            if not is_replaced:
                 fix = "give each call a file of its own, or make one call after the other with the file in files="
                 raise _not_saved(f"{user} updates {_shown(path)!r}, which another call has written meanwhile", fix)
-            overwritten.append(_shown(path))
-        return overwritten
 
     def _rewritten(self, paths: Mapping[str, Path], written: Mapping[str, bytes]) -> dict[str, Path]:
         """Return those of the earlier files that would lose some of their content."""

@@ -2,21 +2,21 @@
 
 import os
 import posixpath
-import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path, PurePath
 from typing import Any
 
 import msgspec
 
+from edgora.client.files.caches import is_cache
 from edgora.client.files.databases import JOURNAL_SUFFIXES, MAGIC
-from edgora.client.files.outputs import OURS, Outputs, Report, enclosing, some
+from edgora.client.files.outputs import OURS, Outputs, Report, Unfinished, enclosing, some
 from edgora.decoding import prepared
 from edgora.systems import portable_path
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.inputs import TEMP_FOLDER
 
-__all__ = ["OutputPaths", "Places"]
+__all__ = ["OutputPaths", "Places", "without_report"]
 
 OutputPaths = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
 _OURS, _MOVED, _REPORT = ".edgora", ".edgora/written/", ".edgora/report"
@@ -30,7 +30,7 @@ class Places:
         spelt = _texts(outputs)
         paths = [*(PurePath(name or path) for name, path in files), *map(PurePath, spelt)]
         depth = max((PurePath(os.path.normpath(path)).parts.count("..") for path in paths), default=0)
-        self._start = _OURS + "/_" * depth if depth else ""
+        self.start = _OURS + "/_" * depth if depth else ""
         """The function's working folder. The root has no folder above it."""
         self.has_absolute = any(path.root for path in paths)
         _check_drives(paths)
@@ -45,6 +45,7 @@ class Places:
         self._outputs = {self._place(text): _writable(text) for text in spelt}
         bare = [(place, path) for place, path in bare if _is_free(path, below[self._shown(place)])]
         self.files += [(place, path) for place, path in bare if not self._hides_output(place, path)]
+        self.sent, self.output_places = [*dict(self.files), *self._outputs], list(self._outputs)
         self.outputs = Outputs(self._outputs, dict(self.files))
         is_folder = (text.endswith(("/", os.sep)) or Path(text).is_dir() for text in spelt)
         folders = [self._place(text if next(is_folder) else PurePath(text).parent) for text in spelt]
@@ -53,7 +54,7 @@ class Places:
         self.choices: dict[str, Any] = {}
         """For `guest.files`."""
         if depth or folders or watched:
-            self.choices = {"folders": [self._start, *folders], "watched": watched}
+            self.choices = {"folders": [self.start, *folders], "watched": watched}
         if spelt:
             self.choices |= {"outputs": list(self._outputs), "sent": list(dict(self.files)), "ours": OURS}
 
@@ -68,16 +69,18 @@ class Places:
         return self.is_output(str(namesake)) and namesake.exists() and namesake.resolve() != path.resolve()
 
     def _place(self, path: str | PurePath) -> str:
-        return posixpath.normpath(posixpath.join("/", self._start, portable_path(PurePath(path)))).lstrip("/")
+        return posixpath.normpath(posixpath.join("/", self.start, portable_path(PurePath(path)))).lstrip("/")
 
     def _shown(self, place: str) -> str:
-        return posixpath.relpath(f"/{place}", f"/{self._start}")
+        return posixpath.relpath(f"/{place}", f"/{self.start}")
 
     def is_output(self, path: str) -> bool:
         return any(_is_below(self._place(path), place) for place in self._outputs)
 
-    def save(self, written: Mapping[str, bytes], user: str, *, has_raised: bool = False) -> None:
-        """Save those of a task's files that lie in the outputs, and warn of the others. Raises Refused."""
+    def save(
+        self, written: Mapping[str, bytes], user: str, *, has_raised: bool = False, may_drop: bool = False
+    ) -> None:
+        """Save those of a task's files that lie in the outputs. Raises Refused, also for others unless it `may_drop` them."""
         asked, unasked = {}, {}
         for given, content in written.items():
             if given == _REPORT:
@@ -93,19 +96,22 @@ class Places:
                 asked[name] = content
         try:
             report = msgspec.json.decode(written.get(_REPORT, b"{}"), type=prepared(Report))
-            self.outputs.save(asked, report, unasked, user, has_raised=has_raised)
+            unsaved = self.outputs.save(asked, report, unasked, user, has_raised=has_raised)
         except (msgspec.DecodeError, UnicodeError):
             raise Refused(f"the server's report on the files of {user} cannot be read", field="outputs") from None
         except Refused as error:
             error.field = "outputs"
             raise
-        if unasked:
-            fix = "to get a file, name it or its folder in outputs="
-            warnings.warn(f"{user} wrote {some(list(unasked))}; {fix}", stacklevel=1)
+        if lost := [name for name in unasked if not is_cache(name)]:
+            fix = "to get a file, name it or its folder in outputs=; remove a scratch file, or make it with tempfile"
+            unsaved.append((f"wrote {some(lost)}, which is not among its outputs", fix))
+        for detail, fix in () if may_drop else unsaved:
+            raise Unfinished(f"{user} {detail}", field="outputs", fix=f"{fix}; or give accept_differences=True")
 
-    def without_report(self, written: Mapping[str, bytes]) -> dict[str, bytes]:
-        """Return a task's files without the guest's report."""
-        return {name: content for name, content in written.items() if name != _REPORT}
+
+def without_report(written: Mapping[str, bytes]) -> dict[str, bytes]:
+    """Return a task's files without the guest's report, and those from /tmp under their paths."""
+    return {name.replace(_MOVED, "/", 1): content for name, content in written.items() if name != _REPORT}
 
 
 def _check_drives(paths: Sequence[PurePath]) -> None:

@@ -39,14 +39,14 @@ def array_among(variables: Mapping[str, object], names: frozenset[str]) -> str |
     return next((name for name in sorted(names) if isinstance(variables.get(name), kind)), None)
 
 
-def overlaps_earlier(value: Any, earlier: dict[int, tuple[Any, ...]]) -> bool:
-    """Whether it is an array that shares memory with one in `earlier`, where it is then noted."""
+def overlaps_earlier(value: Any, earlier: dict[int, tuple[Any, ...]]) -> list[Any]:
+    """If it is an array, return those in `earlier` that share memory with it, and note it there."""
     numpy: Any = sys.modules.get("numpy")
     if numpy is None or not isinstance(value, numpy.ndarray):
-        return False
+        return []
     others = earlier.get(owner := id(value if value.base is None else value.base), ())
     earlier[owner] = (*others[:1], value)  # to compare all rows of a table would take quadratic time
-    return any(other is not value and numpy.may_share_memory(other, value, max_work=1000) for other in others)
+    return [other for other in others if other is not value and numpy.may_share_memory(other, value, max_work=1000)]
 
 
 def is_writable_map(value: Any) -> bool:

@@ -26,7 +26,7 @@ from enum import Enum
 from importlib import import_module
 from importlib.util import resolve_name
 from operator import attrgetter, getitem
-from pathlib import Path, PurePath
+from pathlib import PurePath
 from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType, SimpleNamespace, UnionType
 from typing import Any
 
@@ -41,7 +41,7 @@ from edgora.client.functions.classes import (
     reduce_class,
     registrations,
 )
-from edgora.client.functions.conventions import is_windows_path, reduce_windows_function
+from edgora.client.functions.generators import was_sent
 from edgora.client.functions.guest import calls, classes, diagnostics, pickles, states
 from edgora.client.functions.guest.instances import fields_of
 from edgora.client.functions.handed import Handed, is_of_sklearn
@@ -55,10 +55,17 @@ from edgora.client.functions.imports import (
     not_installed,
     origin_of,
 )
+from edgora.client.functions.locales import locale_differences
 from edgora.client.functions.opaque import Opaque, part_of
 from edgora.client.functions.packages import Packages
-from edgora.client.functions.process_uses import reader_name
-from edgora.client.functions.reducers import Call, by_name, needs_taking_apart, reduce_instance, reduce_known
+from edgora.client.functions.reducers import (
+    Call,
+    by_name,
+    needs_taking_apart,
+    reduce_instance,
+    reduce_known,
+    reduce_windows_function,
+)
 from edgora.client.functions.science.sending import (
     changed_numpy_settings,
     is_generator,
@@ -70,13 +77,14 @@ from edgora.client.functions.settings import (
     assigned_settings,
     known_settings,
     logging_settings,
-    seeds_random,
+    seeded_generators,
     unsent_settings,
     warning_settings,
 )
 from edgora.client.functions.sharing import SentObjects
-from edgora.client.functions.sources import Definition, Source, definition_of, with_callers_maxsize, without_salted_hash
-from edgora.client.functions.surroundings import UNKNOWN_VARIABLES, Difference, differences, report, warn
+from edgora.client.functions.sources import Definition, Source, definition_of, without_salted_hash
+from edgora.client.programs.caller_settings import utc_offset
+from edgora.client.programs.findings import Difference
 from edgora.client.raising import contextmanager
 from edgora.systems import IS_WINDOWS
 from edgora.wire.errors import Refused
@@ -94,7 +102,8 @@ _IMPORTED = "_edgora"
 _READ_ANNOTATIONS = ("annotation", "return_annotation", "__annotations__", "get_type_hints", "get_annotations")
 _CALL_NOTHING = frozenset(("builtins", "abc", "typing", "enum"))
 """A base class from any other library may call methods that the user's code never names."""
-_ASSERTS = re.compile(r"^\s*assert\b|\b__debug__\b", re.MULTILINE)
+_WRITE_IN_PLACE = ("__setitem__", "fill", "put", "shuffle", "sort", "copyto")
+_INSIDE = "do that inside the function"
 _WORD = re.compile(r"\w+")
 _QUERY_VARIABLE = re.compile(r"(?<!\w)@(\w+)")
 _SQL_TABLE = re.compile(r"\b(?:from|join)\s+(\w+)", re.IGNORECASE)
@@ -139,12 +148,8 @@ class _Sent:
     origins: dict[str, str] = field(default_factory=dict)
     arrays: dict[int, tuple[Any, ...]] = field(default_factory=dict)
     """The first and the latest array that was sent of each piece of memory."""
-    memory_maps: set[str] = field(default_factory=set)
-    """The files of those that can be written."""
     loggers: set[str] = field(default_factory=set)
     """The names of those among the values."""
-    differences: set[Difference] = field(default_factory=set)
-    """Those that have been reported."""
 
     def copy(self) -> "_Sent":
         return _Sent(*(each.copy() for each in vars(self).values()))
@@ -222,14 +227,13 @@ class Capture(pickle.Pickler):
         """Whether it has a setting that needs `guest.diagnostics`."""
         self.spared: set[str] = set()
         self.texts: set[str] = set()
-        """The paths in the data, and the texts in variables and defaults, which may be paths."""
-        self.windows_paths: set[str] = set()
-        """On Windows, the texts anywhere in it that look like such paths."""
+        """The texts in variables, which may be the names of loggers."""
+        self.differences: list[Difference] = []
+        """What is known to differ on a server, and cannot be watched there."""
         self.used_up: list[tuple[str, object]] = []
         """The random generators and iterators, each with the label of what holds it."""
         self._sent: _Sent = earlier._sent.copy() if isinstance(earlier, Capture) else _Sent()  # noqa: SLF001 - of this class
         self.mentions, self.libraries, self.streams = self._sent.mentions, self._sent.libraries, self._sent.streams
-        self.memory_maps = self._sent.memory_maps
         self._earlier_keys, self._is_item, self._spares = len(self._sent.keys), is_item, spares
         self._pending: deque[tuple[object, str, object]] = deque()
         self._frozen: dict[int, tuple[object, tuple[object, ...]]] = {}
@@ -240,7 +244,9 @@ class Capture(pickle.Pickler):
         self._withheld = () if self.streams else _withheld.get()
         self._user = ""
         self._value: object = None
-        self._has_shared_memory = self._has_new_logger = False
+        self._has_new_logger = False
+        self._copied_arrays: list[object] = []
+        """Memory maps, and arrays that share memory. A write to a copy would not show where it does at home."""
 
     def take(self, *, is_inline: bool = False, may_borrow: bool = False) -> list[bytes | InMemory]:
         """Return the stream, with its large values apart unless it `is_inline`. Call this once, before they change."""
@@ -273,14 +279,17 @@ class Capture(pickle.Pickler):
             for name, extra in extras.items():
                 self.has_diagnostics |= extra.function in (diagnostics.set_logging, diagnostics.set_filters)
                 if extra.function is classes.refill and not self._can_send(extra, may_add_packages=True):
-                    warn(f"your change to {name} cannot be sent; make it inside the function")
+                    self.differences.append(Difference(f"does not get your change to {name}", _INSIDE))
                 elif isinstance(name, str) or self._can_send(extra):  # a setting must go
                     self._dump_with_variables((calls.same, _IMPORTED, extra), name if isinstance(name, str) else label)
             if not extras:
-                self._check(label)
+                self._check()
                 break
         if self.has_arrays and any(changed := changed_numpy_settings()):
             self._dump_with_variables((calls.same, _IMPORTED, Call(calls.set_numpy, changed)), "the settings of numpy")
+        for kind, name, values in self._unchangeable():
+            forbidding = Call(states.forbid_changes, (kind, name, self._is_item, *values))
+            self._dump_with_variables((calls.same, _IMPORTED, forbidding), label)
         self._dump(None, label)
         return self
 
@@ -304,18 +313,17 @@ class Capture(pickle.Pickler):
         """Like `variables`, for the settings of Python and of libraries, in groups."""
         for label, read in self._settings(lambda _: None).items():
             yield label, functools.partial(_values_of, read)
-        # These are not sent. But one that has begun to matter brings its warning or refusal with the next capture.
-        yield "a setting of the process", lambda: list(differences(self.mentions, self.libraries))
+        yield "the time zone or the locale", lambda: (utc_offset(), *locale_differences(self.mentions, self.libraries))
 
-    def _settings(self, warn: Callable[[str], object]) -> dict[str, _Settings]:
+    def _settings(self, differ: Callable[[Difference], object]) -> dict[str, _Settings]:
         """Return what reads each group of the settings that go along, by the group's label."""
         packages, libraries, scripts = self.packages.modules, self.libraries | self.packages.modules, self._scripts()
 
         def of_libraries() -> Iterator[tuple[str, Call]]:
             yield from library_settings(packages)
-            yield from plot_settings(packages, self.mentions, warn)
+            yield from plot_settings(packages, self.mentions, differ)
             for variables in scripts:
-                yield from assigned_settings(variables, libraries, warn)
+                yield from assigned_settings(variables, libraries, differ)
 
         groups: dict[str, _Settings] = {
             "a setting of Python": functools.partial(known_settings, libraries),
@@ -345,35 +353,40 @@ class Capture(pickle.Pickler):
             return may_add_packages and isinstance(refusal, NeedsNative)
         return may_add_packages or trial.packages.modules == self.packages.modules
 
-    def _check(self, label: str) -> None:
+    def _check(self) -> None:
         for name, refusal in self._sent.left_out.items():
             if name not in self.spared and self.mentions.may_reach(name):
                 raise refusal
-        found = [each for each in differences(self.mentions, self.libraries) if each not in self._sent.differences]
-        self._sent.differences.update(found)
-        report(found, label)
-        if self._has_shared_memory and self.mentions.has_call(
-            "__setitem__", "fill", "put", "shuffle", "sort", "copyto"
-        ):
-            warn(
-                f"{label} has arrays that share memory, and each arrives as a copy: a change to one will not show in the other"
-            )
-        if sys.flags.optimize and any(_ASSERTS.search(source.text) for source in self.sources):
-            warn(f"{label} has assertions, which python -O skips here and a server runs; remove them, or leave -O out")
+        self.differences += locale_differences(self.mentions, self.libraries)
         standard = self.libraries | ({"codecs"} if self.mentions.has_call("encode", "decode", "open") else set())
         setters = (unsent_settings(each, self.packages.modules, standard) for each in self._scripts())
         for setter in sorted(set().union(*setters)):
             if not self.mentions.has_call(setter.rpartition(".")[2]):
-                warn(f"{label} does not get what your script has set with {setter}; call that inside the function")
-        draws = "random" in self.libraries and not self.mentions.has_call("seed", "Random")
-        draws |= "numpy" in self.packages.modules and not self.mentions.has_call("seed", "default_rng", "RandomState")
-        if draws and any(seeds_random(home.variables) for home in self._sent.homes.values()):
-            warn(f"{label} does not get the seed that your script gave to random; seed it inside the function")
+                self.differences.append(Difference(f"does not get what your script has set with {setter}", _INSIDE))
+
+    def generators(self) -> list[tuple[str, object]]:
+        """Return those of `used_up` whose state matters."""
+        is_reset = self.mentions.has_call("seed", "setstate")
+        return [(label, each) for label, each in self.used_up if not (is_reset and isinstance(each, random.Random))]
+
+    def _unchangeable(self) -> Iterator[tuple[str, str, Sequence[object]]]:
+        """Yield the values that a call must leave as they are, after the finding that it gets otherwise."""
+        for _, value in self.generators():
+            if was_sent(value):
+                yield "drew", type(value).__name__, [value]
+        if self._copied_arrays and (self.mentions.written or self.mentions.has_call(*_WRITE_IN_PLACE)):
+            yield "copy", "", list({id(each): each for each in self._copied_arrays}.values())
+        if not (self.streams or self.mentions.has_call("seed")):
+            for name in sorted({name for variables in self._scripts() for name in seeded_generators(variables)}):
+                if name.partition(".")[0] in {*self.libraries, *self.packages.modules}:
+                    module = Call(calls.library, (name,))
+                    owner = Call(attrgetter("_inst" if name == "random" else "mtrand._rand"), (module,))
+                    yield "seeded", name, [owner]
 
     def _extras(self) -> Iterator[tuple[object, Call]]:
         """Yield what the code can see though it does not name it. A setting has a text as its name."""
         sent, libraries = self._sent, self.libraries | self.packages.modules
-        for read in self._settings(warn).values():
+        for read in self._settings(self.differences.append).values():
             for name, call in read():
                 # An argument may bring a logger that an earlier configuration has left out.
                 yield f"{name} {sorted(sent.loggers)}" if call.function is diagnostics.set_logging else name, call
@@ -431,8 +444,6 @@ class Capture(pickle.Pickler):
         if self._withheld and id(value) in self._withheld:
             return None, None
         if type(value) in _SIMPLE:
-            if IS_WINDOWS and is_windows_path(value) and not any(value in source for source in self.sources):
-                self.windows_paths.add(value)
             return None
         for stream, objects in enumerate(self.streams):
             if (number := objects.number_of(value, self._unchanged)) is not None:
@@ -454,8 +465,8 @@ class Capture(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
         if id(value) in self._sent.keys and 0 <= (key := self._key(value)) < self._earlier_keys:
             return calls.known, (key,)
-        if (word := reader_name(value)) and not self.mentions.has_name(word):  # it is held under another name
-            report([UNKNOWN_VARIABLES], self._user)
+        if value is os.environ:
+            return getattr, (os, "environ")
         is_code = IS_WINDOWS and isinstance(value, type | FunctionType | BuiltinFunctionType)
         if is_code and (reduced := reduce_windows_function(value)):
             return reduced
@@ -487,17 +498,13 @@ class Capture(pickle.Pickler):
             attributes = {"__package__": value.variables.get("__package__"), **path}
             is_listed = getattr(sys.modules.get(value.name), "__dict__", value.variables) is value.variables
             return calls.module, (self._key(value), value.name, attributes, is_listed)
-        self._has_shared_memory |= overlaps_earlier(value, self._sent.arrays)
-        if is_writable_map(value):
-            self.memory_maps.add(str(value.filename))
-        if kind.__name__ == "MemorizedFunc" and kind.__module__ == "joblib.memory":
-            warn(f"{self._user} is cached by joblib.Memory, and a server can neither read nor fill that cache")
+        if (others := overlaps_earlier(value, self._sent.arrays)) or is_writable_map(value):
+            self._copied_arrays += value, *others
+        if kind.__name__ == "MemorizedFunc" and kind.__module__ == "joblib.memory":  # its cache stays at home
             return calls.same, (value.func,)
         if isinstance(value, logging.Logger):
             self._has_new_logger |= value.name not in self._sent.loggers
             self._sent.loggers.add(value.name)
-        if isinstance(value, Path):
-            self.texts.add(value.as_posix())
         if (reduced := reduce_known(value, has_numpy=self.packages.is_native)) is not None:
             self.has_arrays |= reduced[0] is calls.array
             if kind.__module__ == "itertools":
@@ -693,8 +700,6 @@ class Capture(pickle.Pickler):
             self.handed.note_function(function)
             self.functions[f"{function.__module__}:{function.__qualname__}" if self._is_item else str(key)] = function
             self.texts.update(each for each in function.__defaults__ or () if type(each) is str)
-            if "sys.maxsize" in definition.uses.paths and home.variables.get("sys", sys) is sys:
-                source = with_callers_maxsize(source)
         cells, contents = {}, {}
         for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
             cells[name] = self._key(cell)

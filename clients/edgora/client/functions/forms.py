@@ -5,8 +5,9 @@ with a function or an address. So these checks look only at exact types, which a
 """
 
 import sys
-from collections import Counter
-from collections.abc import Callable, Sequence
+from collections import Counter, namedtuple
+from collections.abc import Callable, Mapping, Sequence
+from functools import lru_cache
 from importlib import import_module
 from typing import Any, NoReturn
 
@@ -22,6 +23,7 @@ __all__ = [
     "is_library_type",
     "list_of",
     "malformed",
+    "named_tuple",
     "of",
     "private",
     "require",
@@ -136,3 +138,18 @@ def is_library_type(value: object, library: str, *bases: str) -> bool:
     """Whether a value's class is the library's own, and has a base with one of these names. The caller's is not."""
     kind = type(value)
     return str(kind.__module__).partition(".")[0] == library and any(base.__name__ in bases for base in kind.__mro__)
+
+
+@lru_cache(maxsize=256)
+def _tuple_class(name: str, names: tuple[str, ...]) -> Any:
+    def reduce(value: Any) -> Any:
+        return named_tuple, (name, names, tuple(value), vars(value))
+
+    return type(name, (namedtuple(name, names, rename=True),), {"__reduce__": reduce})  # noqa: PYI024 - its fields vary
+
+
+def named_tuple(name: str, names: tuple[str, ...], items: tuple[Any, ...], extras: Mapping[str, Any]) -> Any:
+    """Raises ValueError or TypeError for what is no named tuple."""
+    value = _tuple_class(name, names)(*items)
+    vars(value).update(extras)
+    return value

@@ -1,7 +1,6 @@
 """What a piece of code imports, where each module comes from, and what cannot run in a task."""
 
 import ast
-import re
 import site
 import sys
 import sysconfig
@@ -14,11 +13,11 @@ from pathlib import Path
 from typing import Literal, NamedTuple
 
 from edgora.client.functions.array_uses import names_used_as_numpy
-from edgora.client.functions.process_uses import folders_used, formats_used, last_word, variables_read
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.missing_modules import LEFT_OUT, ONLY_NATIVE, REMOVED
 
 __all__ = [
+    "COMPUTED",
     "Import",
     "Mentions",
     "NeedsNative",
@@ -33,7 +32,7 @@ __all__ = [
 
 _THREADS = "the sandbox has one thread", ""
 _PROCESSES = "a task cannot start a process", "let `map` spread the work"
-_NETWORK = "a task has no network", "fetch the data first, and pass it as an argument or by files="
+_NETWORK = "a task has no network", "do that part at home, and pass the data as an argument or by files="
 _MISSING = "the servers' Python lacks this C extension", "do that part at home"
 _NATIVE = "the sandbox's Python lacks this C extension", ""
 _REMOVED = "the servers' Python 3.14 no longer has it", "use a package instead"
@@ -56,18 +55,8 @@ _CANNOT_RUN = {
     for name in names.split()
 }
 _NEEDS_NO_THREAD = frozenset(("threading.Lock", "threading.RLock", "threading.local"))
-_TAKES_A_PATH = re.compile(r"((os|os\.path|glob|pathlib)\.)?(Path|join|i?glob|walk|exists|isfile|isdir)")
-_SAVES = re.compile(r"save(fig|txt|z|z_compressed)?|(to|write)_(csv|parquet|json|excel|pickle|feather)")
-_OPENS_TEXT = {
-    "open": ("r", "file mode buffering encoding errors newline"),
-    "fdopen": ("r", "fd mode buffering encoding errors newline"),
-    "read_text": ("r", "encoding"),
-    "write_text": ("w", "data encoding errors newline"),
-    "TextIOWrapper": ("r+", "buffer encoding errors newline"),
-    "TemporaryFile": ("b", "mode buffering encoding newline"),
-    "NamedTemporaryFile": ("b", "mode buffering encoding newline"),
-}
-"""Each with its default mode and its parameters."""
+COMPUTED = "\0"
+"""It stands for a format that the source does not show."""
 _FORGIVING = frozenset(("ImportError", "ModuleNotFoundError", "Exception", "BaseException"))
 
 
@@ -98,10 +87,6 @@ class Mentions:
     calls: set[tuple[str, int]] = field(default_factory=set)
     """The last word of what is called, with the number of arguments."""
     texts: set[str] = field(default_factory=set)
-    paths: set[str] = field(default_factory=set)
-    """The texts that are given to functions which take a path."""
-    open_calls: set[str] = field(default_factory=set)
-    """The last word of what is called without a text as its first argument."""
     evaluated: set[str] = field(default_factory=set)
     """The texts that are given to `eval` or looked up in `globals()`."""
     factories: set[str] = field(default_factory=set)
@@ -112,15 +97,8 @@ class Mentions:
     """The names of keyword arguments."""
     written: set[str] = field(default_factory=set)
     """The variables and attributes whose content is changed in place."""
-    saved: set[str] = field(default_factory=set)
-    """The paths of files that are written, and named nowhere else."""
-    text_defaults: set[str] = field(default_factory=set)
-    """What the code leaves to the system when it opens text: "encoding", and "newline" if it writes."""
-    environment: set[str] = field(default_factory=set)
-    """The environment variables that are read."""
-    folders: set[str] = field(default_factory=set)
-    """Those of the process that are used."""
     formats: set[str] = field(default_factory=set)
+    """Those of values and times, and the templates of `str.format`."""
 
     def add(self, other: "Mentions") -> None:
         for name, words in vars(other).items():
@@ -176,9 +154,7 @@ def uses_of(tree: ast.AST, *, may_skip_functions: bool = False) -> Uses:
                 path.append(node.attr)
             if isinstance(node, ast.Name):
                 paths.append((node.id, *reversed(path)))
-    mentions.saved = {path for path in mentions.saved if _texts_in(tree).count(path) == 1}
-    mentions.environment = variables_read(tree)
-    mentions.folders, mentions.formats = folders_used(tree), formats_used(tree)
+    mentions.formats = _formats_used(tree)
     dotted = dict.fromkeys(".".join((aliases.get(first, first), *rest)) for first, *rest in paths)
     return Uses(tuple(imports), tuple(dotted), mentions, names_used_as_numpy(tree), tuple(_first_imports(tree)))
 
@@ -233,18 +209,7 @@ def _texts_in(node: ast.AST) -> list[str]:
 def _note_call(call: ast.Call, mentions: Mentions) -> None:
     word, args = last_word(call.func), call.args
     mentions.calls.add((word, len(args) + len(call.keywords)))
-    mentions.text_defaults |= _text_defaults(call)
-    if args and isinstance(args[0], ast.Constant) and _TAKES_A_PATH.fullmatch(ast.unparse(call.func)):
-        mentions.paths.add(str(args[0].value))
-    else:
-        mentions.open_calls.add(word)
     match call.func, args:
-        case ast.Name("open"), [ast.Constant(str(path)), ast.Constant(str(mode)), *_] if mode.startswith(
-            ("w", "a", "x")
-        ):
-            mentions.saved.add(path)
-        case _, [ast.Constant(str(path)), *_] if _SAVES.fullmatch(word):
-            mentions.saved.add(path)
         case (ast.Attribute(_, "copyto"), [target, *_]) | (ast.Attribute(target, "fill" | "flush"), _):
             mentions.written.add(last_word(target))
         case ((ast.Name("eval") | ast.Attribute(ast.Call(ast.Name("globals")), "get")), [first, *_]):
@@ -255,23 +220,27 @@ def _note_call(call: ast.Call, mentions: Mentions) -> None:
             mentions.factories.add(last_word(first))
 
 
-def _text_defaults(call: ast.Call) -> set[str]:
-    word, keywords = last_word(call.func), {each.arg: each.value for each in call.keywords if each.arg}
-    if word == "savetxt" or (word == "to_csv" and "lineterminator" not in keywords):
-        return {"newline"}
-    if word not in _OPENS_TEXT:
-        return set()
-    mode, parameters = _OPENS_TEXT[word]
-    if word == "open" and isinstance(call.func, ast.Attribute) and last_word(call.func.value) != "io":
-        if not call.args or re.fullmatch("'[rwaxbt+]+'|.*mode", ast.unparse(call.args[0])):  # of a Path
-            parameters = parameters.removeprefix("file ")
-        elif not any(re.fullmatch("[rwax]t", text) for text in _texts_in(call)):  # of gzip, say, or Pillow
-            return set()
-    given = {**dict(zip(parameters.split(), call.args, strict=False)), **keywords}
-    if "mode" in given:
-        mode = "".join(_texts_in(given["mode"])) or "r+"
-    needed = () if "b" in mode else ("encoding", "newline") if mode.strip("rt") else ("encoding",)
-    return {name for name in needed if name not in given or ast.unparse(given[name]) == "None"}
+def _formats_used(tree: ast.AST) -> set[str]:
+    formats = set[str]()
+    for node in ast.walk(tree):
+        match node:
+            case ast.FormattedValue(format_spec=ast.JoinedStr(pieces)) if pieces:
+                shown = "".join(str(each.value) for each in pieces if isinstance(each, ast.Constant))
+                formats.add(shown or COMPUTED)
+            case (
+                ast.Call(ast.Name("format"), [_, given])
+                | ast.Call(ast.Attribute(given, "format" | "format_map"))
+                | ast.Call(ast.Name("strftime") | ast.Attribute(_, "strftime"), [given, *_])
+                | ast.Call(ast.Name("strftime") | ast.Attribute(_, "strftime"), [], [ast.keyword(_, given)])
+                | ast.Call(ast.Name("strptime") | ast.Attribute(_, "strptime"), [_, given])
+            ):
+                formats.add(str(given.value) if isinstance(given, ast.Constant) else COMPUTED)
+    return formats
+
+
+def last_word(node: ast.AST | None) -> str:
+    """Return the name of a variable or an attribute, and "" for any other node."""
+    return node.id if isinstance(node, ast.Name) else node.attr if isinstance(node, ast.Attribute) else ""
 
 
 def _walk(tree: ast.AST, may_skip_functions: bool) -> Iterator[tuple[ast.AST, bool]]:

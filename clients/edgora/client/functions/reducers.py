@@ -24,7 +24,7 @@ from edgora.client.functions.guest import calls, classes, instances
 from edgora.client.functions.imports import NeedsNative
 from edgora.systems import portable_path
 
-__all__ = ["Call", "by_name", "needs_taking_apart", "reduce_instance", "reduce_known"]
+__all__ = ["Call", "by_name", "needs_taking_apart", "reduce_instance", "reduce_known", "reduce_windows_function"]
 
 _OF_THE_PROCESS = ((os, "environ"), (sys, "stdin"), (sys, "stdout"), (sys, "stderr"))
 """These mean the task's own. A copy of the environment would give the user's secrets away."""
@@ -169,3 +169,12 @@ def reduce_instance(value: Any) -> Any:
         built_in = instances.built_in_base(kind)
         made = instances.exception, (kind, built_in, built_in.__reduce__(value)[1])
     return *made, (content, fields), None, None, instances.restore
+
+
+def reduce_windows_function(function: object) -> Any:
+    """Return None unless `os` or `os.path` has it from a module for Windows. A task then takes its own of that name."""
+    for module in (os, os.path) if getattr(function, "__module__", None) in {"nt", "ntpath"} else ():
+        for name in module.__all__:
+            if getattr(module, name, None) is function:
+                return getattr, (module, name)
+    return None

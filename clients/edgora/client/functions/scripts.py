@@ -3,28 +3,19 @@
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import nullcontext
+from functools import partial
 from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
 from edgora.client.files import LocalFile
-from edgora.client.functions.conventions import check_conventions, check_spelling
-from edgora.client.functions.imports import (
-    Import,
-    Mentions,
-    NeedsNative,
-    Uses,
-    check_import,
-    not_installed,
-    origin_of,
-    uses_of,
-)
+from edgora.client.functions.imports import Import, NeedsNative, Uses, check_import, not_installed, origin_of, uses_of
+from edgora.client.functions.locales import locale_differences
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.programs.environments import NATIVE
 from edgora.client.programs.program import Program, read_file
 from edgora.wire.errors import Refused
 from edgora.wire.quiet_parsing import parse_quietly
-from edgora.wire.tasks.inputs import ProgramInput
 from edgora.wire.tasks.runtimes import PYTHON
 
 __all__ = ["script_program"]
@@ -37,16 +28,15 @@ def script_program(
 ) -> Program:
     """Raises Refused if the script imports what cannot run. `options` are those of a `Program`."""
     named, cause = [packages] if isinstance(packages, str) else list(packages), ""
+    find = partial(_own_modules, script, accepts_differences=bool(options.get("accept_differences")))
     try:
-        modules = _own_modules(script, sent := Packages(named))
+        modules = find(sent := Packages(named))
     except NeedsNative as need:
-        modules, cause = _own_modules(script, sent := Packages(named, is_native=True)), need.detail
+        modules, cause = find(sent := Packages(named, is_native=True)), need.detail
     if sent.modules:
         env = {**env, "PYTHONPATH": ":".join(filter(None, (env.get("PYTHONPATH"), f"/{FOLDER}")))}
     program = Program(script, stdin, env=env, runtime=PYTHON, **options)
-    words = *program.args, *(variable.partition("=")[2] for variable in program.env)
-    check_spelling(Mentions(), (), words, program.name, has_files=True)
-    given = ProgramInput.unpack(program.plaintext())
+    given = program.input()
     folder, taken = posixpath.dirname(given.argv[1]), {file.path for file in given.files}
     beside = {posixpath.normpath(posixpath.join(folder, name)): path for name, path in modules.items()}
     missing = {name: path for name, path in beside.items() if name not in taken}
@@ -58,7 +48,7 @@ def script_program(
     return program
 
 
-def _own_modules(script: Path, packages: Packages) -> dict[str, Path]:
+def _own_modules(script: Path, packages: Packages, *, accepts_differences: bool) -> dict[str, Path]:
     """Return the files beside the script that it imports, by their relative paths. Add the rest to `packages`."""
     folder, found, pending = script.resolve().parent, dict[str, Path](), [script.resolve()]
     may_find_more = False
@@ -71,8 +61,8 @@ def _own_modules(script: Path, packages: Packages) -> dict[str, Path]:
         except (RecursionError, MemoryError):  # the second is how Python's parser reports a full stack
             raise Refused(f"{file} is nested too deeply for Python", field="FILE") from None
         libraries = {statement.module.partition(".")[0] for statement in uses.imports}
-        check_conventions(uses.mentions, libraries, file.name)
-        check_spelling(uses.mentions, libraries, (), file.name, has_files=False)
+        for difference in () if accepts_differences else locale_differences(uses.mentions, libraries):
+            raise difference.refusal(file.name, is_script=True)
         may_find_more |= any(path.startswith("sys.path") for path in uses.paths)
         for statement in uses.imports:
             if _is_beside(statement, folder):

@@ -20,7 +20,7 @@ from edgora.client.functions.guest.diagnostics import Loggers, set_filters, set_
 from edgora.client.functions.imports import origin_of
 from edgora.client.functions.reducers import Call
 from edgora.client.functions.science.sending import is_rc_params
-from edgora.client.functions.surroundings import USUAL_DEPTH, warn
+from edgora.client.programs.findings import Difference
 from edgora.wire.quiet_parsing import parse_quietly
 from edgora.wire.warning_filters import is_ours
 
@@ -28,11 +28,13 @@ __all__ = [
     "assigned_settings",
     "known_settings",
     "logging_settings",
-    "seeds_random",
+    "seeded_generators",
     "unsent_settings",
     "warning_settings",
 ]
 
+_USUAL_DEPTH = 1000
+"""Python's own recursion limit."""
 _LARGEST_INT = 2**31 - 1
 _MOST_DIGITS = 425_000_000
 """`decimal.MAX_PREC` and `decimal.MAX_EMAX` with 32 bits."""
@@ -52,17 +54,13 @@ _SENT_SETTER = re.compile(
 _STANDARD_SETTERS = frozenset(
     f"{module}.{name}"
     for module, names in {
-        "asyncio": "set_event_loop_policy",
         "codecs": "register register_error",
         "copyreg": "pickle",
         "email.charset": "add_alias add_charset add_codec",
         "gettext": "bindtextdomain install textdomain",
-        "logging": "captureWarnings setLoggerClass",
         "mimetypes": "add_type init",
-        "os": "umask",
         "shutil": "register_archive_format register_unpack_format",
         "sqlite3": "register_adapter register_converter",
-        "threading": "stack_size",
         "xml.etree.ElementTree": "register_namespace",
         "zoneinfo": "reset_tzpath",
     }.items()
@@ -90,7 +88,7 @@ class _Statements(NamedTuple):
 
 def known_settings(libraries: Collection[str]) -> Iterator[tuple[str, Call]]:
     """Yield a name and a call for each setting that is not Python's default. `libraries` are those that go along."""
-    if (depth := sys.getrecursionlimit()) > USUAL_DEPTH:
+    if (depth := sys.getrecursionlimit()) > _USUAL_DEPTH:
         yield "the recursion limit", Call(sys.setrecursionlimit, (depth,))
     if (digits := sys.get_int_max_str_digits()) != sys.int_info.default_max_str_digits:
         yield "the digits of an int", Call(sys.set_int_max_str_digits, (digits,))
@@ -161,7 +159,7 @@ def _is_installed(module: str) -> bool:
 
 
 def assigned_settings(
-    variables: Mapping[str, Any], libraries: Collection[str], warn: Callable[[str], object] = warn
+    variables: Mapping[str, Any], libraries: Collection[str], differ: Callable[[Difference], object]
 ) -> Iterator[tuple[str, Call]]:
     """The same for what the top-level code of a module has assigned in libraries, as by `library.config.depth = 3`."""
     code = _top_level(variables)
@@ -179,14 +177,14 @@ def assigned_settings(
             continue
         owner = reduce(lambda outer, inner: Call(getattr, (outer, inner)), steps[:-1], root)
         if callable(value) and getattr(value, "__module__", None) == variables.get("__name__"):
-            warn(f"your own {'.'.join(path)} is not sent; replace it inside the function")
+            differ(Difference(f"does not get your own {'.'.join(path)}", "replace it inside the function"))
         elif path in code.assigned:
             yield name, Call(setattr, (owner, steps[-1], value))
         elif isinstance(value, MutableMapping | list | set):
             plain = list if isinstance(value, list) else set if isinstance(value, set) else dict
             yield f"the content of {name}", Call(refill, (Call(getattr, (owner, steps[-1])), plain(value)))
         elif path in code.indexed:
-            warn(f"{name} is sent as a copy, which {library} may not read; change it inside the function")
+            differ(Difference(f"gets a copy of {name}, which {library} may not read", "change it inside the function"))
             yield name, Call(setattr, (owner, steps[-1], value))
 
 
@@ -226,14 +224,16 @@ def _resolve(path: _Path, variables: Mapping[str, Any], code: _Statements) -> tu
     return ".".join((root.__name__, *steps)) if isinstance(root, ModuleType) else "", root, steps
 
 
-def seeds_random(variables: Mapping[str, Any]) -> bool:
-    """Whether the top-level code of a module calls `random.seed`, or numpy's."""
-    seed = sys.modules["random"].seed
-    for first, *rest in _top_level(variables).called:
-        root = variables.get(first)
-        if root is seed or rest == ["random", "seed"] or (root is sys.modules["random"] and rest == ["seed"]):
-            return True
-    return False
+def seeded_generators(variables: Mapping[str, Any]) -> Iterator[str]:
+    """Yield "random" or "numpy.random" if the top-level code of a module seeds that module's own generator."""
+    code = _top_level(variables)
+    for path in code.called:
+        if path[-1] == "seed":
+            with suppress(AttributeError):  # that line has not run
+                seed = reduce(getattr, path[1:], variables.get(path[0]))
+                for name in ("random", "numpy.random"):
+                    if name in sys.modules and seed == sys.modules[name].seed:
+                        yield name
 
 
 def _top_level(variables: Mapping[str, Any]) -> _Statements:

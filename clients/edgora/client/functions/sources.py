@@ -11,7 +11,6 @@ import dis
 import inspect
 import linecache
 import re
-import sys
 import threading
 from collections.abc import Iterator
 from contextlib import suppress
@@ -27,15 +26,13 @@ from edgora.client.functions.prompts import typed_statements
 from edgora.wire.errors import Refused
 from edgora.wire.quiet_parsing import QUIET_FILE, parse_quietly, quietly
 
-__all__ = ["Definition", "Source", "definition_of", "with_callers_maxsize", "without_salted_hash"]
+__all__ = ["Definition", "Source", "definition_of", "without_salted_hash"]
 
 _Node = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 _FILLERS = frozenset(("NOP", "EXTENDED_ARG", "PUSH_NULL"))
 """These depend on the text around a function, as does the choice between LOAD_METHOD and LOAD_ATTR."""
 _JUMPS = frozenset((*dis.hasjrel, *dis.hasjabs))
 _MAX_REMEMBERED = 4096
-_TAKE_A_SIZE = ("deque", "field_size_limit", "islice", "read", "split")
-"""These would refuse a larger number than the guest's `sys.maxsize`."""
 
 
 class Source(NamedTuple):
@@ -72,24 +69,6 @@ def definition_of(function: FunctionType) -> Definition:
                 _found.clear()
             _found[key] = _search(function)
         return _found[key]
-
-
-def with_callers_maxsize(source: Source) -> Source:
-    """Write out `sys.maxsize`. Code takes it for a number that is larger than any other, and the guest's has 31 bits."""
-    lines = source.text.encode().split(b"\n")
-    nodes = list(ast.walk(parse_quietly(source.text)))
-    calls = (node for node in nodes if isinstance(node, ast.Call) and ast.unparse(node.func).endswith(_TAKE_A_SIZE))
-    kept = {part for call in calls for given in (*call.args[-1:], *call.keywords) for part in ast.walk(given)}
-    sizes = {part.id for part in kept if isinstance(part, ast.Name)}
-    for node in nodes:
-        if isinstance(node, ast.Assign) and ast.unparse(node.targets[0]) in sizes:
-            kept.update(ast.walk(node))
-    found = [node for node in nodes if isinstance(node, ast.Attribute) and ast.unparse(node) == "sys.maxsize"]
-    for node in sorted(found, key=lambda node: -node.col_offset):
-        if node.lineno == node.end_lineno and node not in kept:
-            line = lines[node.lineno - 1]
-            lines[node.lineno - 1] = b"%b(%d)%b" % (line[: node.col_offset], sys.maxsize, line[node.end_col_offset :])
-    return source._replace(text=b"\n".join(lines).decode())
 
 
 def without_salted_hash(source: Source) -> Source:

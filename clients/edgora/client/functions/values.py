@@ -27,7 +27,17 @@ from pathlib import Path, PurePosixPath
 from types import FunctionType, MappingProxyType, MemberDescriptorType, MethodType, NoneType, SimpleNamespace
 from typing import Any, NamedTuple, cast
 
-from edgora.client.functions.forms import Allowance, Missing, exactly, is_library_type, list_of, malformed, of, require
+from edgora.client.functions.forms import (
+    Allowance,
+    Missing,
+    exactly,
+    is_library_type,
+    list_of,
+    malformed,
+    named_tuple,
+    of,
+    require,
+)
 from edgora.client.functions.guest import instances
 from edgora.client.functions.guest.objects import harmless
 from edgora.client.functions.guest.science import LIBRARIES
@@ -37,7 +47,6 @@ from edgora.client.functions.opaque import Opaque, part_of
 from edgora.client.functions.science.estimators import check_estimator
 from edgora.client.functions.science.values import build, is_shareable, is_zone
 from edgora.client.functions.sharing import SentObjects
-from edgora.client.functions.surroundings import warn
 from edgora.wire.errors import EdgoraError, Refused
 
 __all__ = ["RemoteError", "Sent", "decode", "malformed"]
@@ -67,6 +76,7 @@ _EXCEPTION_MODULES = frozenset(
 )
 """The standard modules whose exceptions keep their class, if the caller has imported them."""
 _MAX_STAND_INS = 1024
+_MAX_TUPLE_CLASSES, _MAX_FIELDS = 64, 1024
 
 
 class RemoteError(EdgoraError):
@@ -226,6 +236,7 @@ class _Reader:
         self._unfilled: dict[int, bool] = {}
         """For each shared object that is being read, whether a part of it refers to it."""
         self._repeated: set[int] = set()
+        self._tuple_classes: set[tuple[str, ...]] = set()
         self._patterns: dict[tuple[str | bytes, int], Any] = {}
 
     def build(self, pairs: list[tuple[str, Any]]) -> Any:
@@ -269,6 +280,8 @@ class _Reader:
                 value = (self._default_dict if tag == "collections.defaultdict" else _FROM_FIELDS[tag])(*fields)
                 self._stack(value, gc.get_referents(value))
                 return value
+            case "named tuple":
+                return self._named_tuple(*fields)
             case "tuple":
                 return tuple(fields)
             case "dict":
@@ -289,6 +302,16 @@ class _Reader:
                 return (range if tag == "builtins.range" else Fraction)(*fields)
         return _FROM_FIELDS[tag](*fields)
 
+    def _named_tuple(self, name: str, names: list[str], items: list[Any], extras: dict[str, Any]) -> Any:
+        """Return a stand-in for a library's named tuple, which has its fields and none of its methods."""
+        if (key := (of(str, name), *_all_of(names, str))) not in self._tuple_classes:
+            self._tuple_classes.add(key)
+            require(
+                len(self._tuple_classes) <= _MAX_TUPLE_CLASSES and len(names) <= _MAX_FIELDS, "too many named tuples"
+            )
+        public = {key: held for key, held in of(dict, extras).items() if not of(str, key).startswith("_")}
+        return named_tuple(of(str, name), tuple(names), tuple(of(list, items)), public)
+
     def _noted(self, value: Any) -> Any:
         if is_of_sklearn(value):
             self.estimators.append(value)
@@ -306,8 +329,7 @@ class _Reader:
         value = Opaque(of(str, name), of(bytes, data), tuple(of(list, own)), needed)
         try:
             return value.load(trust=True) if self._sent.unpickle else value
-        except Exception as error:  # it is paid for, and another call may still read it
-            warn(f"{value!r} cannot be unpickled here: {error!r}")
+        except Exception:  # it is paid for, and another call may still read it; `load` raises why
             return value
 
     def _opaque_part(self, name: str, group: Any, place: int) -> Any:

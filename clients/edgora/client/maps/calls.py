@@ -16,7 +16,7 @@ from edgora.client.network.steps import Flow, InThread
 from edgora.client.programs.environments import Wanted
 from edgora.client.programs.ladder import LONG_OUTPUT, NATIVE_MARGIN, AttemptLimits
 from edgora.client.programs.plans import plan_within
-from edgora.client.programs.program import Program
+from edgora.client.programs.program import Program, checked_acceptance
 from edgora.client.programs.results import ProgramFailed, result_of
 from edgora.client.raising import add_note
 from edgora.client.tasks.delivery import Delivery
@@ -202,8 +202,8 @@ def function_work(
     packages, files, outputs = (options.pop(name, ()) for name in ("packages", "files", "outputs"))
     options = limits.choices | options
     runtime = runtime_for(limits.choosing(options.pop("runtime", None)).runtime, options.get("cores"))
-    function = Function(
-        with_kwargs, packages, files, may_yield=for_channel, runtime=runtime, outputs=outputs, unpickle=limits.unpickle
-    )
+    accepts = bool(checked_acceptance(options.get("accept_differences")))
+    manner: dict[str, Any] = {"runtime": runtime, "unpickle": limits.unpickle, "accepts_differences": accepts}
+    function = Function(with_kwargs, packages, files, may_yield=for_channel, outputs=outputs, **manner)
     refuse_unknown(options, "a function", CHOICES, fix="its own keywords go into kwargs={...}")
     return FunctionWork(function, replace(limits, max_cost=None).keywords(options))

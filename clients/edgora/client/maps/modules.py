@@ -3,7 +3,7 @@
 import os
 from collections.abc import Iterator, Sequence
 from hashlib import sha256
-from typing import Any
+from typing import Any, NamedTuple
 
 from edgora.client.account.session import Session
 from edgora.client.maps.sizing import Place, Unit
@@ -11,7 +11,7 @@ from edgora.client.maps.work import Draft, Form, ProgramWork, only, unpacked_res
 from edgora.client.network.steps import Flow
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.programs.program import Program
-from edgora.client.programs.results import ProgramFailed, Result
+from edgora.client.programs.results import ProgramFailed, Result, require_as_at_home
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
@@ -19,6 +19,11 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.packs import START_FUEL
 
 __all__ = ["ModuleWork"]
+
+
+class _Run(NamedTuple):
+    result: Result
+    program: Program
 
 
 class ModuleWork(ProgramWork):
@@ -37,10 +42,9 @@ class ModuleWork(ProgramWork):
 
     def units(self, index: int, item: Any) -> Iterator[Unit]:
         program = self._given(item)
-        plaintext = program.plaintext()
-        digest = sha256(b"".join((plaintext, *(file.fingerprint for file in program.files)))).digest()
+        size, digest = len(program.plaintext()), sha256(program.identity()).digest()
         may_share = program.files == self.program.files
-        yield Unit(Place(index), program, len(plaintext), digest, "" if may_share else None)
+        yield Unit(Place(index), program, size, digest, "" if may_share else None)
 
     def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
         enough_fuel = rung.fuel * 3 // 4 if self.plan.environment else rung.fuel // 2
@@ -48,13 +52,16 @@ class ModuleWork(ProgramWork):
             enough_fuel = 2**63  # servers that verify a native pack would not stop at the same run
         return self.packed([unit.payload for unit in units], rung, enough_fuel, {"run": run, "name": self.name})
 
-    def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Result]:
+    def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[_Run]:
         self.checked(self.program, ticket, delivery)
-        return unpacked_results(len(units), ticket, delivery)
+        results = unpacked_results(len(units), ticket, delivery)
+        return [_Run(result, unit.payload) for result, unit in zip(results, units, strict=False)]
 
-    def value(self, outcomes: Sequence[Result | Exception]) -> Result:
-        # One that was refused memory may have done without.
-        return (outcomes[0].result if isinstance(outcomes[0], ProgramFailed) else only(outcomes)).check()
+    def value(self, outcomes: Sequence[_Run | Exception]) -> Result:
+        if isinstance(outcomes[0], ProgramFailed):  # one that was refused memory may have done without
+            return outcomes[0].result.check()
+        result, program = only(outcomes)
+        return require_as_at_home(result, self.name, program.lookups).check()
 
     def _given(self, item: Any) -> Program:
         if isinstance(item, bytes | bytearray | memoryview):

@@ -30,7 +30,7 @@ from edgora.client.programs.history import believed, needs_fields
 from edgora.client.programs.ladder import NATIVE_MARGIN, AttemptLimits, Limit, Needs
 from edgora.client.programs.plans import Plan, plan
 from edgora.client.programs.program import Program
-from edgora.client.programs.results import ProgramFailed, Result, result_of
+from edgora.client.programs.results import ProgramFailed, Result, require_as_at_home, result_of, watch_remark
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
@@ -75,6 +75,8 @@ class PlannedWork(ProgramWork):
     def draft(self, units: Sequence[Unit], rung: AttemptLimits, run: str) -> Draft:
         program = self.program
         remark = {"run": run, "name": program.name, "module": program.lineage, "job": self._job}
+        if program.is_script and not program.accept_differences:
+            remark |= watch_remark(program.script_path, program.sent_paths)
         return Draft(partial(self.plan.order, program, rung), program.files, remark)
 
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[Result]:
@@ -223,6 +225,11 @@ class RunDriver(Driver):
             seconds=self.progress.seconds,
             uploaded=self._attempts.uploaded,
         )
+        try:
+            require_as_at_home(result, self._work.name, self._work.program.lookups)
+        except Refused:
+            yield Perform(self.forget())
+            raise
         if self._on_result is not None:
             yield Perform(in_thread(partial(self._on_result, result)))
         yield Emit(iter([(0, result)]))

@@ -74,7 +74,6 @@ class ModelProgram(Program):
         other, packed = copy(self), pack(arrays)
         other.args += tuple(outputs)
         other.stdin = packed if len(packed) <= _INLINE_BYTES else LocalFile.of_bytes(packed)
-        other.files += () if isinstance(other.stdin, bytes) else (other.stdin,)
         other._check_files()  # noqa: SLF001 - of the same class
         shapes = {name: array.shape for name, array in arrays.items()}
         identity = self.runtime, [file.fingerprint for file in self.files], shapes, outputs

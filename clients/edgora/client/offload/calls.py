@@ -12,7 +12,6 @@ from collections.abc import Callable, Coroutine, Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass, field
 from functools import partial
-from pathlib import PurePath
 from typing import Any, Literal
 
 from edgora.client.account.session import url_of
@@ -26,7 +25,7 @@ from edgora.client.offload.comparing import Expected
 from edgora.client.offload.estimates import Estimates, Forecast
 from edgora.client.offload.pacing import Pacing
 from edgora.client.offload.remote import Remote
-from edgora.client.offload.reports import STATE_FIX, Cause, flaw_of, without_report
+from edgora.client.offload.reports import STATE_FIX, Cause, flaw_of
 from edgora.client.offload.settings import OffloadSettings
 from edgora.client.offload.versions import Version, Versions, is_without_grad
 from edgora.wire.errors import Refused
@@ -76,8 +75,6 @@ class _Attempt:
 
     version: Version
     call: Call
-    texts: list[str]
-    """Those of its arguments that may be paths."""
     patience_s: float | None
     """How long its answer is waited for. None for a trial."""
     is_check: bool
@@ -241,8 +238,7 @@ class OffloadedBase(ABC):
             return size, None
         patience_s = self._patience_s(forecast) if forecast and placement.place == "edge" else None
         placement.reason += "; the server is tried too" * (patience_s is None and not is_check)
-        texts = [str(each) for each in (*args, *kwargs.values()) if isinstance(each, str | PurePath)]
-        return size, _Attempt(version, call, texts, patience_s, is_check)
+        return size, _Attempt(version, call, patience_s, is_check)
 
     def _catch_up(self) -> str:
         """Capture the function anew if that is needed, and return why. Raises Refused.
@@ -376,11 +372,11 @@ class OffloadedBase(ABC):
             else:
                 self._pacing.used()
                 self._remote.is_used = True
-                return without_report(outcome)
+                return Outcome(outcome.value, stdout=outcome.stdout, stderr=outcome.stderr)
         return None
 
     def _flaw(self, attempt: _Attempt, outcome: Outcome) -> Cause | None:
-        flaw = flaw_of(outcome, self._versions, attempt.version, attempt.texts)
+        flaw = flaw_of(outcome, self._versions, attempt.version, attempt.call)
         attempt.version.is_spoilt |= flaw is not None and flaw.spoils
         return flaw
 

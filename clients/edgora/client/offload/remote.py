@@ -14,6 +14,7 @@ from edgora.client.keys.trust import Untrusted
 from edgora.client.maps.calls import Call, FunctionWork
 from edgora.client.offload.comparing import Expected
 from edgora.client.offload.settings import OffloadSettings
+from edgora.client.programs.findings import LOOKUPS
 from edgora.wire.errors import EdgoraError
 
 __all__ = ["Remote"]
@@ -121,6 +122,8 @@ class Remote:
         one, other = batch.read(ours)[0], batch.read(theirs)[0]
         if not self.is_used or one.error is not None:
             return True
+        if not self._varies and any(each.kind in LOOKUPS and each not in one.findings for each in other.findings):
+            return False
         return other.error is None and not Expected(self.compared(one)).difference(self.compared(other))
 
     async def _retire(self, channel: Dispatcher) -> None:

@@ -50,7 +50,7 @@ class Version:
         if self.is_without_grad != is_without_grad():
             return "torch's grad mode"
         noted = *self.settings, *self.variables
-        return next((each.label for each in noted if each.has_changed()), None) or self.files.catch_up()
+        return next((each.label for each in noted if each.has_changed()), None) or self.files.change()
 
 
 class Versions:

@@ -1,8 +1,6 @@
 """Chooses the native environment, and the class of it, in which a program runs (functions.md)."""
 
 import logging
-import sys
-import warnings
 from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -97,18 +95,13 @@ def choose_class(
     return environment, runtime
 
 
-def tell_class(session: Session, environment: Environment, runtime: str, wanted: Wanted, *, verify: bool) -> Flow[None]:
-    """Tell the user where a program runs, and what differs there."""
+def tell_class(session: Session, runtime: str, *, verify: bool) -> Flow[None]:
+    """Tell the user where a program runs."""
     sentence = f"running natively in {short_name(runtime)}" + ("" if verify else f"; {ONE_SERVERS_WORD}")
     yield Tell("runtime", sentence)
     if not session.reports_progress and sentence not in session.told:
         session.told.add(sentence)
         _log.warning("edgora: %s", sentence)
-    differences = _differences(environment, wanted)
-    if (minor := runtime.rpartition("/cp3")[2].partition("-")[0]) != str(sys.version_info.minor):
-        differences.append(f"Python 3.{minor}, and you have 3.{sys.version_info.minor}")
-    if differences:
-        warnings.warn(f"results may differ: {environment.name} has {'; '.join(differences)}", stacklevel=1)
 
 
 def _with_cores(sellers: Sequence[Seller], cores: int) -> list[Seller]:

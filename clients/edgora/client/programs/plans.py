@@ -130,9 +130,7 @@ def _placed_plan(session: Session, program: Program, platform: Listing, budget: 
     platform = yield from with_environment(session, platform, wanted, program.patience_ms, verify=program.is_verified)
     native = copy(program)
     try:
-        environment, native.runtime = choose_class(
-            session, platform, wanted, verify=program.is_verified, cores=program.cores
-        )
+        _, native.runtime = choose_class(session, platform, wanted, verify=program.is_verified, cores=program.cores)
         agreed = yield from _plan(session, native, platform)
     except (Refused, NoLiveRuntime) as error:
         if not wanted.is_optional:
@@ -145,7 +143,7 @@ def _placed_plan(session: Session, program: Program, platform: Listing, budget: 
         budgets = budget, session.budget.limit if session.budget else None
         is_ruled_out = program.fuel_limit is not None or any(wei is not None and wei < least for wei in budgets)
         if not (wanted.is_optional and is_ruled_out):
-            yield from tell_class(session, environment, native.runtime, wanted, verify=program.is_verified)
+            yield from tell_class(session, native.runtime, verify=program.is_verified)
             return agreed
     return (yield from _plan(session, program.in_sandbox(), platform))
 

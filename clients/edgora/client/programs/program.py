@@ -1,5 +1,6 @@
 """A program of the user's own with its arguments, files and limits. All that can be checked offline is checked here."""
 
+import json
 import os
 import secrets
 import time
@@ -7,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
 from hashlib import sha256
 from importlib.util import decode_source
+from numbers import Integral
 from pathlib import Path, PurePath, PurePosixPath
 from weakref import WeakKeyDictionary
 
@@ -18,8 +20,11 @@ from edgora.client.files import LocalFile
 from edgora.client.files.databases import is_journal
 from edgora.client.files.local import Databases
 from edgora.client.keys.trust import hex0x
+from edgora.client.programs.caller_settings import IMPERSONAL, caller_settings, zone_settings
 from edgora.client.programs.environments import Wanted, checked_cores
+from edgora.client.programs.findings import Lookups
 from edgora.client.programs.history import Entries, Known, known_needs
+from edgora.client.programs.script_runs import RUNNER_PATH, command_line, runner, sources_of
 from edgora.systems import portable_path
 from edgora.user_files import read_file
 from edgora.wire.chain.coins import parse_wei
@@ -31,7 +36,16 @@ from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.tasks.module import Form, ModuleInfo, inspect, module_digest, strip_custom_sections
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, PYTHON, PYTHON_PAGES, RUNTIMES, WASI
 
-__all__ = ["MAX_MODULE_FILE", "Files", "Program", "expected_ms", "listed_files", "read_file"]
+__all__ = [
+    "MAX_MODULE_FILE",
+    "Files",
+    "Program",
+    "checked_acceptance",
+    "expected_ms",
+    "fresh_entropy",
+    "listed_files",
+    "read_file",
+]
 
 AnyPath = str | os.PathLike[str]
 Files = AnyPath | Iterable[AnyPath | tuple[str, AnyPath]] | Mapping[str, AnyPath]
@@ -44,7 +58,9 @@ MAX_MODULE_FILE = 8 * _LIMITS.module_bytes
 """The largest module that is read at all. Debug data, which is not sent, can be most of a file."""
 _MAX_INLINE_STDIN = 256 * 1024
 """A larger stdin travels as a file: then it is uploaded once, and not with every attempt."""
-_KEY_BYTES = 32
+_KEY_BYTES, _SALT_BITS = 32, 128
+_MOST_FILE_TIMES = 1_000
+_YEAR_2000_MS = 946_684_800_000
 _INTERPRETER = ModuleInfo(module_digest(b""), Form.WASI, 0, PYTHON_PAGES, has_start=False, imports=(), exports=())
 """The servers have it, so an offer names the empty module."""
 
@@ -78,7 +94,13 @@ class Program(Trusting):
     cores: For Python, how many cores of one server to reserve and pay for. With more than one, it runs natively.
     expected_seconds: How long a native run takes, if you know. The first attempt then gets eight times as long.
     servers: With "any" and `verify=False`, any seller may read input and result. By default only trusted servers can.
+    seed: Makes runs repeat exactly: random bytes follow from it and from the input, and the clock starts in the year 2000.
+    By default each run gets fresh random bytes and your date.
+    accept_differences: Return a script's result even if the script has missed a file or a variable that you have.
     """
+
+    is_function = False
+    """A function's guest sets its clock and watches its calls itself."""
 
     def __init__(
         self,
@@ -105,9 +127,15 @@ class Program(Trusting):
         cores: int | None = None,
         expected_seconds: float | None = None,
         servers: str | None = None,
+        seed: int | None = None,
+        accept_differences: bool | None = None,
     ) -> None:
         self.verify, self.servers = checked_verify(verify), checked_servers(servers)
         self.runtime = self._runtime_for(module, runtime)
+        self.is_script = self.runtime == PYTHON and not self.is_function
+        self._has_entropy = self.runtime in {WASI, PYTHON}
+        """Whether it has a clock and random bytes, as models have not."""
+        self.seed, self.accept_differences = _checked_seed(seed), checked_acceptance(accept_differences)
         self.wanted: Wanted | None = None
         """Set if a Python program is to run in a native environment."""
         self.run_ms = None if seconds is None else parse_seconds(seconds, "seconds")
@@ -140,13 +168,14 @@ class Program(Trusting):
         """What stands before the arguments on the command line of `python`."""
         if self.runtime == PYTHON:
             self._script, private = _place_script(module, private, public)
+        self.script_path = None if isinstance(module, bytes) or not self.is_script else Path(module).resolve()
         upward = [(name, path) for name, path in (*private, *public) if ".." in path.parts]
         self.args = tuple(_inside(_portable(str(argument), (*private, *public)), upward) for argument in args)
         self.env = tuple(_variable(name, value) for name, value in (env or {}).items())
-        self.salt: int | None = None
-        """64 bits that give the program other random numbers, which follow from its input, but no other `fingerprint`."""
-        self.time_ms: int | None = None
-        """The Unix time to which a function sets its clock. It gives no other `fingerprint` either."""
+        self.entropy: tuple[int, int] | None = None
+        """The salt of its random bytes and the Unix time of its clock in ms, if every input is to have the same."""
+        self.is_for_another = False
+        """Whether it runs for somebody else, and so gets neither this machine's time zone nor its text conventions."""
         self.may_share = False
         """Whether `run` treats it as if it had `share=True`."""
         self.chosen_runtime: str | None = None
@@ -162,10 +191,6 @@ class Program(Trusting):
         databases: Databases = "all" if self.runtime == PYTHON else "open"
         self._named = _open_files(private, mentioned, databases, public=False)
         self._named += _open_files(public, mentioned, databases, public=True)
-        self.files = tuple(file for _, file in self._named)
-        """What is uploaded. If stdin travels as a file, it is the last."""
-        if isinstance(self.stdin, LocalFile):
-            self.files += (self.stdin,)
         self._check_files()
         self.plaintext()  # raises Refused for names and arguments that a program cannot be given
 
@@ -187,6 +212,15 @@ class Program(Trusting):
                 field="memory",
                 fix="offer more, or leave the limit out",
             )
+
+    @property
+    def files(self) -> tuple[LocalFile, ...]:
+        """What is uploaded: the named files, stdin if it is large, and the code that starts a script."""
+        return (*self._own_files, runner()) if self.is_script else self._own_files
+
+    @property
+    def _own_files(self) -> tuple[LocalFile, ...]:
+        return *(file for _, file in self._named), *([self.stdin] if isinstance(self.stdin, LocalFile) else ())
 
     @property
     def input_bytes(self) -> int:
@@ -212,8 +246,7 @@ class Program(Trusting):
     def attach(self, uploads: Sequence[LocalFile], names: Sequence[str] = ("",)) -> None:
         """Add files that are already packed under their names in the sandbox, or one with `names`. Raises Refused."""
         if uploads:
-            self.files = (*self.files[: len(self._named)], *uploads, *self.files[len(self._named) :])
-            self._named += [(names, upload) for upload in uploads]
+            self._named = [*self._named, *((names, upload) for upload in uploads)]
             self._check_files()
             self.plaintext()  # raises Refused for a name that is taken
 
@@ -230,9 +263,8 @@ class Program(Trusting):
     def with_files(self, replacement: Callable[[LocalFile], LocalFile]) -> "Program":
         """Return a copy that has another upload in the place of each. Raises Refused."""
         other = copy(self)
-        other.files = tuple(map(replacement, self.files))
-        other.stdin = other.files[-1] if isinstance(self.stdin, LocalFile) else self.stdin
-        other._named = [(names, other.files[at]) for at, (names, _) in enumerate(self._named)]  # noqa: SLF001 - of the same class
+        other._named = [(names, replacement(file)) for names, file in self._named]  # noqa: SLF001 - of the same class
+        other.stdin = replacement(self.stdin) if isinstance(self.stdin, LocalFile) else self.stdin
         other._check_files()  # noqa: SLF001 - of the same class
         return other
 
@@ -270,9 +302,6 @@ class Program(Trusting):
         if stdin is not None:
             other.stdin = _open_stdin(stdin, MAX_INPUT // 2 if inline else _MAX_INLINE_STDIN)
             other._stdin_path = _regular_file(stdin)  # noqa: SLF001 - of the same class
-            other.files = tuple(file for _, file in self._named)
-            if isinstance(other.stdin, LocalFile):
-                other.files += (other.stdin,)
             other._check_files()  # noqa: SLF001 - of the same class
         return other
 
@@ -284,32 +313,75 @@ class Program(Trusting):
 
     def plaintext(self, keys: Sequence[bytes] | None = None) -> bytes:
         """Return the input to seal, given the key of each of `files`. Without keys it only has the right size."""
-        env, salt, time_ms = self.env, self.salt, self.time_ms
-        if self.wanted is not None:
-            env += (f"{REPEATABLE}={self.is_verified:d}",)
-            if self.is_verified:
-                env += (LOG_APART,)
-                if salt is None:  # a script, each run of which must still get its own chance and today's date
-                    salt, time_ms = secrets.randbits(64), time.time_ns() // 10**6
-        if salt is not None:
-            env += (f"EDGORA_SALT={0 if keys is None else salt:016x}",)
-        if time_ms is not None:
-            env += (f"EDGORA_TIME_MS={0 if keys is None else time_ms:015d}",)
-        if keys is None:
-            keys = [b"" if file.public else bytes(_KEY_BYTES) for file in self.files]
-        paths = [path for index, (names, file) in enumerate(self._named) for path in _placed(index, tuple(names), file)]
-        stdin = self.stdin if isinstance(self.stdin, bytes) else Extent(len(self._named), 0, self.stdin.size)
-        given = ProgramInput((self.name, *self._script, *self.args), env, stdin, tuple(paths), tuple(keys))
-        if (parts := (given.argv, self.env, given.files)) != self._checked:  # a package has thousands of files
+        given = self.input(None if keys is None else keys[: len(self._own_files)])
+        argv, env, files = given.argv, given.env, given.files
+        if (self.is_script or self.is_function) and self.seed is None and not self.accept_differences:
+            env += self._file_times()
+        if self._has_entropy and self.seed is None:
+            salt, time_ms = (0, _YEAR_2000_MS) if keys is None else self.entropy or fresh_entropy()
+            env += (f"EDGORA_SALT={salt:032x}", f"EDGORA_TIME_MS={time_ms:015d}")
+        if self.is_script:
+            settings = (
+                IMPERSONAL if self.is_for_another else zone_settings(caller_settings(), is_native=bool(self.wanted))
+            )
+            argv = (self.name, *command_line(self.env, settings, is_watched=not self.accept_differences), *argv[1:])
+            files += (InputFile(RUNNER_PATH, Extent(len(given.keys), 0, runner().size)),)
+        given = ProgramInput(argv, env, given.stdin, files, given.keys + (b"",) * self.is_script)
+        if (parts := (argv, self.env, files)) != self._checked:  # a package has thousands of files
             given.check([file.size for file in self.files])
             self._checked = parts
         return given.pack()
 
+    def _file_times(self) -> tuple[str, ...]:
+        """Return the variable that tells `guest.watch` when the user's files were last changed."""
+        own = [(names, file) for names, file in self._named if file.may_change]
+        if not 0 < sum(len(file.entries) for _, file in own) <= _MOST_FILE_TIMES:
+            return ()
+        times = {
+            "/".join(filter(None, (name, path))): modified_ns
+            for names, file in own
+            for name in names
+            for path, modified_ns in file.times()
+        }
+        return (f"EDGORA_FILE_TIMES={json.dumps(times, separators=(',', ':'))}",)
+
+    def identity(self) -> bytes:
+        """Return what the user has given it. So equal work is recognised, whatever its date and random bytes."""
+        return b"".join((self.input().pack(), *(file.fingerprint for file in self._own_files)))
+
+    def input(self, keys: Sequence[bytes] | None = None) -> ProgramInput:
+        """Return the part of `plaintext` that the user has given."""
+        env = self.env
+        if self.wanted is not None:
+            env += (f"{REPEATABLE}={self.is_verified or self.seed is not None:d}", *[LOG_APART] * self.is_verified)
+        if self.seed is not None:
+            env += (f"EDGORA_SALT={self.seed:032x}",)
+        if keys is None:
+            keys = [b"" if file.public else bytes(_KEY_BYTES) for file in self._own_files]
+        paths = [path for index, (names, file) in enumerate(self._named) for path in _placed(index, tuple(names), file)]
+        stdin = self.stdin if isinstance(self.stdin, bytes) else Extent(len(self._named), 0, self.stdin.size)
+        return ProgramInput((self.name, *self._script, *self.args), env, stdin, tuple(paths), tuple(keys))
+
     def fingerprint(self) -> str:
         """Return a name for the computation: it changes with the module and with anything that the program is given."""
-        parts = (self.info.digest, self.plaintext(), *(file.fingerprint for file in self.files))
+        parts = (self.info.digest, self.identity())
         # A run for members must not take up the task or the result of an unrestricted one.
         return sha256(b"".join(parts) + (b"members" if self.names_members else b"")).hexdigest()
+
+    def lookups(self) -> Lookups | None:
+        """Return what the record of a script's run is compared with. None if there is nothing to compare."""
+        if not self.is_script or self.accept_differences:
+            return None
+        spelled = [os.fsencode("\0".join((*self._script, *self.args, *self.env)))]
+        spelled += [self.stdin] if isinstance(self.stdin, bytes) else []
+        spelled += [source for names, file in self._named for source in sources_of(file, names)]
+        return Lookups(spelled, self.sent_paths, "", self.script_path and self.script_path.parent, is_script=True)
+
+    @property
+    def sent_paths(self) -> list[str]:
+        """The paths in the task of the files and folders that it is given."""
+        packed = [entry.path for names, file in self._named if "" in names for entry in file.entries]
+        return [*(name for names, _ in self._named for name in names if name), *packed]
 
     def known_needs(self, journal: Entries) -> Known | None:
         """Return what a run is expected to need."""
@@ -335,6 +407,25 @@ class Program(Trusting):
                 field="files",
                 fix="split the work, or leave out what the program does not read",
             )
+
+
+def checked_acceptance(given: object) -> bool | None:
+    """Raises Refused."""
+    if given is None or isinstance(given, bool):
+        return given
+    raise Refused(f"accept_differences is {given!r:.60}", field="accept_differences", fix="give True or False")
+
+
+def fresh_entropy() -> tuple[int, int]:
+    return secrets.randbits(_SALT_BITS), time.time_ns() // 10**6
+
+
+def _checked_seed(seed: object) -> int | None:
+    if seed is None:
+        return None
+    if type(seed) is not bool and isinstance(seed, Integral) and 0 <= int(seed) < 2**_SALT_BITS:
+        return int(seed)
+    raise Refused(f"seed cannot be {seed!r:.60}", field="seed", fix="give a whole number from 0 to 2**128 - 1")
 
 
 def expected_ms(seconds: float) -> int:

@@ -91,11 +91,6 @@ class Record(NamedTuple):
     def handle(self) -> None:
         """Pass it through the filters and handlers. The server has applied the loggers' levels."""
         logger, args = self.logger, (self.args,) if isinstance(self.args, dict) else self.args
-        if self.may_mislead:
-            _warn_once(
-                f"a function logs an exception or an object to {logger.name}, and your filters, formatters and handlers "
-                "get only its text; log plain data, such as text, numbers, lists and dicts"
-            )
         try:
             place = self.path, self.line
             record = logger.makeRecord(

@@ -1,18 +1,23 @@
 """What a program did, and in words why it failed."""
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
 from edgora.client.account.session import Session
 from edgora.client.amounts import format_bytes, format_ms
 from edgora.client.files import save_files
+from edgora.client.keys.trust import hex0x
 from edgora.client.network.nodes import connect
-from edgora.client.network.steps import Flow, ReadJournal
+from edgora.client.network.steps import Flow, ReadJournal, WriteJournal
 from edgora.client.programs.environments import ONE_SERVERS_WORD
+from edgora.client.programs.findings import RECORD, Lookups, read_findings
 from edgora.client.programs.ladder import Limit, Needs
 from edgora.client.programs.records import as_text, split_prints
+from edgora.client.raising import add_note
 from edgora.client.tasks.delivery import DIFFERED, DIFFERENCE_FIX, Delivery, deliver, longest_wait_ms
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.wire.errors import EdgoraError, Refused
@@ -30,7 +35,9 @@ __all__ = [
     "needs_of",
     "needs_of_run",
     "program_output",
+    "require_as_at_home",
     "result_of",
+    "watch_remark",
 ]
 
 _LIMIT_OF: Mapping[ResultCode, Limit] = {
@@ -75,6 +82,8 @@ class Result:
     """Whether it met a limit that a larger `max_cost` would have raised."""
     tasks: Sequence[bytes] = field(default=(), repr=False)
     """The ids of all attempts' tasks."""
+    record: bytes = field(default=b"", repr=False)
+    """What a script has looked for and not got, as JSON. It is certified with the rest."""
 
     @property
     def ok(self) -> bool:
@@ -121,7 +130,8 @@ class ProgramFailed(EdgoraError):
 def fetch_result(session: Session, task: bytes, patience_ms: int | None = None) -> Flow[Result]:
     """Wait for one attempt of `run`, given its task's id, and return its result. No further attempt is started.
 
-    Raises Refused if the journal does not have the task.
+    Raises Refused if the journal does not have the task. If a script has missed what you have, and `run` has not said
+    so yet, the first fetch raises Refused as `run` would.
     """
     fields = (yield ReadJournal()).get(task, {})
     ticket = ticket_of(task, fields)
@@ -133,9 +143,42 @@ def fetch_result(session: Session, task: bytes, patience_ms: int | None = None) 
     if patience_ms is None:
         patience_ms = yield from longest_wait_ms(session, ticket)
     fetched = result_of(ticket, (yield from deliver(session, ticket, patience_ms)))
+    if "sent" in fields and not fields.get("closed"):
+        try:
+            require_as_at_home(fetched, str(fields["name"]), lambda: _lookups_of(fields))
+        except Refused:
+            yield WriteJournal(task, (yield ReadJournal())[task]["stage"], {"closed": True})
+            raise
     if limit_met(fetched.delivery) is not None and not fields.get("closed"):
         return replace(fetched, fix="run the same again, and it goes on with higher limits")
     return fetched
+
+
+def watch_remark(script: Path | None, sent: Sequence[str]) -> dict[str, str]:
+    """Return the journal's fields by which `fetch_result` can read a script's record."""
+    return {"script": str(script or ""), "sent": "\0".join(dict.fromkeys(path.partition("/")[0] for path in sent))}
+
+
+def _lookups_of(fields: Mapping[str, Any]) -> Lookups:
+    script, spelled = Path(fields["script"]), []
+    with suppress(OSError):
+        spelled.append(script.read_bytes())
+    return Lookups(
+        spelled, list(filter(None, fields["sent"].split("\0"))), "", script.absolute().parent, is_script=True
+    )
+
+
+def require_as_at_home(result: Result, name: str, lookups: Callable[[], Lookups | None]) -> Result:
+    """Return a result, unless its script would have gone otherwise at home. Then raise Refused, with it as `result`."""
+    try:
+        known, log = lookups() if result.record else None, result.stderr.decode(errors="replace")
+        if known and (difference := known.difference(read_findings(result.record), result.stdout, log)):
+            raise difference.refusal(name, is_script=True)
+    except Refused as refusal:
+        vars(refusal)["result"] = result
+        add_note(refusal, f"the run is paid: it is this error's `result`, and that of task {hex0x(result.task)[:14]}")
+        raise
+    return result
 
 
 def program_output(ticket: Ticket, delivery: Delivery) -> ProgramOutput | None:
@@ -148,12 +191,14 @@ def result_of(ticket: Ticket, delivery: Delivery) -> Result:
     """Return the result of one attempt."""
     log = delivery.log or RunLog()
     written = program_output(ticket, delivery) or ProgramOutput(delivery.output, log.exit_status, ())
+    files = {file.path: file.content for file in written.files}
     return Result(
         code=delivery.code,
         exit_status=written.exit_status,
         stdout=written.stdout,
         stderr=log.stderr,
-        files={file.path: file.content for file in written.files},
+        record=files.pop(RECORD, b""),
+        files=files,
         reason=_reason(ticket.offer, delivery, written.exit_status),
         fix=_fix(delivery),
         fuel_used=delivery.fuel_used,

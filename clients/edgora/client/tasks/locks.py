@@ -4,6 +4,7 @@ A lock belongs to one offer. So the offer goes into the journal, at the stage "l
 client is killed then, the same order finds that offer again and signs it, instead of locking money for a second one.
 """
 
+import re
 from collections.abc import Iterator
 from hashlib import sha256
 from typing import NamedTuple
@@ -28,6 +29,8 @@ __all__ = ["Unsigned", "interrupted_lock", "lock_funds", "unless_open"]
 
 _SIGNING_MS = 5_000
 """What a resumed offer needs, beyond the chain's lag and its run, to get onto the ledger."""
+_ENTROPY = re.compile(rb"EDGORA_SALT=[0-9a-f]{32}.{1,4}EDGORA_TIME_MS=\d{15}", re.DOTALL)
+"""What differs between two inputs of one `Program`."""
 
 
 class Unsigned(NamedTuple):
@@ -114,7 +117,13 @@ def _lag_and_time_left(session: Session, offer: Offer) -> Flow[tuple[int, int]]:
 
 
 def _fingerprint(order: Order) -> str:
-    """Covers what is computed, and the limits. The source and the times may differ from run to run."""
+    """Covers what is computed, and the limits. The source, the times and the salt may differ from run to run."""
     limits = order.fuel_limit, order.memory_pages, order.output_octets, order.is_verified, order.price, order.max_price
-    described = module_name(order), order.runtime, order.files, sha256(order.plaintext).digest(), limits
+    described = (
+        module_name(order),
+        order.runtime,
+        order.files,
+        sha256(_ENTROPY.sub(b"", order.plaintext)).digest(),
+        limits,
+    )
     return sha256(repr(described).encode() + (b"members" if order.servers else b"")).hexdigest()

@@ -106,7 +106,7 @@ def program(
     made.attach([LocalFile.pack({"data": _FILE})])
     if is_native:
         made.run_natively(Wanted())
-        made.salt = 0  # or each trial would have another offer id, and so another checker
+        made.entropy = 0, 0  # or each trial would have another offer id, and so another checker
     return made
 
 

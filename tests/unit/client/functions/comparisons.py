@@ -388,15 +388,15 @@ ARGS = itertools.cycle("ab"),
 LOCK = threading.Lock()
 LOCK.acquire()
 def f(): return LOCK.locked()
-# data is not sent
+# a.txt, which is not sent
 def f(folder): return list(folder.glob("*.txt"))
 ARGS = pathlib.Path("data"),
-# data/a.txt is not sent
+# data/a.txt, which is not sent
 def f(name): return os.path.exists(name)
 ARGS = "data/a.txt",
-# data/*.txt is not sent
+# for data/a.txt, which is not sent
 def f(): return glob.glob("data/*.txt")
-# data/ is not sent
+# data, which is not sent
 FOLDER = "data/"
 def f(): return list(os.walk(FOLDER))
 # Model.plot uses subprocess

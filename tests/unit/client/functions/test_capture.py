@@ -20,9 +20,9 @@ import numpy as np
 import pytest
 
 from edgora import Refused
-from edgora.client.functions import guest_code
 from edgora.client.functions.calls import Function, single_call
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
+from edgora.client.programs import guest_code
 from edgora.wire.market.transactions import ResultCode
 from unit.client.functions import specimens
 from unit.client.functions.native import call, outcomes, run
@@ -137,14 +137,15 @@ def test_a_call_sees_the_present_value_of_a_constant(monkeypatch) -> None:
     assert call(specimens.case_helpers_and_constants)[0] == [0, 2]
 
 
-@pytest.mark.filterwarnings("ignore:.*API_TOKEN, which is not sent")
 def test_the_callers_environment_and_random_state_stay_at_home(monkeypatch) -> None:
     monkeypatch.setenv("API_TOKEN", "hunter2")
     function = lambda: (environ.get("API_TOKEN"), random())
     before = Function(function).fingerprint
     random()
     assert Function(function).fingerprint == before
-    assert call(function)[0] is None
+    with pytest.raises(Refused, match="API_TOKEN, which is not sent") as raised:
+        call(function)
+    assert vars(raised.value)["value"][0] is None
 
 
 @pytest.mark.slow

@@ -39,23 +39,6 @@ def test_a_change_is_named(change, label, monkeypatch, tmp_path):
 
     watch.add_variables(Function(partial(look, gauge)).captured)
     watch.add_paths([tmp_path])
-    assert watch.poll() is None
+    assert watch.change() is None
     exec(change, globals(), locals() | {"patch": monkeypatch, "here": sys.modules[__name__], "folder": tmp_path})
-    assert (watch.poll() or watch.catch_up()) == (label and label.format(tmp_path))
-
-
-def test_a_slow_comparison_gets_a_small_share_of_the_time(monkeypatch):
-    class Slow:
-        label, size, spent_s = "video", 0, 0
-
-        def has_changed(self):
-            self.spent_s += 0.1
-
-    slow, calls_s = Slow(), 0
-    monkeypatch.setattr("edgora.client.functions.changes.perf_counter", lambda: calls_s + slow.spent_s)
-    watch = ChangeWatch()
-    watch.add_files([slow])
-    for _ in range(10_000):
-        calls_s += 0.003
-        watch.poll()
-    assert 0.01 < slow.spent_s / calls_s < 0.03
+    assert watch.change() == (label and label.format(tmp_path))

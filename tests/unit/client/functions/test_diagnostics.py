@@ -1,4 +1,4 @@
-"""A function's log records reach the caller's loggers, and a setting that is not sent gives a warning."""
+"""A function's log records reach the caller's loggers, and a setting that is not sent is refused."""
 
 import io
 import json
@@ -11,7 +11,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from edgora.client.functions.calls import Function, Outcome
+from edgora import Refused
+from edgora.client.functions.calls import Function, Outcome, single_call
 from edgora.client.functions.changes import ChangeWatch
 from edgora.client.functions.guest.diagnostics import RECORD_MARK
 from edgora.client.programs.records import Record, _warn_once, as_text
@@ -83,7 +84,7 @@ def test_a_filter_sees_plain_data_as_at_home(script, handler, recwarn, given):
     assert not recwarn
 
 
-def test_an_object_warns_once_and_only_if_code_could_notice(script, handler, recwarn):
+def test_a_filter_gets_the_text_of_an_object(script, handler):
     def redact(record):
         record.args = record.args and (record.args[0], "***")
         return True
@@ -91,11 +92,8 @@ def test_an_object_warns_once_and_only_if_code_could_notice(script, handler, rec
     f = bank(script, "log.error('%s %s', path := pathlib.PurePosixPath('a'), 'hunter2'); log.error('%r', path)")
     logging.getLogger("bank").handlers[:] = [handler]  # pytest has added its own
     call(f)
-    assert not recwarn
     handler.addFilter(redact)
-    warnings.simplefilter("always")
     call(f)
-    assert ["get only its text" in str(each.message) for each in recwarn] == [True]
     assert handler.stream.getvalue() == "a hunter2\nPurePosixPath('a')\na ***\nPurePosixPath('a')\n"
 
 
@@ -126,7 +124,6 @@ def test_a_costly_or_unsafe_format_is_not_applied(taken, capsys, template, args)
     assert RECORD_MARK in capsys.readouterr().err
 
 
-@pytest.mark.filterwarnings("ignore:a function logs an exception")
 def test_the_records_of_each_call_arrive_once_with_their_levels(served, script, taken, caplog, capsys):
     user = script(SHOP)
     wanted = [user.f(0), user.f(5)], taken()
@@ -206,7 +203,7 @@ def test_a_setting_that_has_changed_is_named(script, taken, change, label):
     user, watch = script(f"import {modules}\nreprlib.aRepr.maxlist = 2\ndef f(): return {modules}"), ChangeWatch()
     watch.add_settings(Function(user.f).captured)
     exec(change, vars(user))
-    assert (watch.poll() or watch.catch_up()) == label
+    assert watch.change() == label
 
 
 @pytest.mark.parametrize(
@@ -218,21 +215,19 @@ def test_a_setting_that_has_changed_is_named(script, taken, change, label):
         ("import codecs", "codecs.register_error", "'a'.encode()"),
     ],
 )
-def test_a_setting_that_is_not_sent_warns_where_it_may_matter(script, recwarn, imports, setter, use):
+def test_a_setting_that_is_not_sent_is_refused_where_it_may_matter(script, imports, setter, use):
     user = script(f"{imports}\ndef set_up(): {setter}(1, 2)\ndef f(): return {use}\ndef g(): return 1")
-    Function(user.g)
-    assert not recwarn
-    Function(user.f)
-    assert f"{setter.rpartition('.')[2]}; call that inside the function" in str(recwarn.pop().message)
+    single_call(user.g, (), {})
+    single_call(user.f, (), {"accept_differences": True})
+    with pytest.raises(Refused, match=setter.rpartition(".")[2]):
+        single_call(user.f, (), {})
 
 
-def test_assertions_that_only_a_server_would_run_warn(script, monkeypatch):
-    user = script("def f(n):\n    assert n")
-    monkeypatch.setattr(
-        "edgora.client.functions.capture.sys", SimpleNamespace(**vars(sys) | {"flags": SimpleNamespace(optimize=1)})
-    )
-    with pytest.warns(UserWarning, match="python -O"):
-        Function(user.f)
+def test_assertions_that_the_caller_skips_are_skipped_on_a_server(served, script, monkeypatch):
+    user = script("def f(n):\n    assert n\n    return __debug__")
+    optimized = SimpleNamespace(**vars(sys) | {"flags": SimpleNamespace(optimize=1)})
+    monkeypatch.setattr("edgora.client.functions.calls.function.sys", optimized)
+    assert served(single_call(user.f, (0,), {}))[0].unwrap() is False
 
 
 def test_only_the_filters_of_a_records_own_logger_apply(caplog, monkeypatch):

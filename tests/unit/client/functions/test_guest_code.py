@@ -7,7 +7,7 @@ import zlib
 import pytest
 
 from edgora.client.functions import guest
-from edgora.client.functions.guest_code import part, source_of
+from edgora.client.programs.guest_code import part, source_of
 
 
 @pytest.mark.parametrize("name", [module.name for module in pkgutil.iter_modules(guest.__path__)])

@@ -1,10 +1,9 @@
-"""A function gives in the servers' sandbox what it gives at home, or it is refused before a task is made.
+"""A function gives in the servers' sandbox what it gives at home, or it is refused.
 
 tests/virtual/test_functions.py runs the scripts of `comparisons` through the client.
 """
 
 import re
-import time
 
 import numpy as np
 import pytest
@@ -53,12 +52,12 @@ def as_items(function, calls):
 
 
 @pytest.mark.parametrize("words", REFUSED)
-def test_what_would_give_another_result_is_refused(script, words):
+def test_what_would_give_another_result_is_refused(served, script, words):
     user = script(REFUSED[words])
     with pytest.raises(Refused, match=re.escape(words)):
-        single_call(user.f, user.ARGS, {})
+        served(single_call(user.f, user.ARGS, {}))[0].unwrap()
     with pytest.raises(Refused, match=re.escape(words)):
-        as_items(user.f, [user.ARGS])
+        served(as_items(user.f, [user.ARGS]))[0].unwrap()
 
 
 @pytest.mark.parametrize("words", [words for words in REFUSED if "not sent" in words])
@@ -124,27 +123,3 @@ def test_of_a_module_goes_what_is_read_of_it(served, script):
 def test_an_array_does_not_guess_what_numpy_would_do(served, script, body):
     (outcome,) = served(single_call(script(f"def f(a): {body}").f, (np.array([5, 144, 7]),), {}))
     assert re.search("without numpy|ambiguous", str(outcome.error))
-
-
-def test_local_time_is_refused_outside_utc(script, monkeypatch):
-    user = script(
-        "from datetime import *\nf, g = lambda: datetime.fromtimestamp(0), lambda: datetime.fromtimestamp(0, UTC)"
-    )
-    monkeypatch.setattr(time, "timezone", -3600)
-    with pytest.raises(Refused, match="time zone is UTC"):
-        Function(user.f)
-    Function(user.g)
-
-
-@pytest.mark.parametrize(
-    ("text", "words"),
-    [
-        ("import random\nif False: random.seed(1)\ndef f(): return random.random()", "does not get the seed"),
-        ("import os\ndef f(): return os.environ.get('PATH')", "PATH, which is not sent"),
-        ("import datetime\ndef f(): return datetime.date.today()", "time zone is UTC"),
-    ],
-)
-def test_what_may_differ_gets_a_warning(script, monkeypatch, text, words):
-    monkeypatch.setattr(time, "timezone", -3600)
-    with pytest.warns(UserWarning, match=words):
-        Function(script(text).f)

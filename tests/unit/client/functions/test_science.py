@@ -3,7 +3,11 @@
 import functools
 import importlib
 import json
+import os
+import time
 import warnings
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
 
 import numpy as np
 import pandas as pd
@@ -296,3 +300,30 @@ def test_a_server_chooses_neither_an_estimators_function_nor_its_keywords(call, 
 
     with pytest.raises(Refused, match=words):
         call(lying)
+
+
+def test_a_native_run_has_the_callers_whole_time_zone(call):
+    def hours():
+        return [datetime.fromtimestamp(moment).hour for moment in (0, 1.5e9)], pd.Timestamp.fromtimestamp(1e9).hour
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", "Europe/Berlin")
+        time.tzset()
+        try:
+            assert call(hours, verify=True) == hours() == ([1, 4], 3)
+        finally:
+            patch.undo()
+            time.tzset()
+
+
+def test_the_lookups_of_threads_are_all_recorded(call, tmp_path, monkeypatch):
+    def count(names):
+        with ThreadPoolExecutor(4) as pool:
+            return sum(pool.map(os.path.exists, names))
+
+    monkeypatch.chdir(tmp_path)
+    names = [f"{number}.csv" for number in range(400)]
+    assert call(count, names, verify=True) == 0
+    (tmp_path / "333.csv").touch()
+    with pytest.raises(Refused, match=r"333\.csv"):
+        call(count, names)

@@ -1,35 +1,47 @@
-"""What a task has otherwise than its caller's process gives a warning where the code may notice, and only there."""
+"""A run that has met other surroundings than its caller's gives the right value or raises, and a harmless one is left alone."""
 
 import locale
+import os
 import sys
 import time
+from contextlib import nullcontext
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import pytest
 
+from edgora import Refused
 from edgora.client.functions.calls import Function, single_call
 from edgora.client.functions.changes import ChangeWatch
-from unit.client.functions.test_same_results import pytestmark, script  # noqa: F401 - fixtures
+from edgora.client.programs.findings import Finding, Lookups
+from unit.client.functions.test_same_results import pytestmark, script, served  # noqa: F401 - fixtures
 
 # ruff: noqa: F811 - the fixtures
 
 START = """
-import argparse, calendar, getpass, os, time
-from os import environ, getenv, environ as variables, getenv as read
+import argparse, calendar, configparser, getpass, glob, logging, os, shutil, sqlite3, sys, tempfile, time
+from datetime import UTC, date, datetime
+from os import environ, getenv, getenv as read
 from pathlib import Path
-NAME, PRICE = "SHOP_RATE", "{:>9n} euros"
+NAME, PRICE, NOW = "SHOP_RATE", "{:>9n} euros", int(time.time())
 """
 
 
 @pytest.fixture
-def warned(script, recwarn, monkeypatch):
-    """Returns the warnings about a function with this body, in one text."""
+def outcome(served, script, monkeypatch):
+    """Returns the outcome of a function with this body. Its caller is in Berlin, and has a variable and an argument."""
 
-    def capture(body, parameters="x"):
-        Function(script(f"{START}def f({parameters}): {body}").f)
-        return "\n".join(str(each.message) for each in recwarn)
+    def calls(body, x="SHOP_RATE", **options):
+        return served(single_call(script(f"{START}def f(x):\n    {body}").f, (x,), options))[0]
 
-    monkeypatch.setenv("SHOP_RATE", "7")
-    return capture
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", "Europe/Berlin")
+        time.tzset()
+        for name in ("SHOP_RATE", "TERM", "COLUMNS", "USER", "HOME"):
+            monkeypatch.setenv(name, "70")
+        monkeypatch.setattr(sys, "argv", ["shop.py", "7"])
+        yield calls
+    time.tzset()
 
 
 def choose_german(monkeypatch):
@@ -42,50 +54,124 @@ def choose_german(monkeypatch):
     [
         ("return os.environ['SHOP_RATE']", "variable SHOP_RATE"),
         ("return 'SHOP_RATE' in environ", "variable SHOP_RATE"),
-        ("return getenv('SHOP_RATE', '0')", "variable SHOP_RATE"),
-        ("return os.environ.get(NAME)", "environment variables"),
-        ("return os.getenv(x)", "environment variables"),
-        ("return os.getenv('SHOP_UNSET'), dict(os.environ)", "environment variables"),
-        ("return os.path.expandvars('$SHOP_RATE/a')", "environment variables"),
-        ("return variables['SHOP_RATE']", "environment variables"),
-        ("return read('SHOP_RATE')", "environment variables"),
-        ("from os import getenv as get; return get('SHOP_RATE')", "environment variables"),
-        ("return os.getcwd()", "working directory"),
-        ("return os.path.abspath(x)", "working directory"),
-        ("return Path(x).resolve()", "working directory"),
-        ("return Path(x).resolve(strict=False)", "working directory"),
-        ("return list(map(os.path.abspath, x))", "working directory"),
-        ("return os.path.abspath(__file__), os.path.abspath(x)", "working directory"),
-        ("return argparse.ArgumentParser().parse_known_args()", "sys.argv"),
-        ("return Path.home()", "home folder"),
-        ("return os.path.expanduser('~/a')", "home folder"),
-        ("return getpass.getuser()", "its user"),
+        ("return os.environ.get(NAME)", "variable SHOP_RATE"),
+        ("return read(x, 0)", "variable SHOP_RATE"),
+        ("return getenv('shop'.upper() + '_RATE')", "variable SHOP_RATE"),
+        ("return os.path.expandvars('$SHOP_RATE/a')", "variable SHOP_RATE"),
+        ("return dict(os.environ)", "lists the environment variables"),
+        ("return os.path.expanduser('~/a')", "variable HOME"),
+        ("return getpass.getuser()", "variable USER"),
+        ("return os.getcwd()", "working folder"),
+        ("return os.path.abspath(x)", "working folder"),
+        ("return Path(x).resolve()", "working folder"),
+        ("return sys.argv[1:]", "sys.argv"),
+        ("return argparse.ArgumentParser().parse_known_args()[1]", "sys.argv"),
+        ("return datetime(2001, 1, 5).timestamp()", "time zone for timestamp"),
+        ("return datetime.timestamp(datetime(2001, 1, 5))", "time zone for timestamp"),
+        ("return datetime.fromtimestamp(0)", "time zone for fromtimestamp"),
+        ("return datetime(2001, 1, 5, tzinfo=UTC).astimezone()", "time zone for astimezone"),
+        ("return time.ctime(0)", "time zone for localtime"),
+        ("return time.strftime('%z')", "time zone for strftime"),
+        ("return os.path.basename(os.getcwd())", "working folder"),
+        ("shutil.rmtree('data', ignore_errors=True)", "looks for data"),
+        ("return os.path.exists('data/a.txt')", "looks for data/a.txt"),
+        ("return configparser.ConfigParser().read('data/a.txt')", "looks for data/a.txt"),
+        ("return glob.glob('*/*.txt')", "looks for data/a.txt"),
+        ("return os.listdir()", "lists a folder with"),
     ],
 )
-def test_a_use_of_the_process_warns(warned, body, words):
-    assert words in warned(body)
-
-
-@pytest.mark.parametrize("name", ["x", "environ"])
-def test_the_environment_warns_as_a_default_too(warned, name):
-    assert "environment variable" in warned(f"return {name}['SHOP_RATE']", f"{name}=environ")
+def test_a_run_that_has_missed_what_its_caller_has_raises_with_its_value(outcome, body, words):
+    missed = outcome(body)
+    with pytest.raises(Refused, match=words) as raised:
+        missed.unwrap()
+    assert vars(raised.value)["value"] == missed.value
+    assert "accept_differences=True" in raised.value.fix
+    assert outcome(body, accept_differences=True).refusal is None
 
 
 @pytest.mark.parametrize(
-    ("body", "parameters"),
+    "body",
     [
-        ("return os.environ.get('SHOP_UNSET', 'SHOP_RATE')", ""),
-        ("os.environ['SHOP_RATE'] = '1'", ""),
-        ("os.environ.update(SHOP_RATE='1')", ""),
-        ("return os.path.dirname(os.path.abspath(__file__))", ""),
-        ("return os.path.basename(dict(environ)['PATH_INFO'])", "environ"),
-        ("return (Path(__file__).resolve().parent / 'a').name", ""),
-        ("return resolver.resolve(), resolver.home(), resolver.getuser()", "resolver"),
-        ("return f'{x:n}', PRICE.format(x), x.strftime('%B')", "x"),
+        "return os.environ.get('SHOP_UNSET', 'SHOP_RATE')",
+        "os.environ['SHOP_OWN'] = '1'; return os.environ.pop('SHOP_OWN')",
+        "return bool(shutil.get_terminal_size() and argparse.ArgumentParser().format_help())",
+        "return argparse.ArgumentParser().parse_known_args(['a'])[1]",
+        "return os.path.exists('absent.ini'), glob.glob('*.absent')",
+        "logging.getLogger('shop').info('at %s', datetime.now()); return time.time() > 10**9",
+        "return datetime.fromtimestamp(0, UTC), datetime(2027, 1, 5, tzinfo=UTC).timestamp()",
+        "return round(datetime.now().timestamp() - time.time(), -1) + 0.0",
+        "import sys as system; return min(sys.maxsize, 5 * 10**9), system.maxsize, x.replace('S', '', sys.maxsize)",
+        "return time.timezone, time.tzname, time.localtime().tm_gmtoff, datetime.now().astimezone().utcoffset()",
+        "return datetime.fromtimestamp(NOW), date.fromtimestamp(NOW), time.ctime(NOW), time.mktime(time.localtime(NOW))",
+        "return datetime.fromtimestamp(NOW).timestamp(), datetime.fromtimestamp(NOW).astimezone(UTC)",
+        "print(os.getcwd(), os.path.abspath(x)); return '1/2'",
+        "Path(name := str(time.time_ns())).exists(); Path(name).write_text(x); return os.remove(name)",
+        "with tempfile.TemporaryDirectory() as d: Path(d, 'a').write_text(x); return os.listdir(d)",
+        "Path('scratch').write_text(x); return os.remove('scratch')",
+        "return sqlite3.connect(':memory:').execute('select 1').fetchall()",
     ],
 )
-def test_what_cannot_notice_gives_no_warning(warned, body, parameters):
-    assert not warned(body, parameters)
+def test_harmless_code_gives_what_it_gives_at_home(outcome, body):
+    assert outcome(body).unwrap() == sys.modules["users_script"].f("SHOP_RATE")
+
+
+@pytest.mark.parametrize("accepts", [False, True])
+def test_the_present_time_is_the_callers_local_time(outcome, accepts):
+    body = "return datetime.now(), date.today(), time.strftime('%d %H')"
+    now, today, hour = outcome(body, accept_differences=accepts).unwrap()
+    assert timedelta() <= datetime.now(UTC) - now.astimezone() < timedelta(minutes=30)
+    assert (today, hour) == (now.date(), f"{now:%d %H}")
+
+
+def test_sent_files_have_their_times_and_the_folder_has_nothing_else(outcome):
+    os.utime("data/a.txt", (1e9, 1e9))
+    body = "return os.path.getmtime('data/a.txt'), sorted(os.listdir()), sorted(map(str, Path().glob('*')))"
+    there = outcome(body, files=".").unwrap()
+    assert there == sys.modules["users_script"].f(0)
+
+
+@pytest.mark.parametrize("change", ["os.remove('data/a.txt')", "os.rename('data/a.txt', 'data/b.txt')"])
+def test_a_removal_that_would_not_happen_at_home_is_refused(outcome, change):
+    with pytest.raises(Refused, match=r"removes or renames data/a\.txt"):
+        outcome(change, files="data").unwrap()
+
+
+def test_a_package_that_misses_a_file_of_the_working_folder_is_noticed(tmp_path, monkeypatch):
+    """python-dotenv looks for it by an absolute path, which the user's code never spells."""
+    monkeypatch.chdir(tmp_path)
+    assert Lookups().difference([Finding("missed", "/.env", 0)]) is None
+    Path(".env").touch()
+    assert "looks for .env" in Lookups().difference([Finding("missed", "/.env", 0)]).detail
+
+
+@pytest.mark.parametrize(
+    ("kind", "name"),
+    [
+        ("variable", "SECRET_TOKEN"),
+        ("missed", "/home/ada/.ssh/id_rsa"),
+        ("missed", "../secret"),
+        ("missed", "//host/share/spelled"),
+        ("listed", "\\\\host\\share"),
+        ("pattern", "/etc/*"),
+        ("pattern", "../[s]*"),
+        ("pattern", "../*"),
+        ("variable", "_"),
+    ],
+)
+@pytest.mark.parametrize("is_own", [0, 1])
+def test_a_forged_record_learns_nothing_of_a_name_that_is_not_spelled(monkeypatch, tmp_path, kind, name, is_own):
+    lookups, looked_up = Lookups([b"open('//host/share/spelled'), [2 * s, ...]"]), []
+    monkeypatch.chdir(tmp_path)
+    without = lookups.difference([Finding(kind, name, is_own)])
+    monkeypatch.setenv("SECRET_TOKEN", "1")
+    monkeypatch.setenv("_", "1")
+    for function in ("lstat", "listdir", "scandir"):
+        plain = getattr(os, function)
+        monkeypatch.setattr(os, function, lambda path, plain=plain: looked_up.append(path) or plain(path))
+    found = lookups.difference([Finding(kind, name, is_own)])
+    monkeypatch.undo()
+    assert found == without
+    assert all(Path(tmp_path, path).resolve().is_relative_to(tmp_path) for path in looked_up)
 
 
 @pytest.mark.parametrize(
@@ -109,33 +195,19 @@ def test_what_cannot_notice_gives_no_warning(warned, body, parameters):
         ("f\"{x['n']} like '%a'\"", False),
     ],
 )
-def test_a_format_warns_if_it_depends_on_the_locale(warned, monkeypatch, body, depends):
+def test_a_format_is_refused_if_it_depends_on_the_locale(script, monkeypatch, body, depends):
+    function = script(f"{START}def f(x): return {body}").f
+    single_call(function, (1,), {})
     choose_german(monkeypatch)
-    assert ("not de_DE" in warned(f"return {body}")) == depends
-
-
-def test_a_call_with_an_argument_warns_once(script, recwarn):
-    single_call(script(f"{START}def f(x): return os.getcwd()").f, ([1],), {})
-    assert len(recwarn) == 1
-
-
-def test_a_lowered_recursion_limit_warns(warned):
-    sys.setrecursionlimit(900)
-    assert "limit of 1000, not 900" in warned("return f(x - 1)")
-
-
-def test_an_argument_may_be_in_local_time(warned, monkeypatch):
-    monkeypatch.setattr(time, "timezone", -3600)
-    assert "time zone is UTC" in warned("return x.timestamp()")
+    with pytest.raises(Refused, match="not de_DE") if depends else nullcontext():
+        single_call(function, (1,), {})
 
 
 @pytest.mark.parametrize(
     ("change", "matters"),
     [
-        (lambda patch: patch.setenv("SHOP_UNSET", "1"), True),
         (choose_german, True),
         (lambda patch: patch.setattr(time, "timezone", -3600), True),
-        (lambda patch: sys.setrecursionlimit(900), True),
         (lambda patch: patch.setenv("SHOP_UNREAD", "1"), False),
     ],
 )
@@ -145,4 +217,4 @@ def test_a_later_change_is_noticed_if_it_matters(script, monkeypatch, change, ma
     user, watch = script(f"{START}def f(x): return getenv('SHOP_UNSET'), f'{{x.timestamp():n}}'"), ChangeWatch()
     watch.add_settings(Function(user.f).captured)
     change(monkeypatch)
-    assert bool(watch.poll() or watch.catch_up()) == matters
+    assert bool(watch.change()) == matters

@@ -1,4 +1,4 @@
-"""A result comes back equal or opaque, or its caller is told by a warning that names the part."""
+"""A result comes back equal or opaque, or with a part that raises when it is used."""
 
 import datetime as dt
 import io
@@ -12,6 +12,7 @@ import pandas as pd
 import polars as pl
 import pyarrow as pa
 import pytest
+from dateutil import tz
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from hypothesis.extra import numpy as arrays
@@ -153,8 +154,7 @@ pd.bdate_range("2026", periods=4, freq="C", holidays=["2026-01-02"])
 pd.date_range("2026", periods=4, freq=pd.offsets.BusinessHour(start="10:00"))
 pd.Series([[1], None], dtype=pd.ArrowDtype(pa.list_(pa.int8())))
 """
-TOLD = """
-next(TABLE.itertuples())
+LOST = """
 np.zeros(1, np.dtype("f8", metadata={"unit": "m"}))
 np.arange(2).view(type("Own", (np.ndarray,), {}))
 """
@@ -198,10 +198,22 @@ def test_a_hard_type_comes_back_equal(text):
     assert_comes_back(eval(text))
 
 
-@pytest.mark.parametrize("text", TOLD.strip().splitlines())
-def test_what_cannot_is_named_and_the_rest_is_kept(text):
-    (_, rest), told = back((eval(text), np.arange(3)))
-    assert (rest.tolist(), told.startswith("edgora: warning:")) == ([0, 1, 2], True)
+@pytest.mark.parametrize("text", LOST.strip().splitlines())
+def test_what_cannot_is_not_changed_and_the_rest_is_kept(text):
+    (got, rest), _ = back((eval(text), np.arange(3)))
+    assert rest.tolist() == [0, 1, 2]
+    assert type(got) is Opaque or "cannot come back" in repr(got)
+
+
+def test_a_librarys_named_tuple_keeps_its_fields():
+    row = next(TABLE.itertuples())
+    assert back(row)[0]._asdict() == row._asdict()
+
+
+def test_a_time_in_a_zone_with_summer_time_keeps_its_rules():
+    winter = dt.datetime(2027, 1, 5, 12, tzinfo=tz.gettz("Europe/Paris"))
+    summer = back(winter)[0].load(trust=True) + dt.timedelta(days=180)
+    assert summer.utcoffset() == dt.timedelta(hours=2)
 
 
 @pytest.mark.parametrize("text", OPAQUE.strip().splitlines())
@@ -237,8 +249,8 @@ def test_tables_of_polars_are_data():
 def test_a_search_outlives_its_scorer():
     scorer = metrics.make_scorer(lambda true, guessed: -abs(true - guessed).max())
     search = model_selection.GridSearchCV(linear_model.Ridge(), {"alpha": [1, 9]}, scoring=scorer).fit(X, Y)
-    got, told = back(search)
-    assert (got.best_params_, told.count("function, which cannot come back")) == (search.best_params_, 1)
+    got, _ = back(search)
+    assert got.best_params_ == search.best_params_
     np.testing.assert_array_equal(got.predict(X), search.predict(X))
     with pytest.raises(TypeError, match="cannot come back"):
         got.score(X, Y)

@@ -34,7 +34,8 @@ def science():
 
 
 def script(text, **options):
-    program = Program(f"import ctypes, mmap, os, sys, time\n{text}".encode(), runtime="python", **options)
+    source = f"import ctypes, mmap, os, sys, time\n{text}".encode()
+    program = Program(source, runtime="python", accept_differences=True, **options)  # the server is under test
     program.run_natively(Wanted())
     return program
 
@@ -349,8 +350,8 @@ def test_chance_and_the_process_id_repeat_only_if_the_result_is_verified(science
         "print(random.random(), random.Random().random(), numpy.random.rand(), numpy.random.default_rng().random(),"
         " uuid.uuid4(), os.getpid())"
     )
-    assert set(printed(science, text).split()).isdisjoint(printed(science, text).split())
+    assert set(printed(science, text, verify=False).split()).isdisjoint(printed(science, text, verify=False).split())
     program = script(text, verify=True)
     assert science.run(program).output != science.run(program).output, "each task has chance of its own"
-    program.salt = 1
+    program.entropy = 1, 0
     assert science.run(program).output == science.run(program).output

@@ -4,12 +4,10 @@ import datetime as dt
 import decimal
 import importlib
 import sys
-import warnings
 from dataclasses import replace
 from hashlib import sha256
 from importlib import resources
 
-import numpy as np
 import pytest
 
 from edgora.client.functions.calls import single_call
@@ -65,7 +63,7 @@ def test_warm_and_cold_servers_agree_and_tasks_share_no_state(call_of):
     value, fuel, _ = second = run(warm, batch)
     assert second == run(Sandbox(generation=NEWEST), batch)
     assert (value[0] != free, value[1:3]) == (True, tuple(rest[:2]))
-    assert value[3] == dt.datetime.fromtimestamp(batch.program.time_ms // 1000, dt.UTC).date()
+    assert value[3] == dt.datetime.fromtimestamp(batch.program.entropy[1] // 1000, dt.UTC).date()
     assert warm.snapshots.kept_bytes
     assert fuel == pytest.approx(run(Sandbox(generation=FIRST), batch)[1], rel=0.25)  # no work is free
 
@@ -170,16 +168,3 @@ def test_the_importer_is_that_of_its_generation():
     """Its text enters a task's fuel, so servers with two texts under one engine would get each other fined."""
     text = resources.files("edgora.compute.runtimes.python").joinpath("importer.py").read_bytes()
     assert (NEWEST, sha256(text).hexdigest()[:16]) == (2, "f218c6cad754c930")
-
-
-def test_arrays_that_would_cease_to_share_memory_are_warned_of():
-    def change(first, second):
-        first[0] += 9
-        return second[0]
-
-    table = np.arange(6).reshape(3, 2)
-    with pytest.warns(UserWarning, match="share memory"):
-        single_call(change, (table, table[:1]), {}, runtime="native")
-    with warnings.catch_warnings(action="error"):
-        single_call(change, (table[:, 0], table[:, 1]), {}, runtime="native")
-        single_call(change, (table, table), {}, runtime="native")

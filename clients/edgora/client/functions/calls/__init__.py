@@ -1,7 +1,7 @@
 """A function with its arguments as a `Program`, and that program's result as values and exceptions.
 
 Start with `function`, which encodes calls as `items` and makes their task. `outcomes` reads that task's result. `single`
-is the one call of `Client.call`, and `used_up` looks for generators that every task would begin anew.
+is the one call of `Client.call`.
 """
 
 from edgora.client.functions.calls.function import Function, runtime_for

@@ -4,16 +4,13 @@ import functools
 import inspect
 import pickle
 import re
-import secrets
 import sys
 import threading
-import time
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
 from hashlib import sha256
 from importlib.util import find_spec
-from pathlib import PurePath
 from typing import Any, Literal, NamedTuple
 
 from edgora.client.files import LocalFile
@@ -21,22 +18,21 @@ from edgora.client.files.local import InMemory
 from edgora.client.files.outputs import STAND_IN
 from edgora.client.files.places import OutputPaths, Places
 from edgora.client.files.values import LARGE_BYTES, uploads_of
-from edgora.client.functions.array_uses import array_among, is_writable_map
+from edgora.client.functions.array_uses import array_among
 from edgora.client.functions.calls.items import LargeItem, named_stream, pickled, stages_of
 from edgora.client.functions.calls.outcomes import Batch
-from edgora.client.functions.calls.used_up import refuse_used_up, warn_of_used_up
 from edgora.client.functions.capture import PROTOCOL, Capture, capture
-from edgora.client.functions.conventions import check_conventions, check_spelling, is_windows_path
-from edgora.client.functions.guest_code import boot_script, part
+from edgora.client.functions.generators import note_sent
 from edgora.client.functions.imports import NeedsNative
 from edgora.client.functions.late_imports import wanted_after
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.functions.sources import definition_of
-from edgora.client.functions.surroundings import check_paths, looks_for_files, warn
 from edgora.client.functions.values import Sent
+from edgora.client.programs.caller_settings import caller_settings, zone_settings
 from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted, checked_cores
-from edgora.client.programs.program import Files, Program, listed_files
-from edgora.systems import IS_WINDOWS
+from edgora.client.programs.findings import Difference, Lookups
+from edgora.client.programs.guest_code import boot_script, part
+from edgora.client.programs.program import Files, Program, fresh_entropy, listed_files
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_FILES
 from edgora.wire.tasks.imports import IMPORTS
@@ -45,7 +41,7 @@ from edgora.wire.units import ceil_div
 
 __all__ = ["Function", "runtime_for"]
 
-_PARTS = ("errors", "instances", "objects", "pickles", "values")
+_PARTS = ("emulation", "errors", "instances", "objects", "pickles", "values")
 _MAX_INLINE_BYTES = 64 * 1024
 """A function that is larger, with its constants, travels as a file: once, and not with each task."""
 _SCALARS = frozenset((int, float, str, bytes, bool, type(None)))
@@ -63,6 +59,10 @@ class _Stage(NamedTuple):
     wanted: Wanted | None
 
 
+class _FunctionProgram(Program):
+    is_function = True
+
+
 class Function:
     """A function as it is now, with all that it needs on a server. Raises Refused for what cannot run there.
 
@@ -73,6 +73,7 @@ class Function:
     data: Large objects that many calls will have among their arguments. They are sent once, with the function.
     outputs: Files and folders that it writes, and that are saved here.
     unpickle: As for `Client`.
+    accepts_differences: As `accept_differences` of `Client.limited`.
     """
 
     def __init__(
@@ -87,6 +88,7 @@ class Function:
         data: Sequence[object] = (),
         outputs: OutputPaths = (),
         unpickle: bool = False,
+        accepts_differences: bool = False,
     ) -> None:
         if not callable(function):
             detail = f"a {type(function).__name__} is not a function"
@@ -105,6 +107,8 @@ class Function:
         if outputs and may_yield:
             raise Refused("a channel returns no files", field="outputs", fix="use call or map, or return their content")
         self.files, self._is_channel, self._unpickle = listed_files(files), may_yield, unpickle
+        self.accepts_differences = accepts_differences
+        self._settings = caller_settings()
         self._places = Places(self.files, outputs or ()) if self.files or outputs else None
         self._uploads: Sequence[LocalFile] = ()
         """Those of its latest task."""
@@ -136,13 +140,10 @@ class Function:
         self._late_wanted: Wanted | None = None
         """What such a successor asks of the environment."""
         self._has_arrays, self._has_diagnostics = first.has_arrays, first.has_diagnostics
-        self._check_paths(first, ())
         first.keep_objects()
         if self._calls == "many":
-            refuse_used_up(first)
+            self._refuse_generators(first)
             first.streams[0].watch()
-        elif self._is_called_once:
-            warn_of_used_up(first)
         self.identities = (*first.identities, *map(id, self._data), self._places and self._places.outputs.identity)
         """With the `fingerprint`, these tell whether another `Function` may stand in for this one."""
         stream = first.take(may_borrow=self._is_called_once)
@@ -150,10 +151,8 @@ class Function:
             stream = [b"", InMemory([memoryview(stream[0])])]
         self._stages: list[_Stage] = []
         self._stages.append(self._stage(first, stream))
-        self._looks_for_files = looks_for_files(first.mentions, first.libraries)
         self._functions, self._factories = dict(first.functions), set(first.mentions.factories)
         self._lock = threading.Lock()
-        self._check_memory_maps(first, (), {})
         texts = (
             self.name,
             *(source.text for source in first.sources),
@@ -230,42 +229,15 @@ class Function:
             if array := array_among({**given, **kwargs}, definition_of(function).uses.as_numpy):
                 raise NeedsNative(f"{self.name} uses the array {array} as only numpy can")
 
-    def _check_memory_maps(self, captured: Capture, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> None:
-        """What a function writes to a memory map would reach only the server's copy."""
-        if not (captured.memory_maps and captured.mentions.written):
-            return
-        function: Any = self._function
-        if isinstance(function, functools.partial):
-            function, args, kwargs = function.func, (*function.args, *args), {**function.keywords, **kwargs}
-        fix = "return the values, and write them at home"
-        if inspect.isfunction(function) and function in self._functions.values():
-            code, given = function.__code__, dict[str, Any]()
-            with suppress(ValueError):  # a variable that is not yet assigned
-                given |= (outer := inspect.getclosurevars(function)).globals
-                given |= outer.nonlocals
-            given |= dict(zip(code.co_varnames[: code.co_argcount], args, strict=False), **kwargs)
-            for name in sorted(definition_of(function).uses.mentions.written):
-                if is_writable_map(given.get(name)):
-                    detail = f"{self.name} writes to the memory map {name}, of which a server has only a copy"
-                    raise Refused(detail, field="function", fix=fix)
-        if args or kwargs or not self._data:
-            warn(f"{self.name} gets a copy of the memory map {min(captured.memory_maps)}; to change the file, {fix}")
+    def _refuse(self, differences: Sequence[Difference]) -> None:
+        if differences and not self.accepts_differences:
+            raise differences[0].refusal(self.name)
 
-    def _check_paths(self, captured: Capture, arguments: Iterable[object]) -> None:
-        for path in sorted(captured.mentions.saved) if captured.sources else ():
-            if PurePath(path).suffix and "tmp" not in PurePath(path).parts and not self._is_output(path):
-                warn(f"{self.name} writes {path}, which stays on the server; name it in outputs= of a call or a map")
-        check_conventions(captured.mentions, captured.libraries, self.name)
-        self._check_spelling(captured, captured.windows_paths | captured.texts)
-        if looks_for_files(captured.mentions, captured.libraries):
-            texts = {argument for argument in arguments if type(argument) is str}
-            check_paths(captured.mentions, texts | captured.texts, self.files, self.name)
-
-    def _check_spelling(self, captured: Capture, values: Iterable[object]) -> None:
-        check_spelling(captured.mentions, captured.libraries, values, self.name, has_files=self._places is not None)
-
-    def _is_output(self, path: str) -> bool:
-        return self._places is not None and self._places.is_output(path)
+    def _refuse_generators(self, function: Capture) -> None:
+        """Each of many calls would begin with the same copy of them."""
+        for label, value in () if self.accepts_differences else function.generators():
+            detail = f"holds a {type(value).__name__}, which would give the same values in each task"
+            raise Difference(detail, "make it inside the function, as by random.Random(item)").refusal(label)
 
     @functools.cached_property
     def _writes_to_variables(self) -> bool:
@@ -287,25 +259,26 @@ class Function:
 
         Another process gets the same bytes if it encodes the same calls in the same order.
         """
+        self._refuse(self.captured.differences)
         call, label = (args, dict(kwargs or {})), f"an argument of {self.name}"
         if self._calls == "some":
             with self._lock:
                 if self._has_encoded:
-                    refuse_used_up(self._stages[0].capture)
+                    self._refuse_generators(self.captured)
                 else:
                     self._stages[0].capture.streams[0].watch()
                 self._has_encoded = True
         arguments = *args, *call[1].values()
         apart = [e for e in arguments if type(e) not in _SCALARS or sys.getsizeof(e) >= LARGE_BYTES]
-        if not (apart or self._looks_for_files):
-            if IS_WINDOWS and any(map(is_windows_path, arguments)):
-                self._check_spelling(self.captured, arguments)
+        generators = self.captured.generators() if self._is_called_once else []
+        if not apart:
+            note_sent(value for _, value in generators)
             return pickle.dumps(call, PROTOCOL)
         with self._lock:
             last, whole = self._stages[-1].capture, list(call)
             item = capture(whole, label, last, is_item=not self._is_called_once, apart=apart)
-            self._check_paths(item, arguments)
-            self._check_memory_maps(item, *call)
+            self._refuse(item.differences)
+            generators += item.generators()
             self._has_arrays |= item.has_arrays
             self._has_diagnostics |= item.has_diagnostics
             if self._is_called_once:  # in a stage, so that the result can refer to the arguments
@@ -314,6 +287,7 @@ class Function:
                 stage = capture(tuple(item.classes.values()), label, last, named=item.mentions)
                 stage.packages = item.packages
                 item = capture(whole, label, self._add_stage(stage), is_item=True, apart=apart)
+            note_sent(value for _, value in generators)
             self._functions |= item.functions
             self._factories |= item.mentions.factories
             stream = item.take(is_inline=self._is_channel)  # a channel's files are fixed when it opens
@@ -361,7 +335,6 @@ class Function:
         *,
         stop_after_fuel: int | None = None,
         stop_after_bytes: int | None = None,
-        salt: int | None = None,
         is_resident: bool = False,
         has_run: bool = False,
         **limits: Any,
@@ -369,7 +342,6 @@ class Function:
         """Return the task that makes these calls. `limits` are those of a `Program`.
 
         stop_after_fuel, stop_after_bytes: The task leaves the remaining calls out once it has used or written so much.
-        salt: What its random numbers follow from, besides the calls. None gives each task its own, and today's date.
         is_resident: The program makes none of these calls, but waits for such as these in a channel.
         has_run: It is only to read a result, whatever has become of the user's files.
         """
@@ -382,7 +354,7 @@ class Function:
         if self._has_diagnostics or is_resident:  # or the first logger
             names.append("diagnostics")
         if is_resident:
-            names, items = [*names, *(("effects", "lasting") if self.offload_choices else ("channel",)), "states"], []
+            names, items = [*names, "effects" if self.offload_choices else "channel", "lasting", "states"], []
         elif calls > 1:
             names += "packs", "states"
         if is_native and not is_resident:
@@ -392,6 +364,10 @@ class Function:
         pieces = (*(each for stage in stages for each in stage.stream if isinstance(each, bytes)), *items)
         if is_resident or common or own or any(b"guest.classes" in each for each in pieces):  # as a pickle names it
             names.append("classes")
+        if any(b"guest.states" in each for each in pieces) or common or own:
+            names.append("states")
+        if self.offload_choices or not self.accepts_differences:
+            names.append("watch")
         choices = dict(self._places.choices) if self._places else {}
         # Without calls it only gives a map its name, which must stay the same while the outputs fill.
         has_outputs = "outputs" in choices and bool(items) and not has_run
@@ -402,6 +378,8 @@ class Function:
             names.append("files")
         if is_resident and self.offload_choices:
             choices["offload"] = self.offload_choices
+        settings = zone_settings(self._settings, is_native=is_native) if items or is_resident else self._settings
+        choices |= {"caller": settings} | ({"optimize": sys.flags.optimize} if sys.flags.optimize else {})
         if self._unpickle:
             choices["unpickle"] = True
         if is_native and not _has_pyarrow():
@@ -418,7 +396,7 @@ class Function:
             choices,
         )
         packages = stages[-1].capture.packages.modules
-        program = Program(
+        program: Program = _FunctionProgram(
             boot_script(),
             pickled(part("calls", is_native=is_native), given),
             env=self._variables(stages[-1]),
@@ -437,9 +415,8 @@ class Function:
         room = MAX_FILES - len(program.files) - len(uploads)
         program.attach([*uploads, *(uploads_of(values, room) if values else ())])
         program.loaded_bytes = sum(map(len, common)) + min((sum(map(len, each)) for each in own), default=0)
+        program.entropy = fresh_entropy()  # a channel sends its start to the executor and to the checkers
         program.start_fuel = import_fuel(stages[-1].uploads)
-        program.salt = secrets.randbits(64) if salt is None else salt
-        program.time_ms = time.time_ns() // 10**6 if salt is None else None
         program.lineage = f"{self.code}/{1 if wanted else len(items).bit_length()}"
         if wanted is not None:
             program.run_natively(wanted)
@@ -460,7 +437,17 @@ class Function:
             ),
             self._has_arrays,
             self._places,
+            None if self.accepts_differences else self.lookups,
+            items,
+            is_resident,
         )
+
+    def lookups(self, items: Sequence[bytes]) -> Lookups:
+        """Return what the findings of these calls are compared with."""
+        code = [each for stage in self._stages for each in stage.stream if isinstance(each, bytes)]
+        code += [source.text.encode() for source in self.captured.sources]  # a large function travels as a file
+        places = self._places or Places((), ())
+        return Lookups([*code, *items], places.sent, places.start, outputs=places.output_places)
 
 
 @functools.cache

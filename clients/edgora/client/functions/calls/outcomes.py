@@ -5,16 +5,18 @@ import io
 import json
 import re
 import sys
-from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple, TextIO
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, NamedTuple, NoReturn, TextIO
 
+from edgora.client.files.caches import is_cache
 from edgora.client.files.outputs import Unfinished
-from edgora.client.files.places import Places
+from edgora.client.files.places import Places, without_report
 from edgora.client.functions.array_uses import lacks_numpy
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
 from edgora.client.functions.values import Sent, decode, malformed
+from edgora.client.programs.findings import Difference, Finding, Lookups, printable, read_findings
 from edgora.client.programs.program import Program
-from edgora.client.programs.records import CONTROL, pieces_of, split_prints
+from edgora.client.programs.records import CONTROL, as_text, pieces_of, split_prints
 from edgora.client.programs.results import Result
 from edgora.client.raising import add_note, fix_shown
 from edgora.wire.errors import Refused
@@ -41,6 +43,11 @@ class Outcome(NamedTuple):
 
     save: Callable[[], None] | None = None
     """Saves the files of its task, unless another call of that task has done so."""
+    findings: Sequence[Finding] = ()
+    refusal: Callable[[str], Refused | None] | None = None
+    """Given what it has printed, returns why the call would have gone otherwise at home, if it would."""
+    files: Mapping[str, bytes] = {}
+    """Those that its task has written."""
 
     def with_printed(self, stdout: str, stderr: str) -> "Outcome":
         return self._replace(stdout=self.stdout + stdout, stderr=self.stderr + stderr)
@@ -58,11 +65,20 @@ class Outcome(NamedTuple):
     def unwrap(self) -> Any:
         """Print what the call printed, save its files, and return its value or raise its exception."""
         self.show()
+        if self.refusal is not None and (refusal := self.refusal(self.stdout + as_text(self.stderr))) is not None:
+            _raise_with_result(refusal, self)
         if self.save is not None:
             self.save()
         if self.error is not None:
             raise self.error
         return self.value
+
+
+def _raise_with_result(refusal: Refused, outcome: Outcome) -> NoReturn:
+    vars(refusal).update(value=outcome.value, files=dict(outcome.files))
+    add_note(refusal, "nothing is lost: this error has the call's `value` and its `files`")
+    with fix_shown():
+        raise refusal from outcome.error
 
 
 def _write(stream: TextIO | None, text: str) -> None:
@@ -75,8 +91,9 @@ def _write(stream: TextIO | None, text: str) -> None:
 class _WrittenFiles:
     """The files of one task. They are saved once, and each of its calls learns if that has failed."""
 
-    def __init__(self, places: Places, files: Mapping[str, bytes], function_name: str, *, has_raised: bool) -> None:
-        self._places, self.files, self._name = places, files, function_name
+    def __init__(self, batch: "Batch", files: Mapping[str, bytes], *, has_raised: bool) -> None:
+        self._places, self.files, self._name = batch.places or Places((), ()), files, batch.program.name
+        self._may_drop = batch.lookups is None
         self._has_raised, self._is_tried = has_raised, False
         self._refusal: Refused | None = None
 
@@ -84,18 +101,14 @@ class _WrittenFiles:
         if not self._is_tried:
             self._is_tried = True
             try:
-                self._places.save(self.files, self._name, has_raised=self._has_raised)
+                self._places.save(self.files, self._name, has_raised=self._has_raised, may_drop=self._may_drop)
             except Refused as refusal:
                 self._refusal = refusal
         if isinstance(self._refusal, Unfinished) and outcome.error is not None:
-            vars(outcome.error).setdefault("files", self._places.without_report(self.files))  # it may be frozen
+            vars(outcome.error).setdefault("files", dict(outcome.files))  # it may be frozen
             add_note(outcome.error, f"{self._refusal.detail}, but they are in `files`")
         elif self._refusal is not None:
-            error = Refused(self._refusal.detail, field="outputs", fix=self._refusal.fix)
-            vars(error).update(value=outcome.value, files=self._places.without_report(self.files))
-            add_note(error, "nothing is lost: this error has the call's `value` and its `files`")
-            with fix_shown():
-                raise error from outcome.error
+            _raise_with_result(Refused(self._refusal.detail, field="outputs", fix=self._refusal.fix), outcome)
 
 
 def _sections(stdout: bytes) -> tuple[int, int, int]:
@@ -116,8 +129,16 @@ class Batch(NamedTuple):
     sent: Sent
     has_arrays: bool = False
     places: Places | None = None
+    lookups: Callable[[Sequence[bytes]], Lookups] | None = None
+    """Those of encoded calls. None if the caller accepts differences."""
+    items: Sequence[bytes] = ()
+    is_resident: bool = False
     native_repeat: "Callable[[Outcome], Batch | None] | None" = None
     """For a single call: returns the task that repeats it natively, if its outcome shows that it needs that."""
+
+    def given(self, item: bytes) -> "Batch":
+        """Return a channel's batch as it reads the answer to one call."""
+        return self._replace(items=[item])
 
     def outcomes(self, result: Result) -> list[Outcome]:
         """Return an outcome for each call that was made. Raises ProgramFailed if a limit or a crash left no answer."""
@@ -133,7 +154,9 @@ class Batch(NamedTuple):
             outcomes[0] = outcomes[0].with_printed("", b"".join(lines).decode(errors="replace"))
         if result.files:
             has_raised = any(each.error is not None for each in outcomes)
-            files = _WrittenFiles(self.places or Places((), ()), result.files, self.program.name, has_raised=has_raised)
+            files = _WrittenFiles(self, result.files, has_raised=has_raised)
+            shown = without_report(result.files)
+            outcomes = [each._replace(files=shown) for each in outcomes]
             outcomes = [each._replace(save=functools.partial(files.save, each)) for each in outcomes]
         return outcomes
 
@@ -142,18 +165,20 @@ class Batch(NamedTuple):
         start, middle, end = _sections(stdout)
         try:
             # Numbers stay text, since 1 == 1.0 and 0.0 == -0.0.
-            values, errors, _ = json.loads(
+            values, errors, _, *found = json.loads(
                 stdout[middle:end], parse_int=str.encode, parse_float=str.encode, object_pairs_hook=tuple
             )
         except (ValueError, TypeError, RecursionError) as error:
             raise malformed(error) from None
-        return stdout[start:middle], _ADDRESS.sub("", repr((values, errors))) if errors else repr(values)
+        return stdout[start:middle], (_ADDRESS.sub("", repr((values, errors))) if errors else repr(values)) + repr(
+            found
+        )
 
     def read(self, stdout: bytes) -> list[Outcome]:
         """Return an outcome for each call, from the task's output. Raises Refused if that is not an answer."""
         start, middle, end = _sections(stdout)
         match decode(stdout[middle:end], memoryview(stdout)[start:middle], self.sent):
-            case [list(values), list(errors), list(printed), *_] if min(1, self.calls) <= len(values) <= self.calls:
+            case [list(values), list(errors), list(printed), *rest] if min(1, self.calls) <= len(values) <= self.calls:
                 outcomes = list(map(Outcome, values))
             case _:
                 raise malformed("it has too many values, or none")
@@ -173,4 +198,25 @@ class Batch(NamedTuple):
                     outcomes[index] = outcomes[index].with_printed(out, err)
                 case _:
                     raise malformed("what was printed is not text")
+        for entry in rest[0] if rest and type(rest[0]) is list else ():
+            match entry:
+                case list([int(index), found]) if 0 <= index < len(outcomes):
+                    findings = read_findings(found)
+                    refusal = functools.partial(self._refusal, index, findings)
+                    outcomes[index] = outcomes[index]._replace(findings=findings, refusal=refusal)
+                case _:
+                    raise malformed("its findings belong to no call")
         return outcomes
+
+    def _refusal(self, place: int, findings: Sequence[Finding], log: str) -> Refused | None:
+        if self.lookups is None:
+            return None
+        found = self.lookups(self.items[place : place + 1]).difference(findings, log=log)
+        for kind, name, _ in findings if self.is_resident and found is None else ():
+            if kind == "changed":
+                fix = "pass the state as an argument and return the new one, or use functools.cache for a cache"
+                found = Difference(f"changes {printable(name)}, and a channel forgets that", fix)
+            elif kind == "wrote" and not is_cache(name):
+                fix = "return its content; or remove it, or make it with tempfile"
+                found = Difference(f"writes {printable(name)}, and a channel returns no files", fix)
+        return found and found.refusal(self.program.name)

@@ -11,6 +11,7 @@ from edgora.client.functions.calls.function import Function, runtime_for
 from edgora.client.functions.calls.outcomes import Batch, Outcome
 from edgora.client.limits import CHOICES, LIMITS
 from edgora.client.programs.environments import SANDBOX, checked_choice
+from edgora.client.programs.program import checked_acceptance
 from edgora.wire.errors import Refused
 
 __all__ = ["single_call"]
@@ -26,10 +27,11 @@ def single_call(
     *,
     runtime: str | None = SANDBOX,
     unpickle: bool = False,
+    accept_differences: bool | None = None,
 ) -> Batch:
     """Return the task of `Client.call`, whose `keywords` are its own options and the function's arguments together."""
     options = {name: keywords[name] for name in _OPTIONS if name in keywords}
-    for name in (*LIMITS, *CHOICES, "outputs"):
+    for name in (*LIMITS, *CHOICES, "outputs", "seed"):
         if name in keywords and not _accepts(function, name):
             options[name] = keywords[name]
     kwargs = {name: value for name, value in keywords.items() if name not in options}
@@ -40,7 +42,9 @@ def single_call(
     if isinstance(servers := kwargs.get("servers"), str) and servers == MEMBERS:
         options["servers"] = servers  # the function gets it too, but it may only take any keyword
     packages, files, outputs = (options.pop(name, ()) for name in ("packages", "files", "outputs"))
-    captured = Function(function, packages, files, calls="one", runtime=runtime, outputs=outputs, unpickle=unpickle)
+    accepts = bool(checked_acceptance(options.get("accept_differences", accept_differences)))
+    manner: dict[str, Any] = {"runtime": runtime, "unpickle": unpickle, "accepts_differences": accepts}
+    captured = Function(function, packages, files, calls="one", outputs=outputs, **manner)
     captured, item = captured.route(args, kwargs)
     batch = captured.batch([item], **options)
     batch.program.chosen_runtime = asked

@@ -36,6 +36,10 @@ indexes: dict[str, dict[int, Any]] = {"keys": {}, "places": {}}
 """For results: what was loaded, by its id. Each is filled when it is first needed."""
 compiled: dict[Any, CodeType] = {}
 when_loaded: list[tuple[Any, str, Any]] = []
+forbidden_changes: list[Any] = []
+"""For `states.forbid_changes`."""
+watchers: list[Any] = []
+"""The `watch.Watcher`, unless the caller accepts differences."""
 blobs: list[bytes] = []
 """The binary data of the answer, in the order in which its JSON mentions them."""
 
@@ -63,8 +67,8 @@ stdout, stderr = (
     io.TextIOWrapper(kept, "utf-8", "backslashreplace", line_buffering=True, write_through=True) for kept in (out, err)
 )
 real_stdout = sys.stdout
-Answer = tuple[str, list[bytes], int | None, list[str], int]
-"""Of one call: its JSON, its binary data, an exit status if it has raised, what it has printed, and the size of all."""
+Answer = tuple[str, list[bytes], int | None, list[str], list[Any], int]
+"""Of one call: its JSON and binary data, an exit status if it has raised, its prints, its findings, and the size of all."""
 to_json = json.JSONEncoder(separators=(",", ":")).encode
 
 
@@ -126,9 +130,18 @@ def module(key: int, name: str, attributes: dict[str, Any], is_listed: int) -> A
     return made[key]
 
 
+def emulation() -> Any:
+    settings = {**choices["caller"], "optimize": choices.get("optimize", 0)}
+    part("emulation").start(settings, lambda *finding: [each.record(*finding) for each in watchers], choices["root"])
+    return part("emulation")
+
+
 def code_in(text: str, filename: str, name: str, flags: int) -> CodeType:
     """Return the outermost code of this name. Of several it is the last: defaults are compiled before their function."""
-    level = [compile(text, filename, "exec", flags, dont_inherit=True)]
+    if any(word in text for word in choices.get("caller", {}).get("words", ())):
+        level = [emulation().compiled(text, filename, flags)]
+    else:
+        level = [compile(text, filename, "exec", flags, dont_inherit=True, optimize=choices.get("optimize", -1))]
     while level := [inner for code in level for inner in code.co_consts if type(inner) is CodeType]:
         for code in reversed(level):
             if code.co_name == name:
@@ -207,7 +220,7 @@ def load_function() -> None:
     """Load the function with all that goes with it, in the place of an earlier copy."""
     is_large = bool(made) and any(len(pieces) > 1 or len(pieces[0]) > 2**16 for pieces in streams)
     earlier: Any
-    for earlier in (made, loaders, loaded, kept_data, referred, when_loaded, *indexes.values()):
+    for earlier in (made, loaders, loaded, kept_data, referred, when_loaded, forbidden_changes, *indexes.values()):
         earlier.clear()
     try:
         for stream in streams:
@@ -239,6 +252,10 @@ def main() -> None:
         parts.pop("prints", None)
     if "prints" in parts:
         part("prints")
+    if not choices["caller"].keys().isdisjoint(("text", "season")):
+        emulation()
+    if "watch" in parts:
+        watchers.append(part("watch").Watcher(choices["root"]))
     sys.stdout, sys.stderr = stdout, stderr
     if len(items) > 1:
         part("packs").Pack(stop_ns, stop_bytes).run(items, writes=writes)
@@ -260,9 +277,15 @@ def answer(call: Any, item: bytes) -> Answer:
         args, kwargs = load(item)
         if "science" in parts and "is alone" in choices and "channel" not in parts and GUEST + "files" in sys.modules:
             part("files").remove_values()
-        value = call(*args, **kwargs)
-        if type(value) is CoroutineType:
-            value = library("asyncio").run(value)
+        for watcher in watchers:
+            watcher.listen()
+        try:
+            value = call(*args, **kwargs)
+            if type(value) is CoroutineType:
+                value = library("asyncio").run(value)
+        finally:
+            for watcher in watchers:
+                watcher.is_listening = False
         if type(value) is int and value.bit_length() < 64:
             text = str(value)
         else:
@@ -270,7 +293,10 @@ def answer(call: Any, item: bytes) -> Answer:
     except BaseException as error:
         blobs.clear()
         text, status = to_json(part("errors").failure(error)), OUT_OF_MEMORY * isinstance(error, MemoryError)
-    size = len(text)
+    found = watchers[0].findings(text if status is None else "") if watchers else []
+    if forbidden_changes:
+        found += part("states").made_changes()
+    size = len(text) + (len(to_json(found)) if found else 0)
     if blobs:
         data, size = blobs.copy(), size + sum(map(len, blobs))
         blobs.clear()
@@ -279,7 +305,7 @@ def answer(call: Any, item: bytes) -> Answer:
         size += 0 if "prints" in parts else len(to_json(printed))
         for stream in (out, err):
             stream.copied = stream.truncate(stream.seek(0))
-    return text, data, status, printed, size
+    return text, data, status, printed, found, size
 
 
 def output_of(answers: list[Answer]) -> tuple[bytes, int]:
@@ -292,7 +318,8 @@ def pieces_of(answers: list[Answer]) -> tuple[list[bytes], int]:
     errors = {index: each[2] for index, each in enumerate(answers) if each[2] is not None}
     printed = to_json([(index, *each[3]) for index, each in enumerate(answers) if each[3]])
     values = ",".join([each[0] for each in answers])
-    document = f"[[{values}],{list(errors)},{printed}]".encode()
+    found = [(index, each[4]) for index, each in enumerate(answers) if each[4]]
+    document = f"[[{values}],{list(errors)},{printed}{',' + to_json(found) if found else ''}]".encode()
     data = [blob for each in answers for blob in each[1]]
     sizes = sum(map(len, data)).to_bytes(4), len(document).to_bytes(4)
     return [*data, document, *sizes], max(errors.values(), default=0)
@@ -301,6 +328,8 @@ def pieces_of(answers: list[Answer]) -> tuple[list[bytes], int]:
 def finish(answers: list[Answer]) -> None:
     if "folders" in choices:
         part("files").collect()
+    for watcher in watchers:
+        watcher.return_files()
     real_stdout.flush()
     pieces, status = pieces_of(part("prints").moved_to_log(answers) if "prints" in parts else answers)
     real_stdout.buffer.writelines(pieces)

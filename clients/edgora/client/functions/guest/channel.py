@@ -24,13 +24,12 @@ from edgora.client.functions.guest.calls import (
     parts,
     referred,
     set_clock,
+    watchers,
 )
 
-STATE_MARK = "\x1cchanged\x1c"
-"""At the end of a call's standard error, before the label of a state that the function has changed."""
 _SANDBOX_BYTES, _NATIVE_BYTES = 2**18, 2**22
 """Of a larger variable, only the identity and the length are compared."""
-_BYTES_PER_CALL, _MAX_STRIDE = 256, 32
+_BYTES_PER_CALL = 256
 _GENERATOR, _GROUP = 1, 2
 _NO_ARGUMENTS = pickle.dumps(((), {}))
 
@@ -42,7 +41,7 @@ def frame(outcome: Answer, *, more: bool) -> bytes:
     return more.to_bytes() + len(output).to_bytes(4) + output
 
 
-def stream(call: Any, item: bytes, reporter: "Reporter") -> Answer:
+def stream(call: Any, item: bytes) -> Answer:
     """Write what a generator yields, and return the answer that ends it."""
     running: list[Any] = []
 
@@ -55,17 +54,14 @@ def stream(call: Any, item: bytes, reporter: "Reporter") -> Answer:
 
     outcome = answer(step, item)
     while running:
-        os.write(1, frame(reporter.marked(outcome), more=True))
+        os.write(1, frame(outcome, more=True))
         os.fsync(1)
         outcome = answer(step, _NO_ARGUMENTS)
     return outcome
 
 
 class Given:
-    """Calls the function, and watches what all calls are given alike: its object, its defaults and its fixed arguments.
-
-    Its global variables and its closure are left to `Reporter`, because a channel may keep a cache there.
-    """
+    """Calls the function, and notices if it changes its object, its defaults or arguments that all calls are given."""
 
     def __init__(self) -> None:
         self._call = call = loaded[0]
@@ -74,6 +70,8 @@ class Given:
             [*(call.__defaults__ or ()), *(call.__kwdefaults__ or {}).values()] if is_plain else [call]
         )
         self._arguments = self._noted([])
+        label, data = f"a default of {call.__name__}" if is_plain else part("states").FIXED, self._own[0]
+        self._exact = _noted(label, lambda: data) if data and watchers else None
 
     def _noted(self, values: list[Any]) -> tuple[list[Any], Any]:
         data = part("states").changeable(values) if values else []
@@ -87,40 +85,46 @@ class Given:
         return any(data and part("states").checksum(data) != before for data, before in (self._own, self._arguments))
 
     def changed_label(self) -> str:
-        """Return what the function has changed of its own, if anything. What cannot be pickled only may have changed."""
-        (data, before), states = self._own, part("states")
-        if not (data and before[0]) or states.checksum(data) == before:
-            return ""
-        return f"a default of {self._call.__name__}" if type(self._call) is FunctionType else str(states.FIXED)
+        """Return what the function has changed of its own, if anything. A library's cache does not count."""
+        return str(self._exact.label) if self._exact and self._exact.has_changed() else ""
+
+
+def _noted(label: str, read: Any) -> Any:
+    return part("lasting").Noted(label, read, {each for each in made.values() if isinstance(each, type)})
 
 
 class Variable:
-    """A variable that lasts as long as the pack. It is no change if None becomes a value, as for a model that is loaded late."""
+    """A variable that lasts as long as the pack. It is no change if None becomes a value, as for a model that is loaded late.
+
+    A small one is compared after each call, and a larger one more rarely. No clock decides that, because an audit must
+    give the same output.
+    """
 
     def __init__(self, label: str, read: Any) -> None:
-        self.label, self._read, self.due = label, read, 1
-        self._most_bytes = _NATIVE_BYTES if "science" in parts else _SANDBOX_BYTES
-        self._note(read())
+        self.label, self._read = label, read
+        self._note()
 
-    def _note(self, value: Any) -> None:
-        self._value, self._length = value, _length(value)
-        self.size, self._sum = self._checksum(value)
-        if not self.size:
-            self._most_bytes = 0
-
-    def _checksum(self, value: Any) -> Any:
-        if not self._most_bytes or self._length > self._most_bytes // 4:
-            return 0, 0
-        return part("states").checksum([value], self._most_bytes)
+    def _note(self) -> None:
+        self._value = value = self._read()
+        self._length, most_bytes = _length(value), _NATIVE_BYTES if "science" in parts else _SANDBOX_BYTES
+        states, self._calls_left = part("states"), 0
+        may_fit = states.changeable([value]) and self._length <= most_bytes // 4
+        self._size = states.checksum([value], most_bytes)[0] if may_fit else 0
+        self._exact = _noted(self.label, self._read) if self._size else None
 
     def has_changed(self) -> bool:
         value = self._read()
-        if self._value is not None:
-            if self._checksum(value) != (self.size, self._sum) if self.size else not _is_same(value, self._value):
-                return True
-            return _length(value) != self._length
-        self._note(value)
-        return False
+        if self._value is None:
+            if value is not None:
+                self._note()
+            return False
+        self._calls_left -= 1
+        if self._exact is None:
+            return not _is_same(value, self._value) or _length(value) != self._length
+        if self._calls_left >= 0 and _is_same(value, self._value) and _length(value) == self._length:
+            return False
+        self._calls_left = self._size // _BYTES_PER_CALL
+        return bool(self._exact.has_changed())
 
 
 def _length(value: Any) -> int:
@@ -131,55 +135,22 @@ def _is_same(value: object, before: object) -> bool:
     """A function's defaults are read as a new pair each time."""
     if value is not before and type(value) is tuple and type(before) is tuple:
         return list(map(id, value)) == list(map(id, before))
-    return value is before
+    return value is before or (type(value) is type(before) and isinstance(value, int | float | str) and value == before)
 
 
-class Reporter:
-    """Tells the caller, once in a pack, of a change that the channel will forget.
-
-    Variables are compared after 1, 2, 4, ... answers, and large ones more rarely. No clock decides that, because an audit
-    must give the same output.
-    """
-
-    def __init__(self) -> None:
-        self._count, self._has_told = 0, False
-        self.watch()
-
-    def watch(self) -> None:
-        """Note the variables of the function that was just loaded."""
-        found = []
-        for each in () if self._has_told else made.values():
-            if type(each) is ModuleType:
-                names = [name for name in vars(each) if not name.endswith("__") and name != "_edgora"]
-                found += [(f"the variable {name}", partial(vars(each).get, name)) for name in names]
-            elif isinstance(each, type | FunctionType):
-                found += part("states").variables_of(each)
-        code = type | FunctionType | ModuleType
-        self._variables = [Variable(label, read) for label, read in found if not isinstance(read(), code)]
-
-    def marked(self, outcome: Answer, changed: Given | None = None) -> Answer:
-        if self._has_told or not (label := (changed and changed.changed_label()) or self._changed_variable()):
-            return outcome
-        self._has_told, self._variables = True, []
-        return _with_mark(outcome, label)
-
-    def _changed_variable(self) -> str:
-        self._count = count = self._count + 1
-        for variable in self._variables if count.bit_count() == 1 or count % _MAX_STRIDE == 0 else ():
-            if variable.due <= count:
-                variable.due = count + variable.size // _BYTES_PER_CALL
-                if variable.has_changed():
-                    return variable.label
-        return ""
-
-
-def _with_mark(outcome: Answer, label: str) -> Answer:
-    out, err = outcome[3] or ("", "")
-    return *outcome[:3], [out, err + STATE_MARK + label], outcome[4]
+def _variables() -> list[Variable]:
+    found = []
+    for each in made.values() if watchers else ():
+        if type(each) is ModuleType:
+            names = [name for name in vars(each) if not name.endswith("__") and name != "_edgora"]
+            found += [(f"the variable {name}", partial(vars(each).get, name)) for name in names]
+        elif isinstance(each, type | FunctionType):
+            found += part("states").variables_of(each)
+    return [Variable(label, read) for label, read in found if not isinstance(read(), type | FunctionType | ModuleType)]
 
 
 def serve() -> None:
-    call, reporter = Given(), Reporter()
+    call, variables = Given(), _variables()
     # The real streams carry the calls and their answers.
     vars(sys).update(stdin=io.StringIO(), __stdout__=sys.stdout)
     while True:
@@ -188,13 +159,15 @@ def serve() -> None:
         frames, is_group = [], given[0] == _GROUP
         for item in pickle.loads(given[7:]) if is_group else (given[7:],):  # noqa: S301 - from the task's owner
             if given[0] == _GENERATOR and callable(loaded[0]):
-                outcome = stream(call, item, reporter)
+                outcome = stream(call, item)
             else:
                 outcome = answer(call if callable(loaded[0]) else loaded[0], item)
             has_changed = call.has_changed()
-            frames.append(frame(reporter.marked(outcome, call if has_changed else None), more=is_group))
-            if has_changed:
+            changed = (each.label for each in variables if each.has_changed())
+            if label := (has_changed and call.changed_label()) or next(changed, ""):
+                outcome[4].append(("changed", label, 0))
+            frames.append(frame(outcome, more=is_group))
+            if has_changed or label:
                 load_function()
-                call = Given()
-                reporter.watch()
+                call, variables = Given(), _variables()
         os.write(1, b"".join(frames))

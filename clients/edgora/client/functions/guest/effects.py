@@ -1,9 +1,9 @@
 """Answers the calls of an offloaded function, and reports all that a call has done besides returning its result.
 
-A report is a list of findings, each a kind, a name and a number. `client.offload.reports` reads it.
+It adds to the findings of `watch`. `client.offload.reports` reads them.
 """
 
-# ruff: noqa: PTH110, PTH112, PTH113, PTH115, PTH120, PTH123 - pathlib takes long to import
+# ruff: noqa: PTH113, PTH123 - pathlib takes long to import
 
 import io
 import os
@@ -26,106 +26,30 @@ from edgora.client.functions.guest.calls import (
     part,
     parts,
     set_clock,
-    to_json,
 )
 
-REPORT_MARK = "\x1cfound\x1c"
-"""At the end of a call's standard error, before its report."""
 _Finding = tuple[str, str, int]
-_WRITING = (os.O_WRONLY | os.O_RDWR | os.O_CREAT) & ~os.O_RDONLY  # in WASI, reading has a bit too
-_CHANGES = {"os.remove": 1, "os.rename": 2, "os.link": 2, "os.symlink": 2, "os.truncate": 1, "os.mkdir": 1}
-"""Audit events, each with its number of paths."""
-_EVENTS = frozenset(("open", "os.listdir", "os.scandir", "os.rmdir", "sqlite3.connect", *_CHANGES))
-_NATIVE_ROOT, _NATIVE_PACKAGES = "/proc/self/fd/4/", "/proc/self/fd/6"
-_OF_PYTHON = frozenset(("importlib", "_frozen_importlib", "linecache", "tempfile", "zoneinfo", "gettext", "mimetypes"))
-"""These modules try several places for files that are not the user's."""
-_QUIET_IN_OPENCV = ("imread", "imreadmulti", "imwrite", "imwritemulti")
-"""They raise nothing if they fail, and leave no trace."""
 
 
 class Files:
-    """Finds the files that a call writes or misses."""
+    """Finds what a call has written without an audit event, as C code does."""
 
     def __init__(self) -> None:
-        self.is_listening = False
-        self._found: dict[_Finding, None] = {}
-        self._new: dict[str, bool] = {}
-        """The paths that the call may have made, each with whether Python has chosen it."""
         self._databases: dict[str, int] = {}
-        self._has_tapped_opencv = False
-        packages = [os.path.dirname(os.readlink(_NATIVE_PACKAGES)) + "/"] if "science" in parts else []
-        self._of_the_system = "/proc/", "/sys/", *packages, os.devnull
         self._listing = _listing()
-        sys.addaudithook(self._hear)
-        for name in ("stat", "lstat", "access"):  # they have no audit event
-            plain = self._tap(os, name)
-            for supporters in (os.supports_dir_fd, os.supports_fd, os.supports_follow_symlinks):
-                supporters.update([getattr(os, name)] if plain in supporters else [])
-        self.tap_libraries()
+        if "science" not in parts:  # the sandbox's files have no times
+            sys.addaudithook(self._hear)
 
-    def tap_libraries(self) -> None:
-        if "cv2" in sys.modules and not self._has_tapped_opencv:
-            self._has_tapped_opencv = True
-            for function in _QUIET_IN_OPENCV:
-                self._tap(sys.modules["cv2"], function)
-
-    def _tap(self, module: ModuleType, name: str) -> object:
-        @wraps(plain := getattr(module, name))
-        def tapped(*args: Any, **kwargs: Any) -> Any:
-            self._note(name, args[0] if args else kwargs.get("filename", kwargs.get("path")))
-            return plain(*args, **kwargs)
-
-        setattr(module, name, tapped)
-        return plain
-
-    def _hear(self, event: str, arguments: tuple[Any, ...]) -> None:
-        if event in _EVENTS:
-            is_change = event in _CHANGES or (event == "open" and arguments[2] & _WRITING)
-            for path in arguments[: _CHANGES.get(event, 1)]:
-                self._note("change" if is_change else event, path)
-
-    def _note(self, use: str, given: object) -> None:
-        if not self.is_listening or not isinstance(given, str | bytes | os.PathLike):
-            return
-        path = os.fsdecode(given).replace(_NATIVE_ROOT, "/")
-        if use == "sqlite3.connect":
-            path = path.removeprefix("file:").partition("?")[0].removeprefix(":memory:")
-        if not path or path.startswith(self._of_the_system) or any(f"{path}/".startswith(f"{e}/") for e in self._new):
-            return
-        self.is_listening = False
-        try:
-            if use.startswith("imwrite") or (use == "change" and os.path.isfile(path)):
-                self._found["wrote", path, 0] = None
-            elif os.path.exists(path):
-                if use == "sqlite3.connect" and "science" not in parts and path not in self._databases:
-                    self._databases[path] = _database_sum(path)  # the sandbox's files have no times
-            elif use in {"change", "sqlite3.connect"}:
-                self._new[path] = _is_pythons_own()
-            elif path[0] + path[-1] != "<>" and not _is_pythons_own():  # a SyntaxError looks for "<unknown>"
-                self._found["missed", path, 0] = None
-        finally:
-            self.is_listening = True
+    def _hear(self, event: str, given: tuple[Any, ...]) -> None:
+        if event == "sqlite3.connect":
+            path = os.fsdecode(given[0]).removeprefix("file:").partition("?")[0]
+            if path not in self._databases and os.path.isfile(path):
+                self._databases[path] = _database_sum(path)
 
     def findings(self) -> list[_Finding]:
-        found, listing = list(self._found), _listing()
-        for path, is_pythons in self._new.items():
-            if os.path.exists(path):
-                found.append(("wrote", path, 0))
-            elif not is_pythons:  # it has removed the file again, or has failed to write or remove it
-                found.append(("missed" if os.path.isdir(os.path.dirname(path) or ".") else "wrote", path, 0))
-        found += [("wrote", path, 0) for path, before in self._databases.items() if _database_sum(path) != before]
-        found += [("wrote", path, 0) for path, *_ in sorted(listing ^ self._listing)[:1]]
-        self._found, self._new = {}, {}
-        return found
-
-
-def _is_pythons_own() -> bool:
-    frame: Any = sys._getframe()  # noqa: SLF001 - `inspect` takes long to import
-    while frame and str(frame.f_globals.get("__name__")).partition(".")[0] not in _OF_PYTHON:
-        if frame.f_code.co_name == "realpath":  # it asks each folder on the way whether it is a link
-            return True
-        frame = frame.f_back
-    return frame is not None
+        changed = [path for path, before in self._databases.items() if _database_sum(path) != before]
+        changed += [path for path, *_ in sorted(_listing() ^ self._listing)[:1]]
+        return [("wrote", path, 0) for path in changed]
 
 
 def _database_sum(path: str) -> int:
@@ -149,7 +73,7 @@ def _listing() -> set[tuple[str, int, int]]:
     return files
 
 
-class Watcher:
+class Caller:
     """Loads and calls the function."""
 
     def __init__(self) -> None:
@@ -199,12 +123,8 @@ class Watcher:
             self._note_variables()
         if given := self._states.changeable([*args, *kwargs.values()]):
             self._arguments = [self._noted("its arguments", lambda: given)]
-        self._files.tap_libraries()
-        self._settings, self._files.is_listening = _settings(), True
-        try:
-            value = loaded[0](*args, **kwargs)
-        finally:
-            self._files.is_listening = False
+        self._settings = _settings()
+        value = loaded[0](*args, **kwargs)
         if name := self._sharing.shared_type(value, given, self._lasting_values):
             self._shared = [("shared", name, 0)]
         return value
@@ -214,15 +134,13 @@ class Watcher:
 
     def answer(self, item: bytes) -> Answer:
         inexact, self._arguments, self._shared = _inexact_parts(), [], []
-        text, data, status, printed, size = answer(self._call if callable(loaded[0]) else loaded[0], item)
-        out, err = printed or ("", "")
-        found = self._spoilt or [*self._files.findings(), *self._changes()]
-        self._spoilt = [each for each in found if each[0] in {"wrote", "changed", "changed cache"}]
+        text, data, status, printed, found, size = answer(self._call if callable(loaded[0]) else loaded[0], item)
+        found = self._spoilt or [*found, *self._files.findings(), *self._changes()]
+        self._spoilt = [each for each in found if each[0] in {"wrote", "made", "left", "changed", "changed cache"}]
         found = [*found, *self._shared]
-        is_exact = "edgora: warning:" not in err if "unpickle" in choices else inexact == _inexact_parts()
-        if status is None and not is_exact:
+        if status is None and inexact != _inexact_parts():
             found = [*found, ("inexact", "", 0)]
-        return text, data, status, [out, err + REPORT_MARK + to_json(found)] if found else printed, size
+        return text, data, status, printed, found, size
 
     def _changes(self) -> list[_Finding]:
         found = [("changed cache", each.label, 0) for each in self._caches if each.has_changed()]
@@ -258,12 +176,12 @@ def _inexact_parts() -> int:
 
 def serve() -> None:
     """Calls and answers have the form of the plain ones in `channel`."""
-    watcher = Watcher()
+    caller = Caller()
     vars(sys).update(stdin=io.StringIO(), __stdout__=sys.stdout)
     while True:
         given = b"".join(iter(lambda: os.read(0, 2**18), b""))
         set_clock(int.from_bytes(given[1:7]))
-        output, status = output_of([watcher.answer(given[7:])])
+        output, status = output_of([caller.answer(given[7:])])
         if status:
             os._exit(status)
         os.write(1, b"\0" + len(output).to_bytes(4) + output)

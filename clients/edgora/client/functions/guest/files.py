@@ -9,7 +9,7 @@ from typing import Any
 from edgora.client.functions.guest.calls import choices, part
 
 MOVED = ".edgora/written"
-"""Servers return nothing below /tmp, so what the caller may want from there is moved to this folder."""
+"""As in `watch`, which a task may lack."""
 _given: dict[str, object] = {}
 _read: set[str] = set()
 

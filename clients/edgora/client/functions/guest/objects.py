@@ -5,7 +5,7 @@ from types import FunctionType, MethodType
 from typing import Any
 
 from edgora.client.functions.guest.calls import GUEST, indexes, library, loaders, made, objects_of, part, parts
-from edgora.client.functions.guest.values import blob, each, key_of, note, shared
+from edgora.client.functions.guest.values import Meetings, blob, each, key_of, shared
 
 HARMLESS = {
     "builtins": "bool bytes complex dict float frozenset int list object set str tuple abs len max min sum sorted round "
@@ -26,10 +26,12 @@ def harmless() -> dict[str, Any]:
 
 
 def _zone(value: Any) -> list[Any]:
-    """A zone of an unknown kind comes back as its offset."""
+    """A zone of an unknown class comes back as its offset if it has only one. Raises TypeError otherwise."""
     is_known = _name_of(type(value.tzinfo)) in _FIELDS and getattr(value.tzinfo, "key", "") is not None
     if value.tzinfo is not None and not is_known:
-        note(f"a time zone of the class {type(value.tzinfo).__name__} has come back as its offset")
+        if value.tzinfo.utcoffset(None) is None:
+            raise TypeError(f"the result has a {type(value.tzinfo).__name__}, which cannot come back: use ZoneInfo")
+        Meetings.changes += 1
     return [value.isoformat(), value.fold, value.tzinfo if is_known else None]
 
 
@@ -121,6 +123,10 @@ def standard_fields(value: object) -> list[Any] | None:
     return None if read is None else list(read(value))
 
 
+def _field_names(kind: Any) -> list[str]:
+    return list(getattr(kind, "_fields", getattr(kind, "__match_args__", [""])))
+
+
 def _standard(value: Any, depth: int) -> Any:
     name = _name_of(type(value))
     return {name: each(_FIELDS[name](value), depth)}
@@ -161,10 +167,11 @@ def encode(value: Any, depth: int) -> Any:
         raise TypeError(f"the result has a {kind.__name__}, which cannot come back: return its predictions")
     if key is not None and (instances.base_of(kind) or instances.is_plain(kind)):
         return shared(value, key, depth, _instance) if instances.is_changeable(kind) else _instance(value, depth)
-    if base := instances.base_of(kind):
-        if not kind.__module__.startswith(GUEST):
-            note(f"a {kind.__name__} in the result has come back as a plain {base.__name__}")
+    if instances.base_of(kind) and kind.__module__.startswith(GUEST):
         return each((instances.content_of(value),), depth)[0]
+    if isinstance(value, tuple) and len(names := _field_names(kind)) == len(value):
+        Meetings.changes += 1
+        return {"named tuple": each((kind.__name__, names, list(value), attributes(value)), depth)}
     if "<locals>" in name and hasattr(value, "__dict__"):
         fix = "define its class outside the function"
     else:

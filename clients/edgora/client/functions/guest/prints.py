@@ -27,8 +27,8 @@ def moved_to_log(answers: list[Answer]) -> list[Answer]:
     if printed:
         os.write(_LOG, f"{PRINTS_MARK}{line}\n".encode())
     return [
-        (text if status is None else _ADDRESS.sub(" at 0x...", text), data, status, [], size)
-        for text, data, status, _, size in answers
+        (text if status is None else _ADDRESS.sub(" at 0x...", text), data, status, [], found, size)
+        for text, data, status, _, found, size in answers
     ]
 
 

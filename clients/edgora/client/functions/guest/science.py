@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any
 
 from edgora.client.functions.guest.calls import blobs, choices, library
-from edgora.client.functions.guest.values import each, key_of, note, shared, strictly
+from edgora.client.functions.guest.values import each, key_of, shared, strictly
 
 LIBRARIES = frozenset(("numpy", "scipy", "pandas", "sklearn", "PIL", "pyarrow", "polars"))
 CLASSES = {
@@ -153,8 +153,8 @@ def encode(value: Any, depth: int) -> Any:
         return {"science": ["named", *place]}
     if "offload" in choices and kind is getattr(sys.modules.get("torch"), "Tensor", None):
         return _of_tensor(value)  # elsewhere it is an `Opaque`, which released programs load
-    if not is_theirs:
-        return None
+    if not is_theirs or (isinstance(value, tuple) and hasattr(kind, "_fields") and not _place(CLASSES, kind)):
+        return None  # a row of `itertuples` comes back as any other named tuple
     is_changeable = kind.__name__ in SHARED or hasattr(kind, "fit")
     return shared(value, "science", depth, _encoded) if is_changeable else _encoded(value, depth)
 
@@ -200,7 +200,7 @@ def can_be_checked(value: Any) -> bool:
 def _encoded(value: Any, depth: int) -> Any:
     kind, numpy = type(value), sys.modules.get("numpy")
     if numpy and isinstance(value, numpy.ndarray | numpy.dtype) and getattr(value, "dtype", value).metadata:
-        note("a dtype has come back without its metadata")
+        raise TypeError("the result has a dtype with metadata, which cannot come back")
     if numpy and kind in {numpy.ndarray, numpy.memmap} and value.dtype.kind in "biufcSUmM":
         if value.dtype.char in "gG":
             raise TypeError("the result has long doubles, which differ among machines: return .astype(float) of it")
@@ -352,8 +352,7 @@ def _of_pandas(value: Any) -> list[Any] | None:
             return ["index", value.name, _column(value), None]
         case "DatetimeIndex" | "TimedeltaIndex":
             if (frequency := value.freq) is not None and not _of_offset(frequency):
-                frequency = None
-                note(f"an index has come back without its freq, {value.freq}")
+                raise TypeError(f"the result has an index with the freq {value.freq}, which cannot come back")
             return ["index", value.name, _column(value), frequency]
         case "NumpyExtensionArray" if value.dtype.kind in "biufc":
             return ["wrapped", value.to_numpy()]
@@ -455,7 +454,6 @@ def fields_of_table(value: Any) -> list[Any] | None:
     if name not in {"DataFrame", "Series", "Table", "RecordBatch"} and not name.endswith("Array"):
         return None
     if "lacks pyarrow" in choices:
-        note("a table has come back as an opaque value: pip install pyarrow, and it comes as data")
         return None
     try:
         if name in {"DataFrame", "Series"}:

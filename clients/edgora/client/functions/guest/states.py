@@ -12,7 +12,7 @@ from operator import is_
 from types import BuiltinFunctionType, CellType, FunctionType, MappingProxyType, MethodType, ModuleType
 from typing import Any
 
-from edgora.client.functions.guest.calls import compiled, kept_data, made, parts
+from edgora.client.functions.guest.calls import compiled, forbidden_changes, kept_data, made, parts
 
 _CONSTANTS = frozenset((type(None), bool, int, float, complex, str, bytes))
 _CODE = (type, FunctionType, ModuleType)
@@ -56,6 +56,22 @@ def checksum(data: list[Any], most_bytes: int = 2**62) -> tuple[int, object]:
     except Exception:
         return 0, object()
     return found.size, found.crc
+
+
+def _state_of(values: tuple[Any, ...]) -> object:
+    return [repr(each) if type(each).__module__ == "itertools" else checksum([each]) for each in values]
+
+
+def forbid_changes(kind: str, name: str, is_item: bool, *values: Any) -> None:
+    """A call that changes one of these values gets this finding, because at home the change would have a consequence."""
+    forbidden_changes.append(((kind, name, 1), is_item, values, _state_of(values)))
+
+
+def made_changes() -> list[Any]:
+    now = [(finding, is_item, values, _state_of(values)) for finding, is_item, values, _ in forbidden_changes]
+    found = [new[0] for old, new in zip(forbidden_changes, now, strict=True) if old[3] != new[3]]
+    forbidden_changes[:] = [each for each in now if not each[1]]
+    return found
 
 
 def changeable(values: list[Any]) -> list[Any]:

@@ -37,8 +37,7 @@ def each_or_missing(container: Any, depth: int) -> list[Any]:
             errors.append(str(error))
     if len(errors) == len(values):
         raise TypeError(errors[0])
-    for text in errors:
-        note(f"{text}. The rest has come back")
+    Meetings.changes += len(errors)
     return encoded
 
 
@@ -49,13 +48,6 @@ def strictly(container: Any, depth: int) -> list[Any]:
         return each(container, depth)
     finally:
         Meetings.is_strict = was_strict
-
-
-def note(text: str) -> None:
-    """Tell the caller that its result is not quite what the function has returned."""
-    Meetings.changes += 1
-    if Meetings.current is not None:
-        Meetings.current.notes[text] = None
 
 
 def blob(data: Any) -> dict[str, int]:
@@ -76,7 +68,7 @@ class Meetings:
     current: "Meetings | None" = None
     is_strict = False
     changes = 0
-    """How many parts of all results have become opaque, or have got a note."""
+    """How many parts of all results have become opaque, or are missing or stand-ins."""
 
     def __init__(self, numbers: dict[int, int], *, is_first: bool = False) -> None:
         self.met: dict[int, object] = {}
@@ -91,7 +83,6 @@ class Meetings:
         """Each opaque part, with the earlier ones that have some of its objects."""
         self.groups: dict[int, tuple[tuple[object, ...], int]] = {}
         """In the second pass: for an opaque part, all that share its pickle, and its place among them."""
-        self.notes: dict[str, None] = {}
 
 
 def within(meetings: Meetings | None, value: object, depth: int) -> Any:
@@ -115,8 +106,8 @@ def whole(value: object) -> Any:
         with suppress(Exception):
             encoded = part("pickles").encode(value, 0)
             del blobs[mark:end]
+            Meetings.changes = changes
             return encoded
-    sys.stderr.writelines(f"edgora: warning: {text}\n" for text in first.notes)
     second = Meetings(first.numbers)
     if any(linked for _, linked in first.links):
         part("pickles").group_parts(first, second)

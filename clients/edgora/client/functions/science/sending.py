@@ -10,7 +10,7 @@ from typing import Any
 from edgora.client.functions.forms import private
 from edgora.client.functions.imports import Mentions
 from edgora.client.functions.reducers import Call
-from edgora.client.functions.surroundings import warn
+from edgora.client.programs.findings import Difference
 
 __all__ = [
     "changed_numpy_settings",
@@ -82,7 +82,7 @@ def library_settings(libraries: Collection[str]) -> Iterator[tuple[str, Call]]:
 
 
 def plot_settings(
-    libraries: Collection[str], code: Mentions, warn: Callable[[str], object] = warn
+    libraries: Collection[str], code: Mentions, differ: Callable[[Difference], object]
 ) -> Iterator[tuple[str, Call]]:
     """The same for matplotlib's `rcParams`, however they were set. pandas imports matplotlib only when it draws."""
     pandas_draws = "pandas" in libraries and code.has_name("plot", "plotting", "hist", "boxplot")
@@ -92,7 +92,7 @@ def plot_settings(
     # Read as plain dicts, because to ask for the backend would choose one.
     now, usual = dict(dict.items(matplotlib.rcParams)), dict(dict.items(matplotlib.rcParamsDefault))
     if now["backend"] in {"cairo", "pdf", "pgf", "ps", "svg"} and not code.has_call("use", "switch_backend"):
-        warn(f"matplotlib's backend is {now['backend']} here, and agg on a server; choose it inside the function")
+        differ(Difference(f"gets matplotlib's backend agg, not {now['backend']}", "choose it inside the function"))
     for key, value in sorted(now.items()):
         if not key.startswith(_OF_THE_SCREEN) and repr(value) != repr(usual.get(key)):  # a colour may be an array
             yield f"matplotlib.rcParams[{key!r}]", Call(setitem, (matplotlib.rcParams, key, value))

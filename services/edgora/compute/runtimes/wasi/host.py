@@ -127,7 +127,8 @@ class Host:
             env = tuple(each for each in task.env if not each.startswith((_TIME_PREFIX, _SALT_PREFIX)))
             start_ns = _start_ns(task.env)
         self._variables = "".join(f"{variable}\0" for variable in env).encode()
-        self._seed, self._output_limit, self._account = seed, limits.output_octets, account
+        self._seed, self._account = seed, account
+        self._output_limit: int = limits.output_octets
         self._random_pieces = 0
         # The monotonic clock starts as if the program had slept since the default start. A snapshot of imports did sleep
         # until its day, and what it read from that clock must not lie in the future.

@@ -138,7 +138,8 @@ def _library() -> str | None:
     The standard library waits and measures for whoever calls it, so it counts as the task's, unless it dates a file.
     """
     frame: FrameType | None = sys._getframe()  # noqa: SLF001 - `inspect` is too slow for each reading of a clock
-    while frame is not None and frame.f_globals is globals():
+    # The client's watcher wraps `os.stat` for everybody.
+    while frame is not None and (frame.f_globals is globals() or frame.f_code.co_filename == "<edgora watch>"):
         frame = frame.f_back
     if frame is None:
         return None

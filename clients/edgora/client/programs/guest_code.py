@@ -16,11 +16,11 @@ import msgspec
 
 from edgora.client.tasks.snippets import register_snippet
 
-__all__ = ["BYTECODE", "COMPILED", "Part", "boot_script", "part", "source_of"]
+__all__ = ["BYTECODE", "COMPILED", "Part", "bare_source", "boot_script", "part", "source_of"]
 
 Part = tuple[bytes, bytes, bytes]
 """The compressed source, the magic number of the bytecode, and the compressed bytecode. The last two may be empty."""
-COMPILED = ("calls", "channel", "diagnostics", "effects", "lasting", "states", "values")
+COMPILED = ("calls", "channel", "diagnostics", "effects", "emulation", "lasting", "script", "states", "values", "watch")
 _FOLDER = resources.files("edgora.client.functions.guest")
 BYTECODE = _FOLDER / "bytecode.msgpack"
 """The last two fields of a `Part`, by the SHA-256 of its source. So bytecode of another source is never sent."""
@@ -33,6 +33,12 @@ def source_of(name: str) -> bytes:
 
 
 @cache
+def bare_source(name: str) -> bytes:
+    """Prose is a third of the bytes. `ast.unparse` would drop it too, but its text differs between versions of Python."""
+    return _COMMENT.sub(b"", _DOCSTRING.sub(rb'\1""', source_of(name)))
+
+
+@cache
 def boot_script() -> bytes:
     return register_snippet(source_of("boot"))
 
@@ -40,7 +46,5 @@ def boot_script() -> bytes:
 @cache
 def part(name: str, *, is_native: bool) -> Part:
     compiled = {} if is_native else msgspec.msgpack.decode(BYTECODE.read_bytes(), type=dict[bytes, tuple[bytes, bytes]])
-    # Prose is a third of the bytes. `ast.unparse` would drop it too, but its text differs between versions of Python.
-    bare = _COMMENT.sub(b"", _DOCSTRING.sub(rb'\1""', source_of(name)))
     magic, bytecode = compiled.get(sha256(source_of(name)).digest(), (b"", b""))
-    return register_snippet(zlib.compress(bare, 9)), magic, register_snippet(bytecode)
+    return register_snippet(zlib.compress(bare_source(name), 9)), magic, register_snippet(bytecode)

@@ -1,0 +1,13 @@
+"""Tells the files of caches from those that a user would miss."""
+
+import re
+
+__all__ = ["is_cache"]
+
+_CACHE_FOLDER = re.compile(r"(?i)(cache(s|_?dir|__)?|(^|/)joblib)/")
+"""`functions.guest.watch` has it too."""
+
+
+def is_cache(path: str) -> bool:
+    """Whether a file lies in a folder whose loss only costs time."""
+    return bool(_CACHE_FOLDER.search(path))
