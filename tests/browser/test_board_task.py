@@ -100,6 +100,7 @@ def test_money_is_rounded_and_the_exact_amount_is_at_hand(platform: BoardPlatfor
         data["TaskFinal"]["executor_share"],
         *([sum(repaid)] if repaid else []),
         data["TaskFinal"]["source_share"],
+        sum(int(pay["wei"]) for pay in data["AuditorsPaid"]["auditors"]),
         data["TaskSettled"]["paid"],
         data["TaskSettled"]["free"],
     ]

@@ -122,6 +122,22 @@ async def test_calls_go_on_when_a_checker_dies():
 
 @pytest.mark.slow
 @in_virtual_time
+async def test_a_full_platform_does_not_wait_for_an_auditor_that_has_died():
+    """Too few have room to be checkers, so each task gets one auditor, which has twenty minutes."""
+    async with user_of() as (platform, user):
+        programs = [Program(EMPTY, b"%d" % number, fuel_limit=10**11) for number in range(14)]
+        for program in programs[:2]:  # they bring the module to its servers
+            await user.run(program)
+        platform.run_s, began_s = 3, now_s()
+        calls = asyncio.gather(*map(user.run, programs[2:]))
+        await asyncio.sleep(1)
+        await platform.kill(3)
+        assert all(result.ok for result in await calls)
+        assert now_s() - began_s < 60
+
+
+@pytest.mark.slow
+@in_virtual_time
 async def test_under_version_10_the_check_follows_the_run():
     async with user_of(asks=USUAL_ASKS, version=10) as (_, user):
         calls = [await multiply(user, number) for number in range(6)]

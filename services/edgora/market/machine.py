@@ -18,7 +18,7 @@ from typing import Self, TypeVar
 from msgspec.structs import replace
 
 from edgora.market import urgency
-from edgora.market.audits import admission, audit, channels, confirmations, engines, verdicts
+from edgora.market.audits import absent_auditors, admission, audit, channels, confirmations, engines, verdicts
 from edgora.market.mining import grants, rewards, work_rounds
 from edgora.market.model.execution import FORGIVE_MS, Execution
 from edgora.market.model.records import Conviction, Server, Task
@@ -383,7 +383,13 @@ class Market(MarketView):
         return b""
 
     def _absent(self, sender: bytes, absent: Absent, dry: bool) -> bytes:
-        absence.report(self.execution, checks.sender_validator(self.execution, sender), absent.server, dry=dry)
+        execution, server = self.execution, absent.server
+        reporter, has_audits = (
+            checks.sender_validator(execution, sender),
+            bool(absent_auditors.awaiting(execution, server)),
+        )
+        if absence.report(execution, reporter, server, has_audits=has_audits, dry=dry):
+            absent_auditors.pass_over(execution, server)
         return b""
 
     def _unreached(self, sender: bytes, report: Absent, dry: bool) -> bytes:

@@ -341,7 +341,7 @@ _ELEVENTH = replace(
     _TENTH,
     changes="The servers that check a verified task run it at the same time as its executor. "
     "Two alike servers of four can verify a native task. "
-    "An executor that is down when a verified task is audited comes last, and is not fined. "
+    "An executor that is down when a verified task is audited comes last, and is not fined. An absent auditor is replaced. "
     "A lost audit or a late task always lowers a server's reputation. "
     "A user's own module goes only to servers that have a duty for it, and runs only for accounts that have uploaded it. "
     "The clock of a program or script starts at its caller's time.",

@@ -30,6 +30,7 @@ __all__ = [
     "SHORT_FUEL",
     "SLOWNESS_PERCENT",
     "UNRUNNABLE",
+    "FixedProgram",
     "ProgramRunner",
     "bare_program",
     "program",
@@ -78,6 +79,16 @@ UNRUNNABLE = "unrunnable"
 """The kind of a valid program that no server can run."""
 
 
+class FixedProgram(Program):
+    """Each trial has the same input, and so the same offer ids and checkers. Its runner is a fake, which starts no script."""
+
+    is_function = True
+
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
+        self.entropy = 0, 0
+
+
 def program(
     kind: str,
     source: int | None,
@@ -90,7 +101,7 @@ def program(
 ) -> Program:
     """Return a program with an input, a file and a module of its own, which at first only the source has."""
     fuel = PACK_FUEL if for_channel else FUEL_LIMIT
-    made = Program(
+    made = FixedProgram(
         b"pass" if is_native else _MODULE,
         _STDIN,
         args=[kind],
@@ -106,13 +117,12 @@ def program(
     made.attach([LocalFile.pack({"data": _FILE})])
     if is_native:
         made.run_natively(Wanted())
-        made.entropy = 0, 0  # or each trial would have another offer id, and so another checker
     return made
 
 
 def short_call(kind: str, source: int, deadline_s: float | None, price: Decimal, *, verify: bool) -> Program:
     """Return the same as a short call, which has no files."""
-    return Program(
+    return FixedProgram(
         _MODULE,
         _STDIN + _FILE,
         args=[_SHORT, kind],
@@ -129,7 +139,7 @@ def short_call(kind: str, source: int, deadline_s: float | None, price: Decimal,
 
 def bare_program(**limits: Any) -> Program:
     """Return the same module without files. A call's last argument is one of `KINDS`."""
-    return Program(_MODULE, b"", **limits)
+    return FixedProgram(_MODULE, b"", **limits)
 
 
 def true_result(job: Job) -> RunResult:

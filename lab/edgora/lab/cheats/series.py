@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from edgora.client.programs.program import Program
 from edgora.compute.limits import RunResult
+from edgora.lab.cheats.program import FixedProgram
 from edgora.lab.platform_sim import SimulatedPlatform, run_in_virtual_time
 from edgora.lab.platform_sim.echo_runner import WASM, EchoRunner
 from edgora.lab.platform_sim.platform import ADVERT
@@ -111,7 +111,7 @@ async def _call_in_turn(case: SeriesCase, seed: int) -> str | None:
         for number in range(1, _CALLS + 1):
             began_s = now()
             try:
-                (await user.run(Program(WASM, b"%d" % number))).check()
+                (await user.run(FixedProgram(WASM, b"%d" % number))).check()
             except EdgoraError as error:
                 return f"call {number} failed: {error.detail}"
             if now() - began_s > _LONGEST_CALL_S:

@@ -30,20 +30,21 @@ def movable_tasks(execution: Execution, server: int) -> list[Task]:
     return [task for task in server_tasks if lifecycle.can_reassign(execution, task, server)]
 
 
-def report(execution: Execution, reporter: Server, absent: int, *, dry: bool) -> None:
+def report(execution: Execution, reporter: Server, absent: int, *, has_audits: bool, dry: bool) -> bool:
     """Execute ABSENT: record the report, and reopen the tasks of `absent` once f+1 validators have reported it.
 
+    Return whether they have. `has_audits` says that users wait for its audits, which the caller then passes on.
     Raises Refusal if the report would change nothing, or is a repeat. With `dry`, only check it.
     """
-    has_effect = bool(movable_tasks(execution, absent)) or _would_get_tasks(execution, absent)
+    has_effect = has_audits or bool(movable_tasks(execution, absent)) or _would_get_tasks(execution, absent)
     require(absent != reporter.id and has_effect, Code.NOTHING_TO_MOVE, absent)
     reports = _counting(execution, execution.state.absences.get(absent))
     require(all(reporter_id != reporter.id for reporter_id, _ in reports), Code.ABSENCE_TOLD, absent)
     if dry:
-        return
+        return False
     if len(reports) < execution.f:  # with this one, still fewer than f+1
         execution.state.absences.put(absent, Absence((*reports, (reporter.id, execution.now_ms))))
-        return
+        return False
     if absent in execution.state.absences:
         execution.state.absences.delete(absent)
     for task in movable_tasks(execution, absent):
@@ -51,6 +52,7 @@ def report(execution: Execution, reporter: Server, absent: int, *, dry: bool) ->
     if execution.rules.standings:
         lifecycle.mark_not_live(execution, absent, "ABSENT")
         standing.count_fault(execution, absent, "ABSENT", execution.now_ms)
+    return True
 
 
 def _would_get_tasks(execution: Execution, number: int) -> bool:

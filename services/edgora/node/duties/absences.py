@@ -7,6 +7,7 @@ tasks.
 import asyncio
 import logging
 
+from edgora.market.audits.absent_auditors import awaited_auditors
 from edgora.node.view.member import Member
 from edgora.ports.consensus import Consensus, ConsensusStatus, VoterView
 from edgora.wire.ledger.blocks import Kind
@@ -57,12 +58,14 @@ class AbsenceDuty:
         return sellers | self._busy()
 
     def _busy(self) -> set[int]:
-        state = self._member.market.execution.state
+        execution = self._member.market.execution
+        state = execution.state
         tasks = (state.tasks[offer_id] for offer_id in state.assigned)
         checkers = (each for offer_id in state.assigned | state.done for each in state.checkers_of(offer_id))
-        return {task.executor for task in tasks if task.executor is not None} | {
-            checker.server for checker in checkers if checker.is_at_work
-        }
+        return {task.executor for task in tasks if task.executor is not None}.union(
+            (checker.server for checker in checkers if checker.is_at_work),
+            *(awaited_auditors(execution, state.tasks[offer_id]) for offer_id in state.done),
+        )
 
     def _absent_without_vote(self, status: ConsensusStatus) -> list[int]:
         """Return the watched servers that are no validators, and have had no link for too long."""

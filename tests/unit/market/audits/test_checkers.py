@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from edgora.market.duties import audits_owed, checks_owed
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import AuditDrawn
-from edgora.wire.market.transactions import OfferFlag, ResultCode, TaskState, code_name
+from edgora.wire.market.transactions import Absent, OfferFlag, ResultCode, TaskState, code_name
 from unit.market.cores import CORES_PARAMS, Cores, M
 
 VERIFY = OfferFlag.AUDITABLE | OfferFlag.VERIFY
@@ -122,6 +122,21 @@ def test_a_silent_checker_is_awaited_for_a_second_and_half_of_the_run_and_still_
     assert not audits_owed(w.market, checker)
     check(w, checker)
     assert (w.state(), used(w), w.faults()) == (TaskState.FINAL, [], [])
+
+
+@pytest.mark.parametrize(("version", "answer"), [(10, "NOTHING_TO_MOVE"), (11, "OK")])
+def test_a_user_does_not_wait_for_an_auditor_that_is_reported_absent(version, answer):
+    w, checkers = started(version=version)
+    for server in checkers:
+        check(w, server, fuel_used=1)
+    w.ends(**RUN)
+    (dead,) = (server for server in range(4) if audits_owed(w.market, server))
+    reporters = [server for server in range(4) if server != dead][:2]
+    assert [code_name(w.send(w.seller(each).key, Kind.ABSENT, Absent(dead)).code) for each in reporters] == [answer] * 2
+    owing = {server for server in range(4) if audits_owed(w.market, server)}
+    assert owing == ({dead} if version == 10 else {1, 2, 3} - {dead})
+    check(w, min(owing))
+    assert (w.state(), used(w)) == (TaskState.FINAL, [])
 
 
 def test_a_liar_with_one_accomplice_among_seven_is_convicted():

@@ -122,7 +122,7 @@ const STAGE_BUILDERS = {
   },
   AuditDropped(event, add) {
     add(`dropped-${event.id}`, `Server ${event.data.auditor} is released from its audit`, event.time_ms, {
-      height: event.height, notes: ["It no longer has the task's engine, or the time for its draw is over."],
+      height: event.height, notes: ["It is away, it no longer has the task's engine, or the time for its draw is over."],
     });
   },
   AuditFiled(event, add) {
