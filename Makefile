@@ -1,7 +1,7 @@
 # One command each: demo, test, check, bench. The virtual environment and every tool are made on first use;
 # a target installs what it needs and no more. uv installs, in a tenth of pip's time.
 
-PY      ?= python3
+PY      ?= python3.14
 VENV    := .venv
 BIN     := $(VENV)/bin
 DEMO_ARGS ?=
@@ -19,10 +19,10 @@ TORCH   = sh deploy/images/install_torch.sh $(BIN)/python constraints.txt
 PYTEST  = OMP_NUM_THREADS=1 $(BIN)/pytest -q $(if $(TEST_REPORTS),$(REPORTED))
 COLLECT = $(BIN)/pytest -q --collect-only
 # .ci/run gives TEST_REPORTS, a path without its suffix. No stage shall wait while an earlier one's files are deleted.
-REPORTED = --events='$(TEST_REPORTS).jsonl' --junitxml='$(TEST_REPORTS).xml' --strict-skips -o tmp_path_retention_count=20
+REPORTED = --events='$(TEST_REPORTS).jsonl' --junitxml='$(TEST_REPORTS).xml' --strict-skips --may-skip=pyrevm -o tmp_path_retention_count=20
 # A run that replaces a crashed worker never ends.
 WORKERS = --max-worker-restart 0 --dist loadfile --no-loadscope-reorder --ignore tests/browser -n
-TIERS   = test test-compiled test-slow test-realtime
+TIERS   = test test-older test-compiled test-slow test-realtime
 # `make test-full` empties this.
 IN_CI   = and not needs
 QUICK   = -m 'not realtime and not slow $(IN_CI)'
@@ -38,12 +38,6 @@ PACKAGES = $(BROWSER_PACKAGES) redis-server curl iproute2 python3-venv nginx-lig
 # numba does not notice a change in another file than a function's own, so this covers the folders that use it.
 SOLVERS = solvers-$$(git ls-files -z constraints.txt $(addprefix allocator/edgora/allocator/,compiled.py mta dpe) | xargs -0 cat | cksum | cut -d' ' -f1)
 
-# The locked packages that are for this machine, and not installed with the lock's hash.
-MISSING_PROGRAMS = Object.entries(require("./package-lock.json").packages) \
-	.filter(([, { os, cpu }]) => os?.includes(process.platform) && cpu?.includes(process.arch)) \
-	.filter(([place, { integrity }]) => !fs.existsSync(place) || require("./node_modules/.package-lock.json").packages[place]?.integrity !== integrity) \
-	.map(([place, { version }]) => place.replace("node_modules/", "") + "@" + version).join(" ")
-
 # The linters see all folders of the package as one.
 GRAPH = PYTHONPATH=$(VENV)/layers $(BIN)/python docs/package_graph.py
 
@@ -57,16 +51,16 @@ goal = $(filter $(1),$(MAKECMDGOALS))
 need = $(if $(shell command -v $(1);),,$(error `make $(MAKECMDGOALS)` needs $(1), which is not installed: $(2)))
 ifneq ($(call goal,test test-% setup tools check left-out pictures artifacts quick bench benchmarks mutants mutants-contracts invariants slither gas),)
   ifneq ($(MAKECMDGOALS),test-python)
-    $(foreach tool,node npm,$(call need,$(tool),apt install npm; brew install node; or see https://nodejs.org))
-    $(if $(filter v10.% v12.% v14.% v16.%,$(shell node --version;)),\
-      $(error `make $(MAKECMDGOALS)` needs Node 18 or later; apt may have only an older one: see https://nodejs.org))
+    $(foreach tool,node npm,$(call need,$(tool),brew install node; or see https://nodejs.org))
+    $(if $(filter v1%,$(shell node --version;))$(filter $(foreach old,20 21 22 23 24 25,v$(old).%),$(shell node --version;)),\
+      $(error `make $(MAKECMDGOALS)` needs Node 26 or later: see https://nodejs.org))
   endif
 endif
 ifneq ($(call goal,up),)
   $(if $(EDGORA_ANVIL)$(shell command -v anvil;)$(wildcard $(VENV)/.vision),,$(call need,npm,apt install npm; it fetches the chain))
 endif
 $(if $(call goal,release $(if $(START_ENGINE),,images)),$(call need,docker,see https://docs.docker.com/engine/install))
-$(if $(call goal,test-full test-newest),$(call need,micromamba,see https://mamba.readthedocs.io))
+$(if $(call goal,test-full),$(call need,micromamba,see https://mamba.readthedocs.io))
 ifeq ($(wildcard $(BIN)/uv),)
   ifneq ($(filter-out help clean packages images invariants,$(MAKECMDGOALS)),)
     PYTHON := $(shell sh deploy/find_python.sh '$(PY)')
@@ -74,8 +68,8 @@ ifeq ($(wildcard $(BIN)/uv),)
   endif
 endif
 
-.PHONY: help redis test-oldest test-integration test-python demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-kubernetes test-full realtime-platforms realtime-apart realtime-ray left-out check layers editors package-graph house \
-	packages engine setup tools keep-compiled test-unprivileged test-newest test-computing test-services test-live test-containers test-ray \
+.PHONY: help redis test-oldest test-integration test-python test-states demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-kubernetes test-full realtime-platforms realtime-apart realtime-ray left-out check layers editors package-graph house \
+	packages engine setup tools keep-compiled test-unprivileged test-older test-computing test-services test-live test-containers test-ray \
 	compile-units compile-tests compile-runtime test-compiled quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
@@ -116,16 +110,14 @@ $(VENV)/.references: $(VENV)/.dev
 	$(TORCH)
 	@# By their names: to install edgora again would take it away for a moment from what runs beside this.
 	$(INSTALL) stable-baselines3 sb3-contrib sentence-transformers ipython==9.19.1 ziglang
+	@# OpenCV 5 no longer has the detector of faces that the manual uses.
 	$(INSTALL) onnx-ir onnxscript skl2onnx opencv-python-headless==4.14.0.94
 	@# Apart, for one test: beside a torch for the CPU, the index's torchvision would keep transformers from importing.
-	$(INSTALL) --no-deps --target $(VENV)/timm timm==1.0.32 torchvision==0.28.0
+	$(INSTALL) --no-deps --target $(VENV)/timm timm==1.1.0 torchvision==0.28.0
 	@touch $@
 
 node_modules/.ready: package.json package-lock.json
 	npm ci --silent --no-fund --no-audit --ignore-scripts
-	@# npm leaves out an optional package that asks for a newer Node. Foundry's programs do, but need no Node at all.
-	@missing=$$(node -p '$(MISSING_PROGRAMS)') && { [ -z "$$missing" ] || npm install --no-save --silent --no-fund --no-audit --ignore-scripts $$missing; }
-	@wrong=$$(node -p '$(MISSING_PROGRAMS)') && { [ -z "$$wrong" ] || { echo "the registry's $$wrong is not what package-lock.json pins" >&2; exit 1; }; }
 	@touch $@
 
 demo: $(VENV)/.lab ## four nodes, a fleet, a dozen real tasks, in one process; under a minute
@@ -178,12 +170,15 @@ test-integration: $(VENV)/.kernels node_modules/.ready redis ## tasks across rea
 test-oldest: | $(BIN)/uv ## the demo, with the oldest versions of the libraries that we allow
 	.ci/oldest
 
-test-newest: ## the demo, and the quick part of test-python, on Python 3.14
-	.ci/newest
+test-older: node_modules/.ready ## the demo, the quick part of test-python, and the contract's states, on the images' Python 3.11
+	.ci/older
 
 test-python: $(VENV)/.dev ## the tests of what depends on the version of Python: functions, signatures and host calls
 	$(PYTEST) $(WORKERS) 2 tests/unit/crypto tests/unit/client/functions tests/unit/compute/wasi_runtime/test_files.py \
 	  --ignore tests/unit/client/functions/test_science.py -k 'not estimator and not any_table and not any_array' $(TESTS)
+
+test-states: $(VENV)/.dev node_modules/.ready ## the contract's states on pyrevm, which needs Python 3.12 or earlier
+	$(PYTEST) $(WORKERS) 2 -m 'not realtime $(IN_CI)' $$(grep -rl --include='test_*.py' chain.evm_world tests)
 
 $(VENV)/.generator: $(VENV)/.dev
 	@# Apart, because it needs an older typer and httpx than we use. tests/support/checks/openapi_checks.py runs it.
@@ -264,12 +259,7 @@ pictures: $(VENV)/.dev node_modules/.ready ## the screenshots of the README and 
 
 $(HARDHAT):
 	rm -rf run/hardhat
-	@# Hardhat needs Node 22.13, also to be installed. If the machine's is older, conda-forge has one.
-	node -e 'const [a, b] = process.versions.node.split("."); process.exit(1000 * a + +b < 22013 ? 1 : 0)' \
-	  || micromamba create -q -y -p $(CURDIR)/run/hardhat/node -c conda-forge nodejs=22 \
-	  || { echo "install Node 22.13 or later, or micromamba" >&2; exit 1; }
-	PATH="$(CURDIR)/run/hardhat/node/bin:$$PATH" \
-	  npm install --prefix run/hardhat --no-package-lock --silent --no-fund --no-audit --ignore-scripts hardhat@3.18.0
+	npm install --prefix run/hardhat --no-package-lock --silent --no-fund --no-audit --ignore-scripts hardhat@3.18.0
 
 run/kubernetes/bin/kube-apiserver:
 	@command -v micromamba >/dev/null || { echo "micromamba is not installed: see https://mamba.readthedocs.io" >&2; exit 1; }

@@ -11,6 +11,7 @@ import json
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import time
 from collections import Counter, defaultdict
@@ -39,7 +40,7 @@ class Stage:
     is_shown: bool
     state: str = "waiting"
     """Later "running", and then "passed", "FAILED" or "not run"."""
-    pid: int = 0
+    process: subprocess.Popen[bytes] = field(init=False, repr=False, compare=False)
     began: float = 0.0
     wall_s: float = 0.0
     processor_s: float = 0.0
@@ -59,32 +60,29 @@ class Stage:
     def start(self) -> None:
         command = [*(["nice", "-n", _NICENESS] if self.is_nice else []), "make", self.name]
         environment = {**os.environ, "TEST_REPORTS": str(REPORTS.resolve() / self.name)}
-        streams = [
-            (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
-            (os.POSIX_SPAWN_OPEN, 1, str(self.log), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644),
-            (os.POSIX_SPAWN_DUP2, 1, 2),
-        ]
-        # A shell's background job and Python itself ignore these, which the tests' processes would inherit.
-        signals = (signal.SIGINT, signal.SIGQUIT, signal.SIGPIPE, signal.SIGXFSZ)
-        self.pid = os.posix_spawnp(
-            command[0], command, environment, file_actions=streams, setsid=True, setsigdef=signals
-        )
+        # A shell's background job ignores these, which the tests' processes would inherit.
+        command = ["env", "--default-signal=INT,QUIT", *command]
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(
+                command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+            )
         # Linux shares the processors among sessions first. So a sandbox, which has a low priority, does not starve
         # beside another stage, but a nice stage needs a nice session too.
         if self.is_nice:
             with suppress(OSError):
-                Path(f"/proc/{self.pid}/autogroup").write_text(_NICENESS, "ascii")
+                Path(f"/proc/{self.process.pid}/autogroup").write_text(_NICENESS, "ascii")
         self.state, self.began = "running", time.monotonic()
 
     def poll(self) -> None:
-        pid, status, usage = os.wait4(self.pid, os.WNOHANG)
+        pid, status, usage = os.wait4(self.process.pid, os.WNOHANG)
         self.wall_s = time.monotonic() - self.began
         if pid:
+            self.process.returncode = os.waitstatus_to_exitcode(status)
             self.state, self.processor_s = "FAILED" if status else "passed", usage.ru_utime + usage.ru_stime
 
     def send(self, number: signal.Signals) -> None:
         with suppress(ProcessLookupError):
-            os.killpg(self.pid, number)
+            os.killpg(self.process.pid, number)
 
     def read_events(self) -> list[tuple[str, str]]:
         """Take in what the tests have reported since the last call. Return each new failure's test and text."""

@@ -24,7 +24,7 @@ jobs:
         stages:
           - check docs left-out
           - test-unprivileged test-compiled
-          - test-newest test-oldest
+          - test-older test-oldest
           - test-computing
           - test-services
           - test-live test-ray
@@ -41,14 +41,14 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet # the images and models need their disk space
       # Some tests make network namespaces, or act as other users.
-      - run: sudo --preserve-env --set-home env "PATH=$PATH" PY=python3.11 .ci/run ${{ matrix.stages }}
+      - run: sudo --preserve-env --set-home env "PATH=$PATH" .ci/run ${{ matrix.stages }}
       - if: always()
         uses: actions/upload-artifact@v4
         with:
@@ -62,7 +62,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.13"]
+        python: ["3.11", "3.14"]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -82,9 +82,8 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { system: ubuntu-24.04, python: "3.14", targets: demo test-python }
-          - { system: ubuntu-24.04, python: "3.11", targets: demo test-integration }
-          - { system: macos-15, python: "3.12", targets: demo test }
+          - { system: ubuntu-24.04, python: "3.14", targets: demo test-integration }
+          - { system: macos-15, python: "3.14", targets: demo test }
     steps:
       - uses: actions/checkout@v5
         with:
@@ -95,7 +94,7 @@ jobs:
           python-version: ${{ matrix.python }}
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - if: runner.os == 'Linux'
         run: sudo apt-get update -qq && sudo apt-get install -y -qq redis-server
       - if: runner.os == 'macOS'

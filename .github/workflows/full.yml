@@ -28,10 +28,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet # the images and models need their disk space
       - run: sudo apt-get update -qq && sudo apt-get install -y -qq --no-install-recommends redis-server nginx-light caddy wine wine64

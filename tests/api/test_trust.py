@@ -31,7 +31,6 @@ from edgora.wire.market.transactions import Admit, Dispute, ResultCode
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import TaskInput
 from support.plugins.sizes import sized
-from support.runtimes.node import client_node
 
 pytestmark = pytest.mark.asyncio
 ORDER = Order(
@@ -305,7 +304,7 @@ def doubt_of_javascript(platform, proofs, task, cipher_digest):
         console.log(JSON.stringify(trust.doubtOf(task, trust.certifiedResult(task, digest, items), confirmations, 2)));
     """
     given = json.dumps([hex0x(encode(platform.genesis)), proofs, hex0x(task), hex0x(cipher_digest)])
-    return json.loads(subprocess.check_output([client_node(), "--input-type=module", "-e", code], input=given.encode()))
+    return json.loads(subprocess.check_output(["node", "--input-type=module", "-e", code], input=given.encode()))
 
 
 @pytest.mark.slow

@@ -78,7 +78,7 @@ def test_the_commands_and_the_program_of_the_manual(platform, tmp_path, monkeypa
 
 def test_javascript_gives_a_schema_and_has_an_answer_continued(platform, tmp_path):
     (tmp_path / "chat.mjs").write_text(f"const url = {platform.urls[0]!r};{IN_JAVASCRIPT}")
-    printed = node("--experimental-websocket", "chat.mjs", folder=install_package(tmp_path))
+    printed = node("chat.mjs", folder=install_package(tmp_path))
     assert printed.splitlines() == ['{"a": "é"}', " five"]
 
 

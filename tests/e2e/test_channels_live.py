@@ -85,7 +85,7 @@ async def test_javascript_has_channels(nodes, run, tmp_path):
     pids = " ".join(str(process.pid) for process in nodes.halves(1).values())
     given = {"NODES": " ".join(nodes.urls.values()), "LIE_OF_3": str(lie_file(run / "node3")), "PIDS_OF_1": pids}
     try:
-        await asyncio.to_thread(node, "--experimental-websocket", "channels.test.mjs", folder=folder, **given)
+        await asyncio.to_thread(node, "channels.test.mjs", folder=folder, **given)
     finally:  # the next test kills another node
         await nodes.kill(1)
         await nodes.restart(1)

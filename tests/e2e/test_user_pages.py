@@ -22,7 +22,6 @@ from integration.test_js_tasks import install_package
 from integration.test_manual import PORT, assert_shown, blocks
 from support.platforms import web
 from support.platforms.waiting import until, until_healthy
-from support.runtimes.node import client_node
 from support.runtimes.python_runtime import FOLDER
 from support.runtimes.science import MARKS
 
@@ -38,7 +37,7 @@ PAGES = [*PARTS["Start"], *PARTS["Use"], *PARTS["Understand"]]
 RUNNERS = {
     "sh": ("block.sh", "bash -eo pipefail"),
     "python": ("block.py", "python"),
-    "js": ("block.mjs", f"{shlex.quote(client_node())} --experimental-websocket"),
+    "js": ("block.mjs", "node"),
     "c": ("shout.c", None),  # the next block compiles it
 }
 PRINTED = {

@@ -13,7 +13,6 @@ from chain.hardhat import HARDHAT, hardhat_node
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.wire.market.transactions import OfferFlag
 from support.platforms.embedded import Embedded, spin
-from support.runtimes.node import client_node
 
 # `make test-slow` installs Hardhat.
 pytestmark = pytest.mark.skipif(not HARDHAT.exists(), reason="no Hardhat")
@@ -53,7 +52,7 @@ def test_users_repay_what_validators_measure_and_both_clients_sign_for_it(platfo
             await ue.submit("spin", undefined, {{ args: {{ rounds: 20_000 }} }}).settled();
             process.exit();
         """
-        subprocess.run([client_node(), "--input-type=module", "--eval", program], check=True)
+        subprocess.run(["node", "--input-type=module", "--eval", program], check=True)
     of_the_page = platform.get("/v1/tasks").json()["items"][0]
     assert of_the_page["id"] != ended.id
     assert of_the_page["offer"]["flags"] & OfferFlag.DEAR_GAS

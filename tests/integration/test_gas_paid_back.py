@@ -19,7 +19,6 @@ from edgora.adapters.chain.anvil_chain import start_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.cli import app
 from support.platforms.embedded import Embedded, spin, wallet
-from support.runtimes.node import client_node
 
 JS = Path(__file__).parents[2] / "clients/edgora/js/index.js"
 GAS_WEI = 10**7
@@ -117,7 +116,7 @@ def test_the_page_pays_for_gas_too(platform: Embedded) -> None:
         process.exit();
     """
     ran = subprocess.run(
-        [client_node(), "--input-type=module", "--eval", program], capture_output=True, text=True, check=False
+        ["node", "--input-type=module", "--eval", program], capture_output=True, text=True, check=False
     )
     assert ran.returncode == 0, ran.stderr
     user, quoted, most, paid = ran.stdout.split()

@@ -11,19 +11,13 @@ from edgora.client.proofs import check_document, read_document
 from edgora.kernels.images import Raster
 from integration.test_manual import assert_shown, blocks
 from support.platforms.embedded import Embedded
-from support.runtimes.node import client_node
 
 ROOT = Path(__file__).parents[2]
 
 
 def node(*arguments: str, folder: Path, **environment: str) -> str:
     ran = subprocess.run(
-        [client_node(), *arguments],
-        cwd=folder,
-        env={**os.environ, **environment},
-        capture_output=True,
-        text=True,
-        check=False,
+        ["node", *arguments], cwd=folder, env={**os.environ, **environment}, capture_output=True, text=True, check=False
     )
     assert ran.returncode == 0, ran.stdout + ran.stderr
     return ran.stdout

@@ -17,7 +17,6 @@ from edgora.deploy.reports.ledger_events import read_events
 from edgora.deploy.reports.money import Money, reconcile_money
 from edgora.wire.errors import Refused
 from support.platforms.embedded import Embedded, spin, wallet
-from support.runtimes.node import client_node
 
 ETHER = 10**18
 JS = Path(__file__).parents[2] / "clients/edgora/js/index.js"
@@ -66,7 +65,7 @@ def moved_by_a_page(north: Embedded, south: Embedded, file: Path) -> Wallet:
         process.exit();
     """
     run = subprocess.run(
-        [client_node(), "--input-type=module", "--eval", program], capture_output=True, text=True, check=False
+        ["node", "--input-type=module", "--eval", program], capture_output=True, text=True, check=False
     )
     assert run.returncode == 0, run.stderr
     write_secret_file(file, run.stdout.encode())

@@ -1,6 +1,7 @@
 """Maps of Python functions, and the executor with asyncio and Dask, on a platform that offers the runtime."""
 
 import asyncio
+import itertools
 import random
 import re
 import runpy
@@ -100,6 +101,8 @@ def test_the_executor_packs_calls_and_serves_asyncio(edge) -> None:
     with edge.executor() as pool:
         assert asyncio.run(gathered(pool)) == [("wasi", number) for number in range(5)]
         assert list(pool.map(abs, range(-200, 0))) == list(range(200, 0, -1))
+        endless = pool.map(abs, itertools.count(-3), buffersize=2)
+        assert list(itertools.islice(endless, 3)) == [3, 2, 1]
         failing = [pool.submit(divide, 1, 0), pool.submit(abs, (number for number in ()))]
         assert {type(future.exception()) for future in as_completed(failing)} == {ZeroDivisionError, Refused}
     assert pool.progress.tasks < 30

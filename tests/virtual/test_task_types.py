@@ -20,7 +20,6 @@ from edgora.ue.workload import draw_task
 from edgora.wire.errors import EdgoraError
 from edgora.wire.tasks.inputs import TaskInput
 from support.platforms.embedded import binary
-from support.runtimes.node import client_node
 from virtual import Virtual
 
 ROOT = Path(__file__).parents[2]
@@ -140,7 +139,7 @@ def test_a_source_and_a_manifest_make_a_bundled_kernel(tmp_path):
     copy_kernel("blur", package / "haze")
     for command in (
         [sys.executable, "-c", IN_PYTHON, tmp_path],
-        [client_node(), "--input-type=module", "-e", IN_JAVASCRIPT, manifest.read_text()],
+        ["node", "--input-type=module", "-e", IN_JAVASCRIPT, manifest.read_text()],
     ):
         printed = subprocess.check_output(command, cwd=ROOT / "clients/edgora/js/kernels", text=True)
         assert "".join(printed.split()) == '{"low":263,"high":true}'

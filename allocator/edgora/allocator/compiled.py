@@ -20,7 +20,7 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar, cast
 
 __all__ = ["COMPILED", "compiled"]
 
@@ -52,7 +52,7 @@ def compiled(kernel: Callable[P, T]) -> Callable[P, T]:
     else:
         _compile_in_one_process(dispatcher)
     _ignore_literal_values(dispatcher)
-    return dispatcher
+    return cast("Callable[P, T]", dispatcher)
 
 
 def _compile_in_one_process(dispatcher: Any) -> None:

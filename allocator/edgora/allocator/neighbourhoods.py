@@ -101,7 +101,8 @@ def _to_metres(degrees: Floats, centre: Floats) -> Floats:
     """Convert (latitude, longitude) to metres east and north of the centre."""
     north, east = np.deg2rad(degrees - centre).T
     east = (east + np.pi) % (2.0 * np.pi) - np.pi  # the shorter way around
-    return _EARTH_RADIUS_M * np.stack((east * np.cos(np.deg2rad(centre[0])), north), axis=1)
+    radians: Floats = np.stack((east * np.cos(np.deg2rad(centre[0])), north), axis=1)
+    return _EARTH_RADIUS_M * radians
 
 
 def _indices_inside(places: Floats, side_m: float) -> Ints:

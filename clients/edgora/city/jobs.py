@@ -296,7 +296,8 @@ def _draw_terms(workload: Workload, index: int, rows: Ints, seed: int, slowest: 
         if isinstance(term, dict):
             terms[name] = _draw_sizes(term, f"{field}.{name}", rows, rng(3 + column))
         else:
-            least, most = span(DEFAULT_DEADLINE_MS if term is None else term)
+            given: float | tuple[float, ...] = DEFAULT_DEADLINE_MS if term is None else term
+            least, most = span(given)
             if isinstance(least + most, int):
                 terms[name] = np.floor(least + shares[:, column] * (most - least + 1))
             else:

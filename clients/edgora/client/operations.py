@@ -233,7 +233,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
             if share or (program.may_share and not any((*manner.values(), on_result))):
                 driver.sharing = Sharer(self.shared_calls)
             result = await self._only_result(driver, program)
-        return result
+        return cast("Result | KernelResult", result)
 
     async def _only_result(self, driver: Driver, item: object, store: Callable[[Any], None] | None = None) -> Any:
         results = []

@@ -167,7 +167,6 @@ class UE {
     if (unfit) throw refused(`a channel has no option ${unfit}`, { field: unfit, fix: `there are ${CHANNEL_OPTIONS.join(", ")}` });
     checkSeed(kernel, options);
     if (options.verify || this.#trusting.verify) throw refused("a channel answers first, and is checked afterwards", { field: "verify", fix: "leave it out" });
-    if (!globalThis.WebSocket) throw refused("a channel needs WebSocket", { field: "channel", fix: "use Node 22, or node --experimental-websocket" });
     const { Channel, Packs, kernelWork, programWork } = await import("./channels/work.js"); // few pages need it
     const packs = new Packs(this.session.patient(this.report), this.journal, this.#preferencesOf({ ...options, verify: options.audit ?? options.verify }));
     if (kernel === "chat" || kernel === "transcribe") return new Channel(this.#channels, packs, await (await import("./channels/generation.js")).generationWork(packs, kernel, options));

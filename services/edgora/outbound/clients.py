@@ -280,14 +280,14 @@ def _explain(error: Exception, request: httpx2.Request, proxy: Proxy | None) -> 
     if proxy is None:
         return None
     if isinstance(error, httpx2.ProxyError):
+        if str(error) == "Malformed reply":  # socksio's words
+            return _proxy_error(proxy, request, "does not speak SOCKS 5")
         status = str(error)[:3]  # the words after it are the proxy's own
         return _proxy_error(proxy, request, f"answers HTTP {status}" if status.isdecimal() else f"refuses ({error})")
     if isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout):
         return _proxy_error(proxy, request, f"gives no connection ({describe(error)})")
     if isinstance(error, httpx2.RemoteProtocolError | httpx2.NetworkError):
         return _proxy_error(proxy, request, f"or the server behind it broke off ({type(error).__name__})")
-    if type(error).__module__.startswith("socksio"):  # httpx2 does not translate these
-        return _proxy_error(proxy, request, "does not speak SOCKS 5")
     return None
 
 

@@ -2,7 +2,7 @@
 
 import io
 import ssl
-from typing import Any
+from typing import Any, cast
 
 import httpx2
 import requests
@@ -34,8 +34,8 @@ class _Adapter(BaseAdapter):
             reply = self._http.request(
                 request.method or "GET",
                 url,
-                content=request.body,
-                headers=dict(request.headers),
+                content=cast("bytes | None", request.body),
+                headers=cast("dict[str, str]", dict(request.headers)),
                 timeout=options["timeout"],
             )
         except (httpx2.HTTPError, httpx2.InvalidURL) as error:

@@ -15,7 +15,6 @@ from edgora.crypto.results import result_secret
 from edgora.crypto.seal import Context, Envelope, open_sealed
 from edgora.crypto.sign import recover
 from edgora.wire import rest
-from support.runtimes.node import client_node
 from unit.client.js_vectors import WALLET, vectors
 
 HERE = Path(__file__).parent
@@ -38,7 +37,7 @@ def run_own_tests(node: str, folder: Path) -> dict[str, Any]:
 
 @pytest.fixture(scope="module")
 def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
-    return run_own_tests(client_node(), tmp_path_factory.mktemp("js"))
+    return run_own_tests("node", tmp_path_factory.mktemp("js"))
 
 
 def test_python_reads_the_keys_and_signatures_that_javascript_makes(made: dict[str, Any]) -> None:

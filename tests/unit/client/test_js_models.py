@@ -10,7 +10,6 @@ from PIL import Image
 from tokenizers import Tokenizer, models, normalizers, pre_tokenizers, processors
 
 from edgora.wire.tasks.models import unpack_tensors
-from support.runtimes.node import client_node
 
 MODELS = Path(__file__).parents[3] / "clients/edgora/js/models"
 SCRIPT = f"""
@@ -34,7 +33,7 @@ TEXTS = ["Red wagons, réd WAGON!", "", "红色 \U0001f600 red\x00\tunknown", "r
 
 def prepared(cases: list[dict[str, Any]]) -> list[Any]:
     """Return the arrays that JavaScript makes of each case, or its refusal."""
-    command = [client_node(), "--input-type=module", "-e", SCRIPT]
+    command = ["node", "--input-type=module", "-e", SCRIPT]
     lines = subprocess.run(command, input=json.dumps(cases), capture_output=True, text=True, check=True).stdout
     return [
         line

@@ -82,12 +82,12 @@ def test_what_is_lacking_is_said_in_one_line(machine: Machine) -> None:
 
 
 @pytest.mark.parametrize("goal", ["test", "test-integration", "gas"])
-def test_the_node_of_debian_12_will_do_and_an_older_one_is_refused(machine: Machine, goal: str) -> None:
+def test_a_node_before_26_is_refused(machine: Machine, goal: str) -> None:
     machine.python("python3", 11)
     machine.program("npm", "")
-    machine.program("node", "echo v16.20.2")
-    assert "needs Node 18 or later" in machine.refusal(goal)
-    machine.program("node", "echo v18.20.4")
+    machine.program("node", "echo v24.11.0")
+    assert "needs Node 26 or later" in machine.refusal(goal)
+    machine.program("node", "echo v26.15.1")
     assert "Node" not in machine.make("-n", goal).stderr
 
 

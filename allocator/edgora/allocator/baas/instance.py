@@ -387,8 +387,9 @@ def load(data: bytes) -> Instance:
             raise Refused(detail, field="slots")
     profile = _profile(document, entries[0])
     _check_complete(entries, profile, listed=listed)
-    sizes = {"U": max(len(entries[0].d), 1), "M": max(len(entries[0].b), 1)}  # an empty array is refused below
-    params = check(Params(**sizes | given_fields(document.params) | {"profile": profile}), "params.")
+    # An empty array is refused below.
+    sizes: dict[str, Any] = {"U": max(len(entries[0].d), 1), "M": max(len(entries[0].b), 1)}
+    params = check(Params(**{**sizes, **given_fields(document.params), "profile": profile}), "params.")
     _check_size(params, len(entries))
     rows = (_read_arrays(entry, params, t, f"slots[{t}]." if listed else "") for t, entry in enumerate(entries))
     arrays: dict[str, Any] = {"rate": None, **_stacked(rows, len(entries))}

@@ -175,7 +175,7 @@ class Perceptron:
         `x` (n, inputs) is the batch, and `loss_gradient` (n, outputs) is the derivative of the loss with respect to the
         outputs.
         """
-        gradients = {"skip": loss_gradient.T @ x} if "skip" in self.weights else {}
+        gradients: dict[str, Any] = {"skip": loss_gradient.T @ x} if "skip" in self.weights else {}
         delta = loss_gradient.T
         for k, layer_input in reversed(list(enumerate(self._layer_inputs(x.T)))):
             gradients |= {f"{k}.weight": delta @ layer_input.T, f"{k}.bias": delta.sum(axis=1)}

@@ -271,7 +271,7 @@ class TrainingState:
         """Accumulate values for the next log entry, which reports their means."""
         for name, values in figures.items():
             total, count = self.log_sums.get(name, (0.0, 0))
-            self.log_sums[name] = total + float(np.sum(values)), count + np.size(values)
+            self.log_sums[name] = total + float(np.asarray(values).sum()), count + np.size(values)
 
     def pop_log_means(self, previous_slot: int, slot: int) -> dict[str, float]:  # noqa: ARG002  # subclasses use them
         """Return the next log entry's means and reset the sums. The last step went from `previous_slot` to `slot`."""

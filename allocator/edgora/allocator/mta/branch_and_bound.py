@@ -95,7 +95,7 @@ class BranchAndBound:
         self._depth, self.best_loss = _search(
             self._sets, self._u, self._path, self._depth, self.best_loss, self._best_sets, _NODES_PER_ITERATION * rounds
         )
-        self.is_complete = self._depth < 0
+        self.is_complete = bool(self._depth < 0)
         return self.is_complete
 
     def best_plan(self) -> Ints | None:

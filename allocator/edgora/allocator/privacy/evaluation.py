@@ -113,8 +113,9 @@ class TableSimulation:
         self._rng = np.random.default_rng(seed)
         self._g = self._rng.integers(0, 2, self.batch)
         self._level = np.zeros(self.batch, dtype=np.int64)
-        self.index = self._rng.integers(0, self._constants.K, self.batch) * self._data_stride + 3 * self._g
-        return self.index
+        index: Ints = self._rng.integers(0, self._constants.K, self.batch) * self._data_stride + 3 * self._g
+        self.index = index
+        return index
 
     def step(self, actions: Ints | Bits) -> Ints:
         """Play one slot and advance `index`. Return the table cells that were played: 2 * state + action."""

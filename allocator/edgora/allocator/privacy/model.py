@@ -206,7 +206,8 @@ class Model:
 
     def queued_work(self, state: State) -> Floats:
         """Return the work already queued at the server when the slot starts, cycles (B,)."""
-        return self._background_work[state.level] + state.backlog
+        background: Floats = self._background_work[state.level]
+        return background + state.backlog
 
     def buffer_after(self, kb: Floats) -> Floats:
         """Return the data that stay in the buffer if the device processes a stream of `kb` itself, kb."""

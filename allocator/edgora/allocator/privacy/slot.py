@@ -5,6 +5,7 @@ Arrays are (B,N,M) per stream, (B,N) per miner and (B,) per system.
 """
 
 from dataclasses import dataclass
+from typing import cast
 
 import numpy as np
 
@@ -23,8 +24,7 @@ def actions_to_bits(actions: Ints, M: int) -> Bits:
 
 def sum_of_others(values: Floats | Ints | Bits, *axes: int) -> Floats:
     """For each entry, return the sum of all other entries along `axes`."""
-    sums: Floats = values.sum(axis=axes, keepdims=True) - values
-    return sums
+    return cast("Floats", values.sum(axis=axes, keepdims=True) - values)
 
 
 @dataclass(frozen=True, slots=True)

@@ -202,7 +202,7 @@ def _best_prices(seen: list[FeasiblePoints], centre: Floats, radius: float, user
     # The last term lets a multiplier of 0 grow.
     high = np.append(flat * (1.0 + radius) + 0.02 * radius * flat.max(), unbounded)
     limits = np.stack((low, high), axis=1)
-    solved = linprog(np.ones(3 * M + users), A_ub=matrix, b_ub=-values, bounds=limits, method="highs")  # type: ignore[call-overload]  # the stubs know no sparse A_ub
-    if solved.x is None:
+    solved = linprog(np.ones(3 * M + users), A_ub=matrix, b_ub=-values, bounds=limits, method="highs")
+    if solved.x is None or solved.fun is None:
         return centre, np.inf
     return solved.x[: 3 * M].reshape(3, M), float(solved.fun)

@@ -63,7 +63,7 @@ def annotations_of(target: Any) -> dict[str, Any]:
             hints = get_annotations(target, format=Format.FORWARDREF)
             return {name: texts[name] if "ForwardRef(" in repr(hint) else hint for name, hint in hints.items()}
         return texts
-    return inspect.get_annotations(target)
+    return inspect.get_annotations(target)  # type: ignore[unreachable]  # mypy checks for 3.14
 
 
 def portable_annotations(annotations: dict[str, Any]) -> dict[str, Any]:

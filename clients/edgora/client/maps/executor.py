@@ -118,11 +118,17 @@ class Executor(concurrent.futures.Executor):
         return self._enqueue(fn, args, kwargs)
 
     def map(
-        self, fn: Callable[..., T], *iterables: Iterable[Any], timeout: float | None = None, chunksize: int = 1
+        self,
+        fn: Callable[..., T],
+        *iterables: Iterable[Any],
+        timeout: float | None = None,
+        chunksize: int = 1,
+        buffersize: int | None = None,
     ) -> Iterator[T]:
-        """Like that of any executor: it submits all calls at once. `chunksize` is not needed, and has no effect."""
+        """Like that of any executor: it submits all calls at once, or `buffersize` of them. `chunksize` has no effect."""
+        ahead = {} if buffersize is None else {"buffersize": buffersize}  # only Python 3.14 knows it
         return super().map(
-            cast("Callable[..., T]", self._captured(fn)), *iterables, timeout=timeout, chunksize=chunksize
+            cast("Callable[..., T]", self._captured(fn)), *iterables, timeout=timeout, chunksize=chunksize, **ahead
         )
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:

@@ -68,7 +68,7 @@ class ForkServer:
         self.module = module
         self._requests, theirs = socket.socketpair()
         with theirs:
-            options = group.popen_options | {"pass_fds": (*group.popen_options["pass_fds"], theirs.fileno())}
+            options = {**group.popen_options, "pass_fds": (*group.popen_options["pass_fds"], theirs.fileno())}
             command = [sys.executable, "-m", "edgora.node.forks", module, str(theirs.fileno())]
             self._process = subprocess.Popen(command, **options)
 

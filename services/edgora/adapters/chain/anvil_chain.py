@@ -16,7 +16,7 @@ __all__ = ["ANVIL_INSTALL_COMMAND", "Anvil", "find_anvil", "install_anvil", "sta
 
 _ARCHITECTURE = "arm64" if platform.machine().lower() in {"aarch64", "arm64"} else "amd64"
 _PACKAGE = f"@foundry-rs/anvil-{sys.platform}-{_ARCHITECTURE}@1.7.1"
-"""The binary's own package. As an optional part of `@foundry-rs/anvil`, npm would leave it out under Node 18."""
+"""The binary's own package. As an optional part of `@foundry-rs/anvil`, npm would leave it out under an older Node than it asks for."""
 ANVIL_INSTALL_COMMAND = f"npm install --no-save {_PACKAGE}"
 """The command that installs anvil where `find_anvil` looks. Run it in the folder in which Edgora is used."""
 

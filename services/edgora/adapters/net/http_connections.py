@@ -136,7 +136,7 @@ class HttpConnection(HttpToolsProtocol):
         if not self.open_per_client[self._client_key]:
             del self.open_per_client[self._client_key]
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         self._drained_octets += len(data)
         if self._is_lingering:
             return

@@ -416,7 +416,8 @@ class LongOffer(Offer, frozen=True):
         files: tuple[FileRef, ...] = (),
     ) -> Self:
         """Extend `offer`, whose own price is ignored."""
-        fields = {name: getattr(offer, name) for name in Offer.__struct_fields__} | {"price": whole_price(fine_price)}
+        fields = {name: getattr(offer, name) for name in Offer.__struct_fields__}
+        fields["price"] = whole_price(fine_price)
         # mypy cannot count the unpacked fields.
         return cls(*fields.values(), fine_price, run_ms, runs, module_bytes, runtime, files)  # type: ignore[call-arg]
 

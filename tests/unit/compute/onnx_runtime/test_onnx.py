@@ -16,6 +16,7 @@ from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.runtimes.onnx import session
 from edgora.compute.runtimes.wasi import trace
 from edgora.compute.runtimes.wasi.code_cache import load
+from edgora.compute.runtimes.wasi.snapshots import Snapshot
 from edgora.compute.sandbox import Sandbox
 from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput, ProgramOutput, TaskInput
@@ -204,7 +205,7 @@ def test_the_page_table_misses_nothing_and_the_operators_are_the_listed_ones(bui
     model = small_models.dense(width=50_000)
     file, code = Held(model.SerializeToString()), load(RuntimeFolder().wasi.code_path(build.digest))
     given = code, plaintext(file.size, pack_tensors(tensors(small_models.sample(model)))), [file], LIMITS
-    with os.fdopen(os.memfd_create("image"), "r+b") as image:
+    with Snapshot.new_file(is_sealed=False) as image:
         session.load(*given, lambda *_: False, image.fileno())
         quick = session.infer(*given, lambda *_: False, image.fileno())
         monkeypatch.setattr(trace, "_page_flags", lambda *_: b"")

@@ -16,7 +16,7 @@ ALLOCATION = Allocation(1, b"d" * 32, ((0, 1),), bytes(16), None, "exact", 5)
 
 def test_text_that_is_no_utf8_is_a_wire_error() -> None:
     data = encode(ALLOCATION).replace(b"exact", b"e\xff\xfect")
-    with pytest.raises(WireError, match="utf-8"):
+    with pytest.raises(WireError, match="UTF-8"):
         decode(data, Allocation)
 
 

@@ -105,7 +105,7 @@ async def measure_clients(
     programs = {"Python": [sys.executable, "-P", str(here.with_name("distant_user.py"))]}
     if node := shutil.which("node"):
         script = str(here.with_name("distant_user.mjs"))
-        programs["JavaScript"] = [node, "--experimental-websocket", "--no-warnings", script, str(clients.javascript)]
+        programs["JavaScript"] = [node, script, str(clients.javascript)]
     found = {}
     for language, program in programs.items():
         progress.print(f"a user of {language}")
