@@ -261,7 +261,7 @@ def f(counter):
     counter.feed()
     return counter
 ARGS = Counter(),
-def shown(it): return it.word, it.steps, it.lock.locked(), it.done == it.feed
+def shown(it): return it.word, it.steps == [lower, str.strip], it.lock.locked(), it.done == it.feed
 # views of a dict
 PRICES = {}
 ITEMS, FIXED = PRICES.items(), types.MappingProxyType(PRICES)
