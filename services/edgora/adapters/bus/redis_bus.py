@@ -16,7 +16,7 @@ from typing import Any
 
 import redis.asyncio
 from redis.exceptions import ConnectionError as RedisConnectionError
-from redis.exceptions import OutOfMemoryError, RedisError, ResponseError
+from redis.exceptions import OutOfMemoryError, ReadOnlyError, RedisError, ResponseError
 from redis.exceptions import TimeoutError as RedisTimeoutError
 
 from edgora.ports.bus import Delivery
@@ -135,6 +135,8 @@ class RedisBus:
         except (RedisConnectionError, RedisTimeoutError, OSError) as error:
             raise Unavailable(f"redis cannot be reached: {error}") from error
         except RedisError as error:
+            if isinstance(error, ReadOnlyError):  # after a failover, only new connections lead to the new primary
+                await self._redis.connection_pool.disconnect()
             raise Unavailable(f"redis refused: {error}") from error
 
 

@@ -30,6 +30,8 @@ __all__ = ["DockerFaults"]
 T = TypeVar("T")
 
 _NODE_SERVICE = re.compile(r"node([0-9]{1,2})")
+_ANY_VALIDATOR = "validators"
+"""The further name that docker-compose.yml gives each of those services."""
 _PROJECT_LABEL = "com.docker.compose.project"
 _SERVICE_LABEL = "com.docker.compose.service"
 _ONE_OFF_LABEL = "com.docker.compose.oneoff"
@@ -110,7 +112,7 @@ class DockerFaults:
     async def _heal(self, index: int, current: NodeFault, container: _Container) -> None:
         network = await self._network()
         if network.name not in container.network_settings.networks:
-            names = [container.labels[_SERVICE_LABEL]]
+            names = [container.labels[_SERVICE_LABEL], _ANY_VALIDATOR]  # Docker forgets them at a disconnect
             await self._call(
                 lambda engine: engine.connect_container_to_network(container.id, network.id, aliases=names)
             )

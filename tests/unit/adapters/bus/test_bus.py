@@ -8,6 +8,7 @@ import uuid
 from collections.abc import AsyncIterator, Callable, Iterator
 
 import pytest
+import redis
 
 from edgora.adapters.bus.memory_bus import MemoryBus
 from edgora.adapters.bus.redis_bus import RedisBus
@@ -356,3 +357,20 @@ def test_a_local_platform_takes_no_redis_without_xautoclaim(tmp_path, monkeypatc
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     assert find_redis() == (str(program) if is_taken else None)
+
+
+async def test_a_connection_to_a_demoted_redis_is_given_up(redis_url: str) -> None:
+    """The name may lead to the new primary by then."""
+    bus = RedisBus(redis_url, prefix=uuid.uuid4().hex)
+    with redis.from_url(redis_url) as server:
+        await bus.publish("rounds", b"before")
+        connections = server.info()["total_connections_received"]
+        server.replicaof("127.0.0.1", free_port())
+        try:
+            with pytest.raises(Unavailable, match="read only"):
+                await bus.publish("rounds", b"during")
+        finally:
+            server.replicaof("NO", "ONE")
+        await bus.publish("rounds", b"after")
+        assert server.info()["total_connections_received"] == connections + 1
+    await bus.close()

@@ -159,7 +159,7 @@ async def test_the_projects_own_nodes_and_nothing_else(faults: DockerFaults, eng
     [
         (Act.KILL, State.KILLED, ["kill city-node2"], ["start city-node2"]),
         (Act.PAUSE, State.PAUSED, ["pause city-node2"], ["unpause city-node2"]),
-        (Act.CUT, State.CUT, ["disconnect city-node2"], ["connect city-node2 ['node2']"]),
+        (Act.CUT, State.CUT, ["disconnect city-node2"], ["connect city-node2 ['node2', 'validators']"]),
     ],
 )
 async def test_there_and_back(
