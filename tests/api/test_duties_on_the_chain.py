@@ -12,6 +12,7 @@ from api.world import ADVERT, PARAMS, Platform
 from edgora.crypto.proof import check_receipt_proof
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.operate import doctor
+from edgora.ports.chain import NeverAccepted
 from edgora.ports.consensus import EvidenceView
 from edgora.wire.chain.settlement import lock_key
 from edgora.wire.encoding.codec import decode, encode
@@ -147,7 +148,10 @@ async def test_who_is_paid_for_settling_waits_until_gas_costs_no_more() -> None:
     "obstacle",
     [
         "smaller blocks",
-        *(pytest.param(name, marks=pytest.mark.slow) for name in ("dearer writes", "the pool's limit on bytes")),
+        *(
+            pytest.param(name, marks=pytest.mark.slow)
+            for name in ("dearer writes", "the pool's limit on bytes", "in unknown words")
+        ),
     ],
 )
 async def test_a_certified_batch_that_the_chain_cannot_take_blocks_no_later_one(obstacle: str) -> None:
@@ -165,7 +169,7 @@ async def test_a_certified_batch_that_the_chain_cannot_take_blocks_no_later_one(
 
         async def at_most_300_bytes(key: SigningKey, batch_id: int, root: bytes, payload: bytes, proof: Any) -> Any:
             if len(payload) > 300:
-                raise TooLarge("oversized data")
+                raise (NeverAccepted if obstacle == "in unknown words" else TooLarge)("oversized data")
             return await settle(key, batch_id, root, payload, proof)
 
         match obstacle:

@@ -64,6 +64,12 @@ REPLIES = {
     "besu, no money": (SEND, error(-32004, "Upfront cost exceeds account balance"), Refused),
     "besu, much gas": (SEND, error(-32005, "Transaction gas limit exceeds block gas limit"), TooLarge),
     "geth, many bytes": (SEND, error(-32000, "oversized data: transaction size 140000, limit 131072"), TooLarge),
+    "nethermind, many bytes": (SEND, error(-32000, "transaction too large"), TooLarge),
+    "linea, many bytes": (
+        SEND,
+        error(-32000, "Calldata of transaction is greater than the allowed max of 30000"),
+        TooLarge,
+    ),
     "geth, reverted": ("eth_call", error(3, "execution reverted", "0x" + TOO_SOON), RuleRefused),
     "besu, reverted": ("eth_call", error(3, "Execution reverted", "0x" + TOO_SOON), RuleRefused),
     "nethermind, reverted": ("eth_call", error(-32015, "VM execution error.", "Reverted 0x" + TOO_SOON), RuleRefused),

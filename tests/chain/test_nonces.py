@@ -6,13 +6,14 @@ import pytest
 
 from chain.slow_chain import PAYER, Hours, gas_costs, until_sent
 from edgora.adapters.chain.chain_deploy import Deployment, deploy_settlement
-from edgora.adapters.chain.json_rpc import NonceLost, NonceTaken
+from edgora.adapters.chain.json_rpc import NonceLost, NonceTaken, rpc_exception
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.chain.transactions import signed_transaction
 from edgora.adapters.chain.tx_sender import TxSender
 from edgora.crypto.sign import SigningKey
+from edgora.ports.chain import NeverAccepted
 from edgora.wire.chain.settlement import market_address
-from edgora.wire.errors import Unavailable
+from edgora.wire.errors import Refused, Unavailable, Unknown
 
 UE = SigningKey.derived("nonce ue")
 DEAR_WEI = 20 * 10**9
@@ -105,3 +106,43 @@ async def test_gas_above_the_limit_is_waited_for(anvil: RpcChain, anvil_url: str
     with pytest.raises(Unavailable, match=r"gas costs 17\.5 gwei now, and we pay 10 at most"):
         await frugal.deposit_for(PAYER, UE.address, 1)
     await frugal.close()
+
+
+@pytest.mark.parametrize(
+    ("error", "kind"),
+    [
+        (rpc_exception("eth_sendRawTransaction", {"message": "trop gros"}), NeverAccepted),
+        (Unavailable("silent"), Unknown),
+    ],
+)
+async def test_only_a_chain_that_answers_each_sending_with_an_error_has_never_accepted_it(
+    anvil, anvil_url, error, kind
+):
+    chain = RpcChain(anvil_url, anvil.market, sleep=Hours(anvil, 10**6))
+    rpc = chain.rpc
+
+    async def refusing(method, *params, **options):
+        if method == "eth_sendRawTransaction":
+            raise error
+        return await rpc(method, *params, **options)
+
+    chain.rpc = refusing
+    with pytest.raises(Unknown) as raised:
+        await chain.deposit_for(PAYER, UE.address, 5)
+    assert raised.type is kind
+    await chain.close()
+
+
+async def test_a_sender_needs_the_price_of_its_gas_and_not_twice_that(anvil: RpcChain) -> None:
+    await gas_costs(anvil, DEAR_WEI)
+    poor = SigningKey.derived("poor")
+    await anvil.set_balance(poor.address, 10**18)
+    gas = (await anvil.deposit_for(poor, poor.address, 5)).gas_used
+    price = await anvil.gas_price()
+    await anvil.set_balance(poor.address, gas * price)
+    with pytest.raises(Refused) as refusal:
+        await anvil.deposit_for(poor, UE.address, 5)
+    assert refusal.value.field == "sender"
+    await anvil.set_balance(poor.address, gas * price * 3 // 2)
+    await anvil.deposit_for(poor, UE.address, 5)
+    assert (await anvil.account(UE.address)).balance == 5

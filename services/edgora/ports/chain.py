@@ -23,7 +23,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.wire.chain.development import DEVELOPMENT_CHAIN_ID, GANACHE_CHAIN_ID
 from edgora.wire.chain.region import ContractParameters
 from edgora.wire.consortium.genesis import Genesis
-from edgora.wire.errors import Broken, Refused, Unavailable
+from edgora.wire.errors import Broken, Refused, Unavailable, Unknown
 from edgora.wire.ledger.blocks import Certificate, Header, ReceiptProof
 from edgora.wire.ledger.members import Handover
 from edgora.wire.ledger.pbft import SignedVote
@@ -45,6 +45,7 @@ __all__ = [
     "LockView",
     "LogsMissing",
     "Mined",
+    "NeverAccepted",
     "OtherDeployment",
     "ServerView",
     "TotalsView",
@@ -69,6 +70,10 @@ class HistoryExpired(Unavailable):
 
 class LogsMissing(Unavailable):
     """The provider does not give logs that exist, or cannot show that there are none. Ask again later."""
+
+
+class NeverAccepted(Unknown):
+    """The chain could estimate a transaction, but has answered each sending of it with an error."""
 
 
 class FeeAboveCap(Unavailable):

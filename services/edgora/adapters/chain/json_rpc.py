@@ -2,7 +2,7 @@
 
 Ethereum clients share no error codes, so errors are classified by their message. The patterns come from the sources of
 geth (core/txpool/errors.go, internal/ethapi/errors.go, eth/filters), Besu (RpcErrorType.java), Nethermind
-(AcceptTxResult.cs), Erigon (txpoolcfg.go) and EDR, and from responses of Infura and Alchemy.
+(AcceptTxResult.cs, TxPoolErrorMessages.cs), Linea (CalldataValidator.java), Erigon (txpoolcfg.go) and EDR, and from responses of Infura and Alchemy.
 tests/chain/test_json_rpc.py replays these responses.
 """
 
@@ -104,7 +104,12 @@ _TOO_MUCH_GAS = _any_of(
     "gas (limit )?cap",
 )
 _TOO_LARGE = _any_of(
-    "oversized data", "exceeds the configured cap", "transaction fee cap exceeded", "transaction size exceeds"
+    "oversized data",
+    "exceeds the configured cap",
+    "transaction fee cap exceeded",
+    "transaction size exceeds",
+    "transaction too large",
+    "calldata of transaction is greater",
 )
 """The pool's limits on the bytes of a transaction and on its whole fee."""
 _INVALID = _any_of(

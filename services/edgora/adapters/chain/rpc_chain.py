@@ -456,7 +456,13 @@ class RpcChain(ContractChain):
                 break
             sender = TxSender(self, key, fields)
             try:
-                await sender.send()
+                try:
+                    await sender.send()
+                except Refused as error:
+                    if error.field != "sender" or (fee := await self._affordable_fee(key.address, fields)) is None:
+                        raise
+                    sender = TxSender(self, key, fields | {"maxFeePerGas": fee})
+                    await sender.send()
             except NonceTaken:  # by another program, or by this very transaction. Later ones wait until that is clear.
                 try:
                     await sender.wait_until_mined()
@@ -466,6 +472,18 @@ class RpcChain(ContractChain):
                 pass  # `wait_until_mined` sends it again
             return self._await_in_background(sender, (key.address, fields["nonce"]), call)
         raise NonceTaken(f"another transaction of {_hex(key.address)} came first: nothing was paid", fix="try again")
+
+    async def _affordable_fee(self, sender: bytes, fields: TxFields) -> int | None:
+        """Return a lower fee cap that the sender's balance covers, if that is enough for the next block.
+
+        By EIP-1559 a sender must own its gas limit times the cap, whatever it pays in the end.
+        """
+        fee: int = (await self.balance(sender) - fields["value"]) // fields["gas"]
+        return (
+            fee
+            if max(await self.gas_price(), fields.get("maxPriorityFeePerGas", 0)) <= fee < fields.get("maxFeePerGas", 0)
+            else None
+        )
 
     def _await_in_background(
         self, sender: TxSender, sender_and_nonce: tuple[bytes, int], call: Mapping[str, str]

@@ -13,9 +13,10 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Protocol, cast
 
-from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken, Underpriced
+from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken, Unclassified, Underpriced
 from edgora.adapters.chain.transactions import FEE_FIELDS, TxFields, max_gas_price, signed_transaction
 from edgora.crypto.sign import SigningKey
+from edgora.ports.chain import NeverAccepted
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused, RuleRefused, Unavailable, Unknown
 
@@ -134,6 +135,8 @@ class TxSender:
         self._has_arrived = False
         self._is_contested = False
         """Whether the Ethereum node has said that our nonce is taken, before it accepted any of `hashes`."""
+        self._is_refused = False
+        """Whether it has accepted none of them, and has answered the last with an error that we do not know."""
 
     async def send(self) -> None:
         """Sign and send the first transaction. After NonceTaken or Unknown, `wait_until_mined` tells its fate."""
@@ -168,7 +171,10 @@ class TxSender:
         except NonceTaken:
             self._is_contested = not self._has_arrived
             raise
-        self._has_arrived, self._is_contested = True, False
+        except Unknown as error:
+            self._is_refused = not self._has_arrived and isinstance(error.__cause__, Unclassified)
+            raise
+        self._has_arrived, self._is_contested, self._is_refused = True, False, False
 
     async def wait_until_mined(self, *, is_stuck: bool = False) -> Mapping[str, Any]:
         """Wait until the transaction is mined, replacing it whenever it is stuck. Return the receipt.
@@ -225,7 +231,7 @@ class TxSender:
         if self._is_personal_key and first_unmined < self.fields["nonce"]:
             fix = "speed that one up in the wallet that sent it, and run the same command again"
             return Unknown(f"{detail}: an older one of 0x{self._key.address.hex()} is stuck before it", fix=fix)
-        return Unknown(f"{detail}; {trouble}" if trouble else detail)
+        return (NeverAccepted if self._is_refused else Unknown)(f"{detail}; {trouble}" if trouble else detail)
 
     async def _replace(self, first_unmined: int) -> None:
         # An older transaction that nobody in this process awaits would block ours for ever.

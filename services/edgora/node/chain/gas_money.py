@@ -45,6 +45,6 @@ class GasMoney:
             return
         price, balance = await self._chain.gas_price(), await self._chain.balance(address)
         self.says, self.trouble = f"0x{address.hex()} has {format_money(balance)}", None
-        if balance < MAX_GAS * price:  # the largest batch
+        if balance < (MAX_GAS + MAX_GAS // 8) * price:  # the gas limit of the largest batch
             cure = f"send it {format_money(AMPLE_GAS * price - balance)}"
             self.trouble = Trouble(f"{self.says}, which pays for only {balance // price:,} gas", cure)

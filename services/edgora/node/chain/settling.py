@@ -25,7 +25,7 @@ from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.archive import CACHED_RECORDS
 from edgora.node.view.member import Member, wait_at_most
 from edgora.node.view.proofs import Proofs
-from edgora.ports.chain import Chain, FeeAboveCap
+from edgora.ports.chain import Chain, FeeAboveCap, NeverAccepted
 from edgora.ports.tracing import Stage
 from edgora.wire.chain.settlement import lock_key
 from edgora.wire.errors import EdgoraError, NotFound, RuleRefused, TooLarge, Unavailable, Unknown
@@ -62,7 +62,7 @@ class Settle:
         self.gas_used = BoundedMap[int, int](CACHED_RECORDS)
         """The gas used by each recent settlement that this node sent, by batch id."""
         self.too_large = b""
-        """The hash of the last batch that the Ethereum node refused to take for its size. `GasMeter` acts on it."""
+        """The hash of the last batch that the Ethereum node refused to take. `GasMeter` acts on it."""
         self._turns = Turns(member, TURN_MS)
         self._refund_turns = Turns(member, TURN_MS)
         """Separate from the turns for batches, which restart whenever no batch waits."""
@@ -148,7 +148,7 @@ class Settle:
                 await self._learn_why_out_of_order(record.id)
             else:
                 _log.warning("settle reverted", extra={"batch": record.id, "rule": error.rule})
-        except TooLarge as error:
+        except (TooLarge, NeverAccepted) as error:  # pools have limits, and no common words for them
             self.too_large = record.hash
             _log.warning("settle refused", extra={"batch": record.id, "detail": error.detail})
         except Unknown as error:
