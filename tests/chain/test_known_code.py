@@ -107,7 +107,7 @@ import { readFileSync } from "node:fs";
 import { deposit } from "./account/funding.js";
 import { Trust } from "./keys/trust.js";
 
-async function pays(document, codes, creation, acceptCode) {
+async function pays(document, codes, creation, acceptCode, isKeyKept = true) {
   const trust = new Trust(document, null);
   let isSent = false;
   const request = async ({ method, params }) => {
@@ -117,14 +117,14 @@ async function pays(document, codes, creation, acceptCode) {
     if (method === "eth_getBlockByNumber") return creation && { transactions: Number(params[0]) === 37 ? [creation] : [] };
     return { eth_requestAccounts: ["0x01"], eth_chainId: trust.genesis.chainId, eth_getCode: codes[params?.[0]] }[method];
   };
-  const session = { trust, wallet: { address: new Uint8Array(20) }, retryUnavailable: async () => {}, get: async () => ({}) };
+  const session = { trust, isKeyKept, wallet: { address: new Uint8Array(20) }, retryUnavailable: async () => {}, get: async () => ({}) };
   await deposit(session, 1n, () => true, { request }, 0, () => {}, acceptCode).catch((error) => {
-    if (error.field !== "acceptCode") throw error;
+    if (error.field !== (isKeyKept ? "acceptCode" : "storage")) throw error;
   });
   return isSent;
 }
 const found = [];
-for (const [hash, ...chain] of JSON.parse(readFileSync(0))) found.push([await pays(...chain), await pays(...chain, hash)]);
+for (const [hash, ...chain] of JSON.parse(readFileSync(0))) found.push([await pays(...chain), await pays(...chain, hash), await pays(...chain, hash, false)]);
 console.log(JSON.stringify(found));
 """
 
@@ -144,6 +144,9 @@ def test_a_browsers_wallet_pays_into_the_same_code() -> None:
         for data, is_known in ((initcode(terms), True), (initcode(terms) + b"\0", False), (planting(own), False)):
             creation = {"from": f"0x{own.deployer.hex()}", "nonce": "0x0", "to": None, "input": f"0x{data.hex()}"}
             rows.append((own, codes, creation, is_known))
+    region = as_region(real, b"\5" * 20)
+    clone = region_code(region.regions, region.contract_parameters)
+    rows.append((region, {region.market_address: clone, region.regions: regions().runtime}, None, False))
     cases = [
         (
             hash_of(codes),
@@ -158,7 +161,7 @@ def test_a_browsers_wallet_pays_into_the_same_code() -> None:
         command, input=json.dumps(cases), cwd=TABLE.parents[1], capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stderr
-    assert json.loads(done.stdout) == [[is_known, True] for *_, is_known in rows]
+    assert json.loads(done.stdout) == [[is_known, True, genesis.is_development] for genesis, *_, is_known in rows]
 
 
 def edgora(*words: str, code: int = 0) -> Any:
@@ -422,3 +425,13 @@ async def test_a_creation_has_exactly_the_documents_arguments_and_only_play_mone
         with pytest.raises(Refused, match="unknown constructor"):
             await check_contract(genesis, chain)
     assert len(known_bytecodes()) == 1 + len(released("Settlement"))
+
+
+async def test_a_region_whose_creation_is_not_shown_needs_its_hash() -> None:
+    region = as_region(founded("chain.chain_id=1").genesis, b"\5" * 20)
+    chain = AsyncMock()
+    chain.code_hash.return_value = keccak(region_code(region.regions, region.contract_parameters) + regions().runtime)
+    chain.creation.return_value = None
+    with pytest.raises(Refused, match="does not show the transaction that created the shared contract"):
+        await check_contract(region, chain)
+    await check_contract(region, chain, chain.code_hash.return_value.hex())

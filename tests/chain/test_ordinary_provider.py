@@ -47,7 +47,7 @@ async function request({ method, params = [] }) {
   return result;
 }
 const get = async () => ({ creation_block: JSON.parse(block) });
-const session = { trust: new Trust(document, null), wallet: { address: new Uint8Array(20).fill(1) }, retryUnavailable: async () => {}, get };
+const session = { trust: new Trust(document, null), isKeyKept: true, wallet: { address: new Uint8Array(20).fill(1) }, retryUnavailable: async () => {}, get };
 await deposit(session, 1n, () => true, { request }, 0, () => {}).catch((error) => console.error(error.message));
 process.exit();
 """

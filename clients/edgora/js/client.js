@@ -320,6 +320,7 @@ export async function connect(nodes, settings = {}) {
   const urls = nodeUrls(nodes);
   const session = new Session(urls, await loadWallet(journal, settings.key), settings.genesisId ?? null, settings.urls ?? {});
   session.onlyGivenNodes = Boolean(settings.onlyGivenNodes);
+  session.isKeyKept = Boolean(settings.key) || !(journal.storage instanceof Map);
   session.reportsProgress = Boolean(settings.onEvent);
   const ue = new UE(session, journal, settings);
   session.report = ue.report;

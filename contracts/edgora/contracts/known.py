@@ -6,11 +6,9 @@ its hash. Nothing that takes money out may call this.
 
 A constructor can write any storage, such as earnings for the deployer, and still return known code. So the transaction
 that created the contract must be known too. For a region that is the shared contract's, because earlier code at that
-address could have made the region, with any storage. Anybody may have deployed a shared contract, also by way of another
-contract, which no transaction shows. So if that creation is not found, the payer is only warned.
+address could have made the region, with any storage.
 """
 
-import logging
 from bisect import bisect_left
 from collections.abc import Callable
 from contextlib import suppress
@@ -21,11 +19,10 @@ from edgora.wire.chain.region import region_code, shared_contract_of
 from edgora.wire.chain.settlement import created_address
 from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import EdgoraError, Refused
+from edgora.wire.errors import Refused
 
 __all__ = ["check_code", "check_contract", "constructed_address"]
 
-_log = logging.getLogger(__name__)
 _ACCEPT = "give its hash in --accept-code or EDGORA_ACCEPT_CODE"
 
 
@@ -43,11 +40,7 @@ def constructed_address(genesis: Genesis) -> bytes:
 
 
 async def check_contract(
-    genesis: Genesis,
-    chain: _Chain,
-    accept_code: str | None = None,
-    block_hint: int | None = 0,
-    warn: Callable[[str], None] = _log.warning,
+    genesis: Genesis, chain: _Chain, accept_code: str | None = None, block_hint: int | None = 0
 ) -> None:
     """Raise Refused unless the contract's code and creation are known, or the hash of its code is `accept_code`.
 
@@ -56,19 +49,14 @@ async def check_contract(
     code_hash = _check_hash(genesis, await chain.code_hash(genesis.market_address), accept_code)
     if _is_accepted(code_hash, accept_code):
         return
-    try:
-        found = await chain.creation(constructed_address(genesis), block_hint or 0)
-    except EdgoraError:
-        if not isinstance(genesis, RegionGenesis):
-            raise
-        found = None
-    _check_creation(genesis, code_hash, None if found is None else found[1], warn)
+    found = await chain.creation(constructed_address(genesis), block_hint or 0)
+    _check_creation(genesis, code_hash, None if found is None else found[1])
 
 
 def check_code(genesis: Genesis, eth: Any, accept_code: str | None = None, block_hint: int | None = 0) -> None:
     """Like `check_contract`, for a program that has its own connection: `eth` is `w3.eth` of a blocking web3.py.
 
-    Without the right `block_hint`, the provider must have the chain's old states. A warning is logged.
+    Without the right `block_hint`, the provider must have the chain's old states.
     """
     code = bytes(eth.get_code(genesis.market_address))
     if (shared := shared_contract_of(code)) is not None:
@@ -76,7 +64,7 @@ def check_code(genesis: Genesis, eth: Any, accept_code: str | None = None, block
     code_hash = _check_hash(genesis, keccak(code) if code else None, accept_code)
     if not _is_accepted(code_hash, accept_code):
         data = _creation_input(eth, constructed_address(genesis), block_hint or 0)
-        _check_creation(genesis, code_hash, data, _log.warning)
+        _check_creation(genesis, code_hash, data)
 
 
 def _creation_input(eth: Any, address: bytes, block_hint: int) -> bytes | None:
@@ -101,7 +89,7 @@ def _is_accepted(code_hash: bytes, accept_code: str | None) -> bool:
     return (accept_code or "").lower().removeprefix("0x") == code_hash.hex()
 
 
-def _check_creation(genesis: Genesis, code_hash: bytes, data: bytes | None, warn: Callable[[str], None]) -> None:
+def _check_creation(genesis: Genesis, code_hash: bytes, data: bytes | None) -> None:
     """Raise Refused unless `data`, the input of the creating transaction, is known. None means that none was found."""
     is_region = isinstance(genesis, RegionGenesis)
     contract = f"the contract 0x{genesis.market_address.hex()}, whose code has hash 0x{code_hash.hex()}"
@@ -114,9 +102,6 @@ def _check_creation(genesis: Genesis, code_hash: bytes, data: bytes | None, warn
             f"the chain's provider does not show the transaction that created {contract}: "
             "its constructor cannot be checked, and a dishonest one lets the deployer take your money"
         )
-        if is_region:
-            warn(detail)
-            return
         fix = f"use a provider that has that block and its state (an archive node); or if you trust the deployer, {_ACCEPT}"
         raise Refused(detail, field="accept_code", fix=fix)
     bytecodes = known_bytecodes("Regions" if is_region else "Settlement")

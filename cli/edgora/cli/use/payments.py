@@ -73,10 +73,6 @@ def _print_progress(sentence: str) -> None:
     print_wrapped(progress, sentence)
 
 
-def _print_warning(sentence: str) -> None:
-    print_wrapped(progress, f"warning: {sentence}")
-
-
 class ContractSession:
     """A blocking, interactive interface to the contract for one key."""
 
@@ -109,7 +105,7 @@ class ContractSession:
         """Raise Refused unless the contract of this consortium has known code and a known creation, or is accepted."""
         from edgora.contracts.known import check_contract
 
-        self.run(check_contract(genesis, self.chain, self._accept_code, block_hint or self.block_hint, _print_warning))
+        self.run(check_contract(genesis, self.chain, self._accept_code, block_hint or self.block_hint))
 
     def transact(
         self, what: str, function: str, *arguments: object, wei: int = 0, yes: bool, remember: bool = False

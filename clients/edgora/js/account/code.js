@@ -14,6 +14,10 @@ const DEV_CHAINS = [31337n, 131277322940537n];
 const GANACHE_CHAIN_ID = 1337n;
 const GANACHE_MARKS = [0xde7e1n, 0xde7e1n + 0x5e11an]; // the second is for approved sellers
 
+/** @param {Trust["genesis"]} genesis */
+export const isDevelopment = ({ chainId, consortiumId }) =>
+  DEV_CHAINS.includes(chainId) || (chainId === GANACHE_CHAIN_ID && GANACHE_MARKS.includes(BigInt(consortiumId) >> 32n));
+
 const ACCEPT = "give its hash as acceptCode, or to `edgora wallet deposit --accept-code`";
 
 /** The code at an address of the wallet's chain. @param {BrowserWallet} wallet @param {Uint8Array} address */
@@ -27,9 +31,8 @@ export const readCode = async (wallet, address) => unhex(await wallet.request({ 
  * @param {Uint8Array} code at the contract's address
  * @param {string | undefined} acceptCode
  * @param {() => Promise<unknown>} publishedBlock asks a node which block created the contract. The answer needs no trust.
- * @param {(sentence: string) => void} warn
  */
-export async function checkContract(trust, wallet, code, acceptCode, publishedBlock, warn) {
+export async function checkContract(trust, wallet, code, acceptCode, publishedBlock) {
   const sharedCode = trust.sharedContract ? await readCode(wallet, trust.sharedContract) : new Uint8Array();
   const hash = hex0x(keccak(code, sharedCode));
   if (acceptCode?.toLowerCase().replace(/^(0x)?/, "0x") === hash) return;
@@ -42,24 +45,21 @@ export async function checkContract(trust, wallet, code, acceptCode, publishedBl
       field: "acceptCode", fix: `upgrade this client; or if you trust that code, ${ACCEPT}`,
     });
   }
-  await checkCreation(trust, wallet, hash, await publishedBlock().catch(() => null), warn);
+  await checkCreation(trust, wallet, hash, await publishedBlock().catch(() => null));
 }
 
 /**
  * A constructor can write any storage, such as earnings for the deployer, and still return known code. For a region, that of the shared
  * contract counts: earlier code at its address could have made the region.
  * @param {Trust} trust @param {BrowserWallet} wallet @param {string} hash of the contract's code
- * @param {unknown} blockHint @param {(sentence: string) => void} warn
+ * @param {unknown} blockHint
  */
-async function checkCreation({ genesis, digest, contract, sharedContract }, wallet, hash, blockHint, warn) {
+async function checkCreation({ genesis, digest, contract, sharedContract }, wallet, hash, blockHint) {
   const named = `${sharedContract ? `the shared contract ${hex0x(sharedContract)} behind ` : ""}the contract ${hex0x(contract)}, whose code has hash ${hash}`;
   const input = await creationInput(wallet, sharedContract ?? contract, blockHint);
   if (!input) {
-    const { chainId, consortiumId } = genesis;
-    // Such a chain's money has no value, and it forgets old blocks.
-    if (DEV_CHAINS.includes(chainId) || (chainId === GANACHE_CHAIN_ID && GANACHE_MARKS.includes(BigInt(consortiumId) >> 32n))) return;
+    if (isDevelopment(genesis)) return; // its money has no value, and it forgets old blocks
     const detail = `your wallet's provider does not show the transaction that created ${named}: a dishonest constructor lets the deployer take your money`;
-    if (sharedContract) return warn(detail); // another contract may have made it honestly, which no transaction shows
     throw refused(detail, {
       field: "acceptCode", fix: `use a provider that has that block and its state (an archive node); or if you trust the deployer, ${ACCEPT}`,
     });

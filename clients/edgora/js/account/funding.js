@@ -76,8 +76,13 @@ async function findFaucet(session) {
  * @returns {Promise<string | undefined>}
  */
 async function depositFromWallet(session, wei, wallet, report, acceptCode) {
-  const { checkContract, readCode } = await import("./code.js"); // few pages need it
+  const { checkContract, isDevelopment, readCode } = await import("./code.js"); // few pages need it
   const { genesis, contract, exitDelayS } = session.trust;
+  if (!session.isKeyKept && !isDevelopment(genesis)) {
+    throw refused("this client's key is only in memory, so the deposit would be lost when it ends", {
+      field: "storage", fix: "give connect a storage, such as folderStorage(path), or a key that you have saved",
+    });
+  }
   const chainId = `0x${genesis.chainId.toString(16)}`;
   let isSending = false;
   try {
@@ -89,10 +94,7 @@ async function depositFromWallet(session, wei, wallet, report, acceptCode) {
     const code = await readCode(wallet, contract);
     if (!code.length) throw new Error(`its chain has no contract at ${hex0x(contract)}`);
     const publishedBlock = async () => (await session.get("/v1/contract")).creation_block;
-    await checkContract(session.trust, wallet, code, acceptCode, publishedBlock, (sentence) => {
-      console.warn(`edgora: ${sentence}`);
-      report("deposit", `warning: ${sentence}`);
-    });
+    await checkContract(session.trust, wallet, code, acceptCode, publishedBlock);
     // The ABI pads the address to 32 bytes.
     const data = hex0x(concat(DEPOSIT_FOR_SELECTOR, new Uint8Array(12), session.wallet.address));
     const value = `0x${wei.toString(16)}`;

@@ -79,6 +79,7 @@ export class Session extends Nodes {
   /** @type {Set<string>} "task executor" pairs: this executor has had the task's input directly from us */
   directUploads = new Set();
   hasWorkingRules = false; // whether an upgrade to the rules that new tasks need is proven (working-rules.js)
+  isKeyKept = false; // whether the user's key outlives this client
   reportsProgress = false; // whether the user has set `onEvent`, and so wants the ledger's events
 
   /**
