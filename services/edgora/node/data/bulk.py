@@ -30,7 +30,7 @@ from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
 from edgora.timeouts import shielded
 from edgora.wire.encoding.codec import decode, encode
-from edgora.wire.errors import NotFound, TooMany, Unavailable, WireError
+from edgora.wire.errors import NoSpace, NotFound, TooMany, Unavailable, WireError
 from edgora.wire.market.transactions import MAX_MODULE, Held, HeldPart, LongOffer, Offer, OfferFlag
 from edgora.wire.tasks import peer
 
@@ -199,7 +199,7 @@ class Bulk:
         """Store an upload unless it is already stored. Return whether it was new."""
         is_new = not self.has(area, key)
         if is_new:
-            await self._storage.put(area, key, data, owner)
+            await self._storage.put(area, key, data, owner, is_upload=True)
         elif isinstance(owner, bytes):  # an account takes over an anonymous upload; a str is an anonymous uploader
             self._storage.claim(area, key, owner)
         return is_new
@@ -234,7 +234,7 @@ class Bulk:
             return await self._peers.module(server, digest, offer_id)
 
         wasm = await self._peers.first_of(self._other_servers(servers), fetch_from, size)
-        with contextlib.suppress(TooMany):
+        with contextlib.suppress(TooMany, NoSpace):
             await access.grant(digest, offer.ue, offer.ue)
             if not self.has(StorageArea.MODULES, digest):
                 await self.put(StorageArea.MODULES, digest, wasm)
@@ -255,7 +255,9 @@ class Bulk:
             return fetched
 
         record = await self._peers.first_of(self._other_servers(servers), fetch_from, offer.input_octets)
-        with contextlib.suppress(TooMany):  # the caller has the input; the stored copy only serves other servers
+        with contextlib.suppress(
+            TooMany, NoSpace
+        ):  # the caller has the input; the stored copy only serves other servers
             await self.put(StorageArea.INPUTS, offer_id, encode(record), durable=durable)
         return record
 
@@ -266,7 +268,7 @@ class Bulk:
         record = InputRecord(offer, *opened_input(whole, whole.data, offer.input_digest))
         if part := await self._misfit(record):
             raise Unavailable(f"its source sent an input whose {part} is not the offer's")
-        with contextlib.suppress(TooMany):
+        with contextlib.suppress(TooMany, NoSpace):
             await self.put(StorageArea.INPUTS, offer_id, encode(record), durable=False, owner=sender)
         return record
 
@@ -322,7 +324,7 @@ class Bulk:
             except Unavailable:
                 continue
             copy = encode(ResultRecord(offer_id, code, digest, envelope))
-            with contextlib.suppress(TooMany, OSError):
+            with contextlib.suppress(TooMany, NoSpace, OSError):
                 await self.put(StorageArea.RESULTS, offer_id, copy, durable=False)
             return envelope, server
         raise Unavailable(
@@ -331,7 +333,7 @@ class Bulk:
 
     async def store_log(self, offer_id: bytes, log: Envelope, owner: bytes | None = None) -> None:
         """Store the sealed log of a run if there is space. A full store is not an error: logs are optional."""
-        with contextlib.suppress(TooMany):
+        with contextlib.suppress(TooMany, NoSpace):
             await self.put(StorageArea.LOGS, offer_id, encode(log), durable=False, owner=owner)
 
     async def read_log(self, offer_id: bytes) -> Envelope | None:

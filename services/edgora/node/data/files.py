@@ -22,7 +22,7 @@ from typing import Protocol, TypeVar
 
 from edgora.crypto.files import checksum
 from edgora.node.data.quota import Owner, Quota
-from edgora.node.data.storage import STRANGER_DIVISOR
+from edgora.node.data.storage import DISK_RESERVE, STRANGER_DIVISOR
 from edgora.ports.clock import Clock
 from edgora.ports.files import ChunkStore
 from edgora.wire.errors import Conflict, NoSpace, NotFound, Refused, TooMany
@@ -39,8 +39,6 @@ LEASE_MS = 120_000
 """How long an upload protects its file. That is the time that a client allows itself to get a task onto the ledger."""
 IDLE_MS = 3_600_000
 """A file that was unused for this long gives way to anybody's new file. Younger ones give way by `Quota`'s rules."""
-DISK_RESERVE = 256 * 2**20
-"""Files leave this much of the disk free, because a node stops if it cannot write the ledger's log."""
 _MIN_CHARGE = 64 * 1024
 """What the smallest file counts as. It bounds the number of files, whose manifests are in memory."""
 _OVERDRAFT_BYTES = 16 * MAX_PACK_BYTES

@@ -52,7 +52,7 @@ class DataParts:
         self.content_keys = ContentKeys(keys.sealing, keys.retired)
         total = sum(shares.values())
         quota = {area: share * settings.limits.disk_octets // total for area, share in shares.items()}
-        self.storage = Storage(member, blobs, quota)
+        self.storage = Storage(member, blobs, quota, chunks.free_bytes)
         file_quota = settings.limits.file_bytes or min(
             settings.limits.disk_octets, chunks.total_bytes() // _DISK_DIVISOR
         )

@@ -36,6 +36,9 @@ class Quota:
     def __contains__(self, key: bytes) -> bool:
         return key in self._owner_by_key
 
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self._owner_by_key)
+
     def size_of(self, key: bytes) -> int:
         """Return the bytes charged for a key, or 0 if the key is not in the index."""
         return self._blobs[self._owner_by_key[key]][key] if key in self._owner_by_key else 0

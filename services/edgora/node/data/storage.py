@@ -5,13 +5,18 @@ stranger. Each storage area (modules, inputs, results, logs) has a quota, and al
 When a quota is full, the least recently used blobs are evicted, except those that an unfinished task needs. An evicted
 module is fetched again from a server that has it.
 
+The ledger shares the disk. When that runs short, the inputs of finished tasks go first. Then the node takes no uploads
+and sells nothing, and at last it refuses even the writes of duties that it has. Results stay for their promised time.
+
 A module's key is its digest, to which a grant (`module_access`) adds an account. Any other blob's key is its task's
 offer id, to which a further copy of a result adds its cipher digest. An owner is an account's address (bytes) or a
 stranger's network address (str).
 """
 
 import asyncio
-from collections.abc import Mapping
+import errno
+import sys
+from collections.abc import Callable, Mapping
 
 from edgora.market.model.records import FINISHED, UNFINISHED
 from edgora.node.data.quota import Owner, Quota
@@ -20,11 +25,12 @@ from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member
 from edgora.ports.blobs import Blobs, StorageArea
 from edgora.timeouts import shielded
-from edgora.wire.errors import TooMany
+from edgora.wire.errors import NoSpace, TooMany
 from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.transactions import TaskState
+from edgora.wire.troubles import Trouble
 
-__all__ = ["EARLY_BYTES", "EARLY_MS", "Storage", "grant_key", "task_of"]
+__all__ = ["DISK_RESERVE", "EARLY_BYTES", "EARLY_MS", "Storage", "grant_key", "task_of"]
 
 STRANGER_DIVISOR = 16
 """All strangers together get 1/STRANGER_DIVISOR of each quota."""
@@ -34,6 +40,10 @@ STARTUP_OWNER = ""
 """The placeholder stranger who owns the inputs that were on disk at startup and belong to no task."""
 EARLY_BYTES, EARLY_MS = 2**17, 300_000
 """The largest result that may come before its task, and the longest that it may then have to wait (`early_results`)."""
+DISK_RESERVE = 256 * 2**20
+"""Uploads and files leave this much of the disk free, because a node stops if it cannot write the ledger's log."""
+_LEDGER_RESERVE = DISK_RESERVE // 2
+"""What even duties leave free. A checkpoint needs half of it for a new log."""
 _TEST_KEY, _TEST_BLOB = bytes(32), bytes(4096)
 _WRITE_MS, _BYTES_PER_MS = 50, 5_000
 """What a modest disk needs for a write."""
@@ -44,6 +54,10 @@ def task_of(key: bytes) -> bytes:
     return key[:32]
 
 
+def _disk_full() -> NoSpace:
+    return NoSpace("this server's disk is full", fix="use another node, or try again once its operator has freed space")
+
+
 def grant_key(module: bytes, account: bytes) -> bytes:
     return module + account
 
@@ -51,9 +65,17 @@ def grant_key(module: bytes, account: bytes) -> bytes:
 class Storage:
     """Writes and deletes blobs within the quotas. To read, use `blobs`."""
 
-    def __init__(self, member: Member, blobs: Blobs, quota: Mapping[StorageArea, int]) -> None:
-        """`quota` is the size of each storage area in bytes."""
-        self._member, self.blobs = member, blobs
+    def __init__(
+        self,
+        member: Member,
+        blobs: Blobs,
+        quota: Mapping[StorageArea, int],
+        free_bytes: Callable[[], int] = lambda: sys.maxsize,
+    ) -> None:
+        """`quota` is the size of each storage area in bytes, and `free_bytes` measures their disk."""
+        self._member, self.blobs, self._free_bytes = member, blobs, free_bytes
+        self._queued_bytes = 0
+        """Of the writes that have not ended."""
         is_needed = dict.fromkeys(StorageArea, self._is_task_unfinished) | {StorageArea.MODULES: self._is_module_in_use}
         is_needed[StorageArea.CALLS] = self._may_be_audited
         self._account_quotas = {
@@ -86,15 +108,67 @@ class Storage:
                     self._stranger_quotas[area].add_existing(STARTUP_OWNER, stored.key, stored.octets)
 
     async def put(
-        self, area: StorageArea, key: bytes, data: bytes, owner: Owner | None = None, *, durable: bool = True
+        self,
+        area: StorageArea,
+        key: bytes,
+        data: bytes,
+        owner: Owner | None = None,
+        *,
+        durable: bool = True,
+        is_upload: bool = False,
     ) -> None:
-        """Store a blob. Raises TooMany if it does not fit the quota.
+        """Store a blob. Raises TooMany if it does not fit the quota, and NoSpace if it does not fit the disk.
 
         If `owner` is None, the blob is charged to the UE of its task, or to NOBODY if there is no such task. A write
         that has started completes even if the caller is cancelled.
         """
+        if not self._fits(len(data), DISK_RESERVE):
+            await self._delete_unowed()
+            if not self._fits(len(data), DISK_RESERVE if is_upload else _LEDGER_RESERVE):
+                raise _disk_full()
         self._charge(area, key, len(data), self._payer(key) if owner is None else owner)
-        await shielded(self._write_serialized(area, key, data, durable))
+        self._queued_bytes += len(data)
+        await shielded(self._write_queued(area, key, data, durable))
+
+    async def _write_queued(self, area: StorageArea, key: bytes, data: bytes, durable: bool) -> None:
+        try:
+            await self._write_serialized(area, key, data, durable)
+        except OSError as error:
+            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+                raise _disk_full() from None
+            raise
+        finally:
+            self._queued_bytes -= len(data)
+
+    def _fits(self, octets: int, reserve: int) -> bool:
+        return self._free_bytes() - self._queued_bytes - octets >= reserve
+
+    def _unowed(self) -> dict[tuple[StorageArea, bytes], int]:
+        """Return the sizes of the inputs that can no longer be audited or disputed. One without a task may yet get one."""
+        return {
+            (area, key): self._account_quotas[area].size_of(key)
+            for area in (StorageArea.INPUTS, StorageArea.CALLS)
+            for key in self._account_quotas[area]
+            if not self._is_task_unfinished(key) and self._payer(key) != NOBODY
+        }
+
+    async def _delete_unowed(self) -> None:
+        async with self._write_lock:
+            unowed = self._unowed()
+            for area, key in unowed:
+                self._drop(area, key)
+            self._evicted |= unowed.keys()
+            for area, key in self._evicted.copy():
+                await asyncio.to_thread(self.blobs.delete, area, key)
+                self._evicted.discard((area, key))
+
+    def trouble(self) -> Trouble | None:
+        """Return why this server must take no new duty, and the cure; None if it may."""
+        if self._fits(0, DISK_RESERVE) or self._fits(-sum(self._unowed().values()), DISK_RESERVE):
+            return None
+        return Trouble(
+            f"its disk has less than {DISK_RESERVE // 2**20} MiB free", "free some space on the disk of its data"
+        )
 
     def put_empty(self, area: StorageArea, key: bytes, owner: Owner) -> None:
         """Like `put`, for a caller that cannot wait. What it evicts is deleted with the next `put`."""

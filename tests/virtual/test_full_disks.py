@@ -1,0 +1,32 @@
+"""Users' data leaves the ledger its part of a node's disk."""
+
+from edgora.node.data.storage import DISK_RESERVE
+from edgora.ports.blobs import StorageArea
+from virtual import Virtual
+from virtual.test_gateway_jobs import MATMUL, keyed, product
+
+
+def test_full_nodes_drop_what_they_do_not_owe_then_refuse_and_sell_nothing(monkeypatch):
+    free = [2**40]
+    monkeypatch.setattr("edgora.adapters.disk.chunk_files.ChunkFiles.free_bytes", lambda _: free[0])
+    with Virtual() as platform, platform.gateway() as http:
+
+        def stored(area):
+            return sum(len(list(node._data.storage.blobs.all(area))) for node in platform.simulated.nodes)
+
+        def capacities():
+            return [server["advert"]["capacity"] for server in platform.get("/v1/servers").json()["items"]]
+
+        task = http.post(MATMUL, content=product(1)).headers["Edgora-Task"]
+        platform.until(lambda: platform.get(f"/v1/tasks/{task}").json()["state"] == "SETTLED")
+        results, before = stored(StorageArea.RESULTS), capacities()
+        inputs = stored(StorageArea.INPUTS)
+        free[0] = DISK_RESERVE // 2
+        answer = http.post(MATMUL, content=product(2), headers=keyed("a"))
+        assert (answer.status_code, "disk is full" in answer.text) == (507, True), answer.text
+        assert stored(StorageArea.INPUTS) < inputs, "a node that was asked for room has dropped its copy"
+        assert stored(StorageArea.RESULTS) == results
+        platform.until(lambda: max(capacities()) <= 1)
+        free[0] = 2**40
+        platform.until(lambda: capacities() == before)
+        assert http.post(MATMUL, content=product(2), headers=keyed("a")).json()["c"] == [[6.0]]
