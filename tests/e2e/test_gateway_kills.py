@@ -6,6 +6,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -21,16 +22,20 @@ WORDS = [first + second for first in "abcde" for second in "fghij"] * 2
 """Each takes the same fuel. Equal bodies under two keys are two jobs."""
 
 
+def announcement(process):
+    said = b""
+    while not said.endswith(b"}\n"):
+        said += next(process.stdout)
+    return json.loads(said)
+
+
 @contextmanager
 def gateway(platform, home):
     """Yield an HTTP client, the address that pays, and what kills the gateway."""
     command = [*EDGORA, "gateway", "--play", "--json", "--listen=127.0.0.1:0", *(f"--node={u}" for u in platform.urls)]
     with subprocess.Popen(command, env=os.environ | {"EDGORA_HOME": str(home)}, stdout=subprocess.PIPE) as process:
         try:
-            said = b""
-            while not said.endswith(b"}\n"):
-                said += next(process.stdout)
-            started = json.loads(said)
+            started = announcement(process)
             with web.client(base_url=started["gateway"]) as http:
                 yield http, started["address"], process.kill
         finally:
@@ -63,3 +68,25 @@ def test_fifty_keyed_requests_pay_once_although_the_gateway_is_killed_twice(tmp_
         results = [edge.finish(bytes.fromhex(task["id"][2:])).result for task in max(listed, key=len)]
     paid_runs = sum(ceil_div(one.fuel_used, fuel_of_one + SHARE_FUEL) for one in results if one and one.code == "OK")
     assert paid_runs == 50
+
+
+def test_a_gateway_with_its_owners_key_serves_only_who_can_read_its_token(tmp_path):
+    environment = {name: value for name, value in os.environ.items() if name != "EDGORA_GATEWAY_TOKEN"}
+    tokens = set()
+    with Embedded() as platform:
+        command = [*EDGORA, "gateway", "--json", "--listen=127.0.0.1:0", f"--node={platform.urls[0]}"]
+        for _ in range(2):
+            with subprocess.Popen(
+                command, env=environment | {"EDGORA_HOME": str(tmp_path)}, stdout=subprocess.PIPE
+            ) as process:
+                try:
+                    started = announcement(process)
+                    path = Path(started["token_file"])
+                    tokens.add(token := path.read_text())
+                    assert path.stat().st_mode & 0o077 == 0
+                    with web.client(base_url=started["gateway"]) as http:
+                        assert http.get("/v1/jobs").status_code == 401
+                        assert http.get("/v1/jobs", headers={"Authorization": f"Bearer {token}"}).json() == []
+                finally:
+                    process.kill()
+    assert len(tokens) == 1

@@ -1,5 +1,6 @@
 """What the gateway's callers and operators learn while the consortium has no quorum."""
 
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
@@ -8,11 +9,11 @@ from edgora import NoResult
 from edgora.client.maps.attempts import deliver_patiently
 from edgora.wire.errors import NotFound
 from support.plugins.sizes import sampled
-from virtual.test_gateway_jobs import MATMUL, product, tasks
+from virtual.test_gateway_jobs import MATMUL, keyed, product, tasks
 
 
 @pytest.mark.parametrize("outage_s", sampled([0, 300]))
-def test_a_waiting_request_learns_why_and_its_job_goes_on(platform, outage_s):
+def test_a_waiting_request_with_a_key_learns_why_and_its_job_goes_on(platform, outage_s):
     with platform.gateway() as http:
         task = http.post(MATMUL, content=product(1)).headers["Edgora-Task"]
         assert platform.get(f"/v1/search?q={task}").json()["matches"] == [{"kind": "task", "id": task}]
@@ -20,7 +21,7 @@ def test_a_waiting_request_learns_why_and_its_job_goes_on(platform, outage_s):
         for node in (2, 3):
             platform.stop_node(node)
         try:
-            answer = http.post(MATMUL, content=product(2))
+            answer = http.post(MATMUL, content=product(2), headers=keyed("a"))
             job = answer.headers["Location"]
             assert http.get(job).json()["state"] == "running"
             for each in (answer, http.get(f"{job}/result"), http.get("/readyz")):
@@ -33,6 +34,27 @@ def test_a_waiting_request_learns_why_and_its_job_goes_on(platform, outage_s):
                 platform.start_node(node)
         assert http.get(f"{job}/result").json().get("c") == [[6.0]], http.get(job).text
         assert sum(bool(task["result"]) for task in tasks(platform, http)) == 2
+
+
+def test_without_a_key_only_a_request_that_has_paid_nothing_gets_503(platform):
+    with platform.gateway() as http, ThreadPoolExecutor(1) as pool:
+        http.post(MATMUL, content=product(1)).raise_for_status()
+        for node in (2, 3):
+            platform.stop_node(node)
+        try:
+            signed = pool.submit(http.post, MATMUL, content=product(2))
+            platform.until(lambda: http.get("/v1/jobs?state=running").json())
+            platform.sleep(60)
+            refused = [http.post(MATMUL, content=product(3)) for _ in range(3)]
+            assert not signed.done()
+        finally:
+            for node in (2, 3):
+                platform.start_node(node)
+        assert [(answer.status_code, "nothing was paid" in answer.text) for answer in refused] == [(503, True)] * 3
+        assert signed.result().json()["c"] == [[6.0]]
+        platform.until(lambda: http.get("/readyz").is_success)
+        assert http.post(MATMUL, content=product(3)).json()["c"] == [[9.0]]
+        assert len(tasks(platform, http)) == 3
 
 
 @pytest.mark.parametrize(("reason", "status"), [("NOTHING_FILED", 503), ("CANCELLED", 503), ("BAD_INPUT", 400)])
@@ -83,7 +105,7 @@ def test_a_full_backlog_leaves_places_for_a_caller_who_waits(platform, monkeypat
         try:
             backlog = [http.post(f"{MATMUL}?wait=false", content=product(n)) for n in range(41)]
             assert [answer.status_code for answer in backlog] == [202] * 40 + [429]
-            waiting = http.post(MATMUL, content=product(50)).headers["Location"]
+            waiting = http.post(MATMUL, content=product(50), headers=keyed("a")).headers["Location"]
             states = [http.get(job).json()["state"] for job in (backlog[39].headers["Location"], waiting)]
             assert states == ["queued", "running"]
         finally:

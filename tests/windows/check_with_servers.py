@@ -118,7 +118,7 @@ def test_a_deposit_is_paid_on_the_chain():
 
 
 def test_the_gateway_serves_until_ctrl_c():
-    with python(GATEWAY, "gateway", "--listen", "127.0.0.1:0") as gateway, http_client(timeout=None) as http:
+    with python(GATEWAY, "gateway", "--play", "--listen", "127.0.0.1:0") as gateway, http_client(timeout=None) as http:
         url = next(filter(None, (re.match("gateway: (.*?);", line) for line in gateway.stderr)))[1]
         assert b"6.0" in http.post(f"{url}/v1/run/matmul", json={"a": [[2]], "b": [[3]]}).content
         output_of(gateway)

@@ -31,6 +31,7 @@ from edgora.client.proofs import Check, ProofDocument, check_document, document_
 from edgora.client.sharing.signed import bills_with_tasks
 from edgora.client.shell import node_urls
 from edgora.client.tasks.lies import look_for_lies
+from edgora.client.tasks.stored.database import DiskFull
 from edgora.client.tasks.stored.handover import forget_results
 from edgora.client.tasks.ticket import ticket_of
 from edgora.client.tiles import TilePosition, TileResults, rebuild_outputs
@@ -44,6 +45,7 @@ __all__ = [
     "SANDBOX",
     "SILENCE_MESSAGE",
     "Check",
+    "DiskFull",
     "Found",
     "Header",
     "KernelInput",

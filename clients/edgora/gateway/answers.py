@@ -107,6 +107,8 @@ async def describe(jobs: Jobs, job: GatewayJob) -> JobBody:
 async def answer(request: Request, jobs: Jobs, asked: JobRequest, preferred: Preferences) -> Response:
     """Answer a request that pays, whose body is read: with its result or error, or with its job."""
     try:
+        if preferred.key is None and preferred.wait_s is None:
+            await jobs.quorum.require()
         job, is_repeat = await jobs.accept(asked, preferred.key, is_awaited=preferred.wait_s is None)
     except Exception:
         asked.body.remove()
@@ -116,10 +118,13 @@ async def answer(request: Request, jobs: Jobs, asked: JobRequest, preferred: Pre
     if preferred.wait_s != 0 and job.has_answer:
         response = await _outcome(jobs, job, request, has_room=preferred.wait_s is not None or jobs.table.has_room)
     elif no_quorum is not None:
-        job.record.is_detached = True  # its caller now has a way to come back for it
-        jobs.table.update(job)
-        response = problem_response(problem_of(goes_on(job, no_quorum)), request.scope["path"])
-        headers["Location"] = f"/v1/jobs/{job.id}"
+        if job.record.is_detached:
+            no_quorum, headers["Location"] = goes_on(job, no_quorum), f"/v1/jobs/{job.id}"
+        else:
+            no_quorum = NoQuorum(
+                no_quorum.detail, field=no_quorum.field, fix="start the silent nodes; nothing was paid"
+            )
+        response = problem_response(problem_of(no_quorum), request.scope["path"])
     else:
         response = JSONResponse((await describe(jobs, job)).model_dump(), 202, {"Location": f"/v1/jobs/{job.id}"})
         headers |= {_APPLIED: preferred.applied} if preferred.applied else {}
@@ -149,11 +154,21 @@ async def _await_answer(request: Request, jobs: Jobs, job: GatewayJob, wait_s: i
         while not job.has_answer:
             await job.changed()
 
+    async def loses_quorum() -> NoQuorum:
+        """A caller without a key would ask again, and pay twice: a signed task may run before any cancellation."""
+        while True:
+            cause = await jobs.quorum.lost()
+            if job.record.is_detached:
+                return cause
+            if not job.may_have_paid:
+                job.interrupt()
+                return cause
+
     hung_up = asyncio.ensure_future(request.receive())  # the body is read, so nothing else can come
     hung_up.add_done_callback(lambda _: None if job.record.is_detached else job.interrupt())
     job.task.add_done_callback(lambda _: hung_up.cancel())
     begun = asyncio.create_task(begins())
-    lost = asyncio.create_task(jobs.quorum.lost()) if wait_s is None else asyncio.Future[NoQuorum]()
+    lost = asyncio.create_task(loses_quorum()) if wait_s is None else asyncio.Future[NoQuorum]()
     job.callers += 1
     try:
         ends: list[asyncio.Future[Any]] = [begun, hung_up, lost]

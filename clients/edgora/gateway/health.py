@@ -32,7 +32,7 @@ def router(jobs: Jobs) -> APIRouter:
         for name, meaning, value in (
             ("ready", "1 if a node answers, and has a quorum", await jobs.quorum.trouble() is None),
             ("limit_wei", "The spending limit", budget.limit),
-            ("spent_wei", "Spent since the gateway started", budget.spent),
+            ("spent_wei", "What counts against the limit", budget.spent),
             ("held_wei", "The most that unfinished tasks can cost", budget.held),
             ("unfetched_bytes", "The room that unfetched results take", jobs.table.unfetched_bytes),
         ):

@@ -1,5 +1,6 @@
 """The gateway's own errors, and how an error looks in each of its three protocols."""
 
+import errno
 import logging
 from collections.abc import Sequence
 from dataclasses import asdict, replace
@@ -13,7 +14,7 @@ from starlette.responses import JSONResponse, Response
 from edgora.adapters.net.access import NoToken
 from edgora.adapters.net.idempotency_key import KEY_HEADER, KeyReused
 from edgora.client import NoResult, ProgramFailed, Untrusted
-from edgora.wire.errors import Conflict, EdgoraError, NotFound, Refused, Unavailable
+from edgora.wire.errors import Conflict, EdgoraError, NoSpace, NotFound, Refused, Unavailable
 from edgora.wire.problems import problem_from_error
 from edgora.wire.rest import Problem
 
@@ -122,6 +123,8 @@ def problem_of(error: BaseException) -> Problem:
             known = (_LostUnpaid if error.is_certain else TaskLost)(error.detail)
         case EdgoraError():
             known = error
+        case OSError(errno=errno.ENOSPC | errno.EDQUOT):
+            known = NoSpace(f"the gateway cannot write to its disk: {error.strerror}", fix="free some disk space")
         case RequestValidationError() | ValidationError():
             known = _first_fault(error.errors())
         case HTTPException(status_code=405):

@@ -160,7 +160,7 @@ def router(jobs: Jobs, catalogue: Catalogue, models: "Models") -> APIRouter:
             spent_wei=str(budget.spent),
             unsettled_wei=str(budget.unsettled),
             held_wei=str(budget.held),
-            left_wei=str(budget.limit - budget.spent - budget.held),
+            left_wei=str(max(0, budget.limit - budget.spent - budget.held)),
         )
 
     return routes

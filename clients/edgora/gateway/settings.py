@@ -38,7 +38,7 @@ class GatewaySettings:
     host: str = "127.0.0.1"
     port: int = DEFAULT_PORT
     limit: int = DEFAULT_LIMIT
-    """The most wei to spend until the gateway ends."""
+    """The most wei to spend, together with the earlier gateways in `folder`."""
     token: str = field(default="", repr=False)
     names: tuple[str, ...] = ()
     """Host names by which callers reach it, besides localhost."""

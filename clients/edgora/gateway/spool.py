@@ -38,6 +38,8 @@ MAX_JSON_BYTES = 2**25
 """Parsed, JSON and texts take many times their size."""
 _CAPACITY = 8 * 2**30
 """A few of the largest requests."""
+_RESERVE = 32 * 2**20
+"""For results, proofs and the databases."""
 _PREFIX = "edgora_"
 _SILENCE_S = 60
 _PART_IN_MEMORY = 2**16
@@ -91,6 +93,12 @@ class Spool:
         with _disk_errors():
             self.root.mkdir(mode=0o700, exist_ok=True)  # systems clean their temporary folder
             return Folder(self, Path(tempfile.mkdtemp(prefix=_PREFIX, dir=self.root)))
+
+    def require_room(self, body_bytes: int) -> None:
+        """Raise NoSpace unless a job's result is likely to fit. Once it is paid for, that would come too late."""
+        with _disk_errors():
+            if shutil.disk_usage(self.root).free < _RESERVE + body_bytes:
+                raise OSError(errno.ENOSPC, f"it has less than {format_bytes(_RESERVE + body_bytes)} free")
 
     def adopt(self, name: str, digests: dict[str, str]) -> "Folder":
         """Return a folder that is on the disk already."""

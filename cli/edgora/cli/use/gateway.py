@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shlex
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
@@ -24,7 +25,8 @@ def gateway(
         str, typer.Option(help="HOST:PORT to serve on. Beyond loopback, set the token in EDGORA_GATEWAY_TOKEN.")
     ] = "127.0.0.1:8070",
     limit: Annotated[
-        str | None, typer.Option(help="The most to spend until it ends. Default: 0.01ether, or 10ether with --play.")
+        str | None,
+        typer.Option(help="The most to spend, over all its starts. Default: 0.01ether, or 10ether with --play."),
     ] = None,
     offer: Annotated[
         list[str] | None,
@@ -66,7 +68,7 @@ def gateway(
     from edgora.cli.use.ue_client import open_client
     from edgora.client import Wallet
     from edgora.client.tools import edgora_home, format_money
-    from edgora.gateway.jobs.folder import play_wallet
+    from edgora.gateway.jobs.folder import own_token, play_wallet
     from edgora.gateway.jobs.store import NoFolder
     from edgora.gateway.server import serve
     from edgora.gateway.settings import DEFAULT_LIMIT, PLAY_LIMIT, TOKEN_VARIABLE, GatewaySettings, curl_line
@@ -96,6 +98,13 @@ def gateway(
         with open_client(node, key, genesis_id) as client:  # it checks and keeps the pin, as for any other command
             wallet, genesis_id = client.wallet, f"0x{client.trust.id.hex()}"
 
+    whose = "play" if play else f"0x{wallet.address.hex()}"
+    default = edgora_home() / "gateways" / f"{whose}-{settings.host}-{settings.port}".replace(":", "_")
+    token_file = None
+    if not (play or settings.token):
+        token, token_file = own_token(default if folder is None else folder.expanduser())
+        settings = replace(settings, token=token)
+
     def announce(url: str, kept: Path | None) -> None:
         owner = play_wallet(kept, wallet) if play and kept else wallet
         document = {
@@ -103,23 +112,23 @@ def gateway(
             "address": f"0x{owner.address.hex()}",
             "limit_wei": str(settings.limit),
             "folder": kept and str(kept),
+            "token_file": token_file and str(token_file),
         }
         money = format_money(settings.limit) + (" to play with" if play else "")
         announce_server(f"gateway: {url}; limit: {money}; Ctrl-C ends it", document, as_json=as_json)
         if not as_json and not published_on_loopback:  # which port the container's is published as, it cannot know
-            header = f' -H "Authorization: Bearer ${TOKEN_VARIABLE}"' if settings.token else ""
-            progress.print(f"try: {curl_line(url)}{header}", highlight=False, soft_wrap=True)
+            shown = f"$(cat {shlex.quote(str(token_file))})" if token_file else f"${TOKEN_VARIABLE}"
+            header = f' -H "Authorization: Bearer {shown}"' if settings.token else ""
+            progress.print(f"try: {curl_line(url)}{header}", highlight=False, markup=False, soft_wrap=True)
 
     def run(kept: Path | None) -> None:
         server = serve(replace(settings, folder=kept), nodes_or_local(node), wallet, genesis_id, inside=inside)
         asyncio.run(_until_signal(server, lambda url: announce(url, kept)))
 
-    whose = "play" if play else f"0x{wallet.address.hex()}"
-    default = edgora_home() / "gateways" / f"{whose}-{settings.host}-{settings.port}".replace(":", "_")
     try:
         run(default if folder is None else folder.expanduser())
-    except NoFolder as error:  # a container's home may be read-only, and many gateways may ask for port 0
-        if folder is not None or (settings.port and default.is_dir()):
+    except NoFolder as error:  # a container's home may be read-only. Without a folder, a restart renews the limit
+        if folder is not None or not play or (settings.port and default.is_dir()):
             raise
         warning = f"{error.detail}; so jobs and idempotency keys end with this gateway. To keep them, give --folder"
         progress.print(warning, highlight=False, markup=False, soft_wrap=True)

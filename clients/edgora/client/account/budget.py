@@ -187,6 +187,11 @@ class Budget:
                     bill.promised -= covered
             self.follow(task)
 
+    def adopt(self, task: bytes, offer: Offer, fee: int) -> None:
+        """Hold a task that an earlier process may have signed, even beyond the limit."""
+        with self._lock:
+            self._holds[task] = Hold(offer, None, fee, offer.max_cost + fee, is_awaited=False)
+
     def follow(self, task: bytes) -> None:
         with self._lock:
             if (bill := self._bill.get()) is not None:

@@ -34,10 +34,10 @@ from edgora.client.network.steps import Flow, ReadJournal, WriteJournal
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.records import Entries, Indexed, Record, all_with, newest_with, open_maps
+from edgora.client.tasks.stored.database import refusal_of
 from edgora.client.tasks.stored.handover import RESULTS_KEPT_MS, is_held, results_folder
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.decoding import prepared
-from edgora.wire.errors import Refused
 
 __all__ = [
     "Interrupted",
@@ -173,7 +173,9 @@ class ResultFolder:
                 file.write(delivery.output)
         except OSError as error:
             detail = f"a result cannot be kept in {self._folder}: {error.strerror}"
-            raise Refused(detail, field="journal", fix="free some space on its disk, and run the same again") from None
+            raise refusal_of(error)(
+                detail, field="journal", fix="free some space on its disk, and run the same again"
+            ) from None
 
     def read(self, ticket: Ticket) -> Delivery | None:
         """Return None for a result that is missing, or that a crash has left incomplete."""

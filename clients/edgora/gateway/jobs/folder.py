@@ -1,11 +1,13 @@
 """The folder in which a gateway's work outlives it.
 
-jobs.sqlite   jobs, keys and the list of uploads (`store`). Its lock keeps a second gateway out
+jobs.sqlite   jobs, keys, the list of uploads and what was spent (`store`). Its lock keeps a second gateway out
 spool/        bodies, results and uploads
 journal*      the client's journal of signed tasks
 play.key      the key of a gateway with play money
+token         what callers must send, unless the owner has chosen it
 """
 
+import secrets
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
@@ -16,11 +18,13 @@ from edgora.client import Journal, Wallet
 from edgora.client.tools import forget_results
 from edgora.gateway.catalogue import Catalogue
 from edgora.gateway.jobs.store import NoFolder, Store
+from edgora.gateway.jobs.stored_budget import StoredBudget
 from edgora.gateway.jobs.table import JobTable
-from edgora.gateway.settings import GatewaySettings
+from edgora.gateway.settings import TOKEN_VARIABLE, GatewaySettings
 from edgora.gateway.spool import Spool
+from edgora.wire.errors import Refused
 
-__all__ = ["GatewayFolder", "open_folder", "play_wallet"]
+__all__ = ["GatewayFolder", "open_folder", "own_token", "play_wallet"]
 
 
 class GatewayFolder(NamedTuple):
@@ -29,6 +33,7 @@ class GatewayFolder(NamedTuple):
     catalogue: Catalogue
     wallet: Wallet
     journal: Journal | None
+    budget: StoredBudget
 
 
 @contextmanager
@@ -50,7 +55,7 @@ def open_folder(settings: GatewaySettings, wallet: Wallet) -> Iterator[GatewayFo
         spool.remove_unknown(job.folder for job in jobs.summaries())
         if journal is not None and not jobs.resumable():
             forget_results(journal.path)
-        yield GatewayFolder(spool, jobs, catalogue, wallet, journal)
+        yield GatewayFolder(spool, jobs, catalogue, wallet, journal, StoredBudget(settings.limit, store))
 
 
 def _make_spool(folder: Path) -> Path:
@@ -68,3 +73,17 @@ def play_wallet(folder: Path, new: Wallet) -> Wallet:
         return Wallet.load(path)
     new.save(path)
     return new
+
+
+def own_token(folder: Path) -> tuple[str, Path]:
+    """Return the token in a gateway's folder, and its file. The first call makes both. Raises Refused."""
+    path = folder / "token"
+    try:
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        path.touch(0o600)
+        if not (token := path.read_text("ascii").strip()):
+            path.write_text(token := secrets.token_hex(24), "ascii")
+    except (OSError, UnicodeError) as error:
+        fix = f"give another --folder, or a token of your own in {TOKEN_VARIABLE}"
+        raise Refused(f"the gateway cannot keep its token: {error}", field="folder", fix=fix) from None
+    return token, path

@@ -11,7 +11,7 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from edgora.client import BudgetSpent, Untrusted
-from edgora.client.tools import NamedBill
+from edgora.client.tools import DiskFull, NamedBill
 from edgora.gateway.jobs.channel_use import ChannelUse
 from edgora.gateway.jobs.request import JobRequest
 from edgora.gateway.problems import KEY_HEADER, Gone, OverLimit, RequestLost, problem_of
@@ -24,7 +24,7 @@ __all__ = ["Event", "GatewayJob", "JobRecord", "JobState", "Output", "unix_ms"]
 
 JobState = Literal["queued", "running", "succeeded", "failed", "cancelled"]
 
-_INTERRUPTIONS = (Unavailable, Untrusted, TooMany, BudgetSpent, OverLimit, DepositShort, RequestLost)
+_INTERRUPTIONS = (Unavailable, Untrusted, TooMany, BudgetSpent, OverLimit, DepositShort, RequestLost, DiskFull)
 """After these, the journal gives a job the tasks that it has paid. After other errors, it would pay for them again."""
 _KEPT_EVENTS = 200
 _ERROR = "error"

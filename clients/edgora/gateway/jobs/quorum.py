@@ -24,6 +24,7 @@ class QuorumWatch:
         self._client = client
         self._checking: asyncio.Task[Unavailable | None] | None = None
         self._checked_s = -math.inf
+        self._is_lost = False
 
     async def trouble(self) -> Unavailable | None:
         """Return why no task can be ordered now, or None."""
@@ -40,7 +41,15 @@ class QuorumWatch:
             if not isinstance(trouble := await self.trouble(), NoQuorum):
                 in_a_row = 0
             elif (in_a_row := in_a_row + 1) >= _CHECKS:
+                self._is_lost = True
                 return trouble
+
+    async def require(self) -> None:
+        """Raise NoQuorum while a loss lasts that `lost` has found."""
+        if self._is_lost:
+            if isinstance(trouble := await self.trouble(), NoQuorum):
+                raise NoQuorum(trouble.detail, field=trouble.field, fix="start the silent nodes; nothing was paid")
+            self._is_lost = False
 
     def close(self) -> None:
         if self._checking is not None:

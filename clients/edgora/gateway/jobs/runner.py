@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from edgora.client import AsyncClient, Budget, BudgetSpent, Tell, Untrusted
+from edgora.client import AsyncClient, BudgetSpent, Tell, Untrusted
 from edgora.client.tools import SILENCE_MESSAGE, format_money, look_for_lies
 from edgora.gateway.jobs.channel_use import JobChannels
 from edgora.gateway.jobs.fees import JobFees
@@ -81,7 +81,7 @@ class Jobs:
         inside: bool,
         channels_of: Callable[[AsyncClient], JobChannels],
     ) -> None:
-        self.spool, self.table, self.budget = folder.spool, folder.jobs, Budget(settings.limit)
+        self.spool, self.table, self.budget = folder.spool, folder.jobs, folder.budget
         self.client = AsyncClient(
             nodes,
             folder.wallet,
@@ -177,13 +177,14 @@ class Jobs:
         left, limit = format_money(self.max_cost(None)), format_money(self.budget.limit)
         need = "needs more" if needed is None else f"can cost {format_money(needed)}"
         detail = f"{left} are left of the gateway's limit of {limit}, and this request {need}"
-        fix, unsettled = "start the gateway again, with a higher --limit", self.budget.unsettled
+        fix = f"start the gateway with a higher --limit, which also covers the {format_money(self.budget.spent)} spent so far"
+        unsettled = self.budget.unsettled
         if unsettled and self.max_cost(None) + unsettled >= (needed or 0):
             fix += f", or wait: part of {format_money(unsettled)} for gas comes back"
         return OverLimit(detail, field="limit", fix=fix)
 
     async def keep_settling(self) -> None:
-        spent = 0
+        spent = self.budget.spent
         while True:
             await asyncio.sleep(_POLL_S)
             with suppress(EdgoraError):  # so that even the first job can tell an outage from a wrong address
@@ -198,7 +199,7 @@ class Jobs:
 
     def max_cost(self, asked: int | None) -> int:
         """Return the most that a job may cost. With this, the SDK gives a program no more fuel than can be paid."""
-        left = self.budget.limit - self.budget.spent
+        left = max(0, self.budget.limit - self.budget.spent)
         return left if asked is None else min(asked, left)
 
     async def close(self, patience_s: float) -> None:
@@ -239,6 +240,7 @@ class Jobs:
                     await _require_intact(request.upload.folder, f"upload {request.name}")
                 plan = await self.planners[request.route](request)
             async with self._turns.taken(plan.memory, lambda: job.callers > 0):
+                self.spool.require_room(request.body.size)
                 self.table.begin(job)
                 await self._through_outages(job, self._connect)
                 await _require_intact(request.body, "body")

@@ -1,4 +1,7 @@
-"""The gateway's database: its jobs, its callers' idempotency keys, and the list of uploads. Their files are in the spool."""
+"""The gateway's database: its jobs, its callers' idempotency keys, the list of uploads, and what it has spent.
+
+Their files are in the spool.
+"""
 
 import logging
 import sqlite3
@@ -14,7 +17,9 @@ from edgora.decoding import prepared
 from edgora.gateway.catalogue import Upload
 from edgora.gateway.jobs.job import JobRecord
 from edgora.gateway.spool import Folder, Spool
+from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import NoSpace, Refused
+from edgora.wire.market.transactions import LongOffer, Offer
 
 __all__ = ["KeyUse", "NoFolder", "Store"]
 
@@ -30,6 +35,8 @@ CREATE TABLE IF NOT EXISTS jobs (number INTEGER PRIMARY KEY, record BLOB NOT NUL
 CREATE TABLE IF NOT EXISTS keys (key TEXT PRIMARY KEY, digest TEXT NOT NULL, job TEXT NOT NULL, ended_ms INTEGER);
 CREATE INDEX IF NOT EXISTS keys_by_end ON keys (ended_ms);
 CREATE TABLE IF NOT EXISTS uploads (record BLOB NOT NULL);
+CREATE TABLE IF NOT EXISTS spent (one INTEGER PRIMARY KEY, wei TEXT NOT NULL);
+CREATE TABLE IF NOT EXISTS holds (task BLOB PRIMARY KEY, is_long INTEGER NOT NULL, offer BLOB NOT NULL, fee TEXT NOT NULL);
 PRAGMA user_version = {_FORMAT};
 """
 
@@ -88,6 +95,25 @@ class Store:
     def key_use(self, key: str) -> KeyUse | None:
         row = self._database.execute("SELECT digest, job FROM keys WHERE key = ?", (key,)).fetchone()
         return None if row is None else KeyUse(*row)
+
+    def spending(self) -> tuple[int, list[tuple[bytes, Offer, int]]]:
+        """Return what ended tasks have cost, and each other task with its offer and its highest fee."""
+        with self._reading():
+            spent = sum(int(wei) for (wei,) in self._database.execute("SELECT wei FROM spent"))
+            rows = self._database.execute("SELECT task, is_long, offer, fee FROM holds")
+            return spent, [
+                (task, decode(data, LongOffer if long else Offer), int(fee)) for task, long, data, fee in rows
+            ]
+
+    def save_hold(self, task: bytes, offer: Offer, fee: int) -> None:
+        with self._writing() as database:
+            row = task, isinstance(offer, LongOffer), encode(offer), str(fee)
+            database.execute("REPLACE INTO holds VALUES (?, ?, ?, ?)", row)
+
+    def save_spent(self, wei: int, settled: Sequence[bytes]) -> None:
+        with self._writing() as database:
+            database.execute("REPLACE INTO spent VALUES (1, ?)", (str(wei),))
+            database.executemany("DELETE FROM holds WHERE task = ?", [(task,) for task in settled])
 
     def save(self, job: JobRecord, digest: str | None = None) -> None:
         """`digest` is that of a new request with a key. The key is flushed, so that it survives a power cut."""

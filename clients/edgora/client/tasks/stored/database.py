@@ -1,5 +1,6 @@
 """One SQLite file that threads, processes and forked children share. Its failures are raised as Refused."""
 
+import errno
 import os
 import sqlite3
 import threading
@@ -11,9 +12,9 @@ from typing import Any
 
 from edgora.client.files.databases import sqlite_uri
 from edgora.systems import around_fork, is_on_network, lock_file
-from edgora.wire.errors import Refused
+from edgora.wire.errors import NoSpace, Refused
 
-__all__ = ["Database", "locked"]
+__all__ = ["Database", "DiskFull", "locked", "refusal_of"]
 
 _BUSY_S = 60
 _FIXES = {
@@ -23,6 +24,16 @@ _FIXES = {
     sqlite3.SQLITE_CORRUPT: "move the file away to start anew",
     sqlite3.SQLITE_NOTADB: "move the file away to start anew",
 }
+
+
+class DiskFull(Refused):
+    """This machine's disk is full. Unlike NoSpace, which is a server's, it is no reason to ask another node."""
+
+    code, status = NoSpace.code, NoSpace.status
+
+
+def refusal_of(error: OSError) -> type[Refused]:
+    return DiskFull if error.errno in {errno.ENOSPC, errno.EDQUOT} else Refused
 
 
 class Database:
@@ -59,10 +70,11 @@ class Database:
             try:
                 yield self._connection or self._connect()
             except sqlite3.DatabaseError as error:
-                fix = _FIXES.get(getattr(error, "sqlite_errorcode", 0) & 0xFF)
-                raise Refused(f"journal {self.path}: {error}", field="journal", fix=fix) from None
+                code = getattr(error, "sqlite_errorcode", 0) & 0xFF
+                kind = DiskFull if code in {sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR} else Refused
+                raise kind(f"journal {self.path}: {error}", field="journal", fix=_FIXES.get(code)) from None
             except OSError as error:
-                raise Refused(f"journal {self.journal}: {error.strerror}", field="journal") from None
+                raise refusal_of(error)(f"journal {self.journal}: {error.strerror}", field="journal") from None
 
     def _connect(self) -> sqlite3.Connection:
         self.path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)

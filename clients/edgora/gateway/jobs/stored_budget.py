@@ -1,0 +1,51 @@
+"""A gateway's spending limit, which no restart renews."""
+
+from contextlib import suppress
+
+from edgora.client import Budget
+from edgora.gateway.jobs.store import Store
+from edgora.wire.errors import NoSpace
+from edgora.wire.market.transactions import Offer
+
+__all__ = ["StoredBudget"]
+
+
+class StoredBudget(Budget):
+    """Each task is in the store from before it is signed until its cost is known, and then that cost is.
+
+    The ledger tells what the tasks of a killed gateway have cost, as it does for those that nobody waits for.
+    """
+
+    def __init__(self, limit: int, store: Store) -> None:
+        super().__init__(limit)
+        self._store = store
+        self._settled: list[bytes] = []
+        """The tasks that count in `spent`, and that the store still has as held."""
+        self.spent, held = store.spending()
+        for task, offer, fee in held:
+            self.adopt(task, offer, fee)
+
+    def hold(self, task: bytes, offer: Offer, fee: int) -> None:
+        """Raises NoSpace too."""
+        is_new = task not in self._holds
+        super().hold(task, offer, fee)
+        if is_new:
+            try:
+                self._store.save_hold(task, offer, fee)
+            except NoSpace:
+                super().settle(task, 0)
+                raise
+
+    def settle(self, task: bytes, amount: int) -> None:
+        super().settle(task, amount)
+        self._settled.append(task)
+        self._save()
+
+    def settle_fee(self, task: bytes, fee: int | None) -> None:
+        super().settle_fee(task, fee)
+        self._save()
+
+    def _save(self) -> None:
+        with suppress(NoSpace):  # the store then has the tasks' highest costs, until the next write
+            self._store.save_spent(self.spent, self._settled)
+            self._settled.clear()

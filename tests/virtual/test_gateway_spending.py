@@ -1,0 +1,63 @@
+"""A gateway's limit covers all its starts, and a full disk loses nothing that was paid."""
+
+import shutil
+from types import SimpleNamespace
+
+from edgora.client import Journal
+from edgora.client.tools import DiskFull
+from virtual.test_gateway import charged, settled_budget, wait_until_ordered
+from virtual.test_gateway_jobs import ASYNC, MATMUL, address, keyed, product, tasks
+
+
+def test_a_restart_does_not_renew_the_limit(platform, tmp_path):
+    def gateway(limit):
+        return platform.gateway(is_play=True, folder=tmp_path, limit=limit)
+
+    with gateway(10**16) as http:
+        http.post(MATMUL, content=product(1)).raise_for_status()
+        spent = int(settled_budget(platform, http)["spent_wei"])
+    for limit in (spent, spent - 1):
+        with gateway(limit) as http:
+            answer, money = http.post(MATMUL, content=product(2)), http.get("/v1/budget").json()
+            assert (answer.status_code, "higher --limit" in answer.json()["fix"]) == (402, True)
+            assert (int(money["spent_wei"]), money["left_wei"]) == (spent, "0")
+    with gateway(10**16) as http:
+        http.post(MATMUL, content=product(2)).raise_for_status()
+        assert int(settled_budget(platform, http)["spent_wei"]) == charged(platform, address(http)) > spent > 0
+
+
+def test_the_tasks_of_a_killed_gateway_count_once(platform, tmp_path):
+    async def copy_as_a_kill_leaves_it():
+        shutil.copytree(tmp_path / "running", tmp_path / "killed")
+
+    with platform.runs_held(), platform.gateway(is_play=True, folder=tmp_path / "running") as http:
+        job = http.post(MATMUL, content=product(1), headers=ASYNC).json()
+        wait_until_ordered(http, job)
+        platform.run(copy_as_a_kill_leaves_it())
+    with platform.gateway(is_play=True, folder=tmp_path / "killed") as http:
+        assert http.get(f"/v1/jobs/{job['id']}/result").json()["c"] == [[3.0]]
+        assert int(settled_budget(platform, http)["spent_wei"]) == charged(platform, address(http)) > 0
+
+
+def test_a_nearly_full_disk_refuses_before_anything_is_paid(platform, tmp_path, monkeypatch):
+    with platform.gateway(is_play=True, folder=tmp_path) as http:
+        with monkeypatch.context() as patch:
+            patch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=2**20))
+            assert http.post(MATMUL, content=product(3), headers=keyed("a")).status_code == 507
+        assert tasks(platform, http) == []
+        assert http.post(MATMUL, content=product(3), headers=keyed("a")).json()["c"] == [[9.0]]
+
+
+def test_the_same_key_gets_the_paid_result_after_the_journals_disk_was_full(platform, tmp_path, monkeypatch):
+    def write_unless_delivered(journal, task, stage, *more, **options):
+        if stage == "delivered":
+            raise DiskFull("database or disk is full")
+        return write(journal, task, stage, *more, **options)
+
+    write = Journal.note
+    with platform.gateway(is_play=True, folder=tmp_path) as http:
+        with monkeypatch.context() as patch:
+            patch.setattr(Journal, "note", write_unless_delivered)
+            assert http.post(MATMUL, content=product(3), headers=keyed("a")).status_code == 507
+        assert http.post(MATMUL, content=product(3), headers=keyed("a")).json()["c"] == [[9.0]]
+        assert len(tasks(platform, http)) == 1
