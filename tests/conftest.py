@@ -37,6 +37,10 @@ settings.load_profile("same")
 
 gc.disable()
 
+# The references' own clients of the hub overflow at a timeout of years, as `outbound.clients` explains.
+if int(os.environ.get("HF_HUB_ETAG_TIMEOUT", "0")) > 86_400:
+    os.environ["HF_HUB_ETAG_TIMEOUT"] = "86400"
+
 
 @pytest.fixture(autouse=True)
 def _logging_as_it_was() -> Iterator[None]:

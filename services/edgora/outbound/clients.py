@@ -40,6 +40,8 @@ MAX_REPLY_BYTES: Final = 32 * 2**20
 ENDLESS: Final = {"max_reply_bytes": None}
 """The `extensions` of a request whose reply is not kept whole: a download to a file, or a stream of limited events."""
 _DEFAULT_LIMITS: Final = httpx2.Limits(max_connections=100, max_keepalive_connections=20)
+_LONGEST_CONNECT_S: Final = 86_400
+"""People set a timeout of years to have none, and httpcore2 gives it to epoll, which takes at most 24 days."""
 _MAX_ORIGINS: Final = 1024
 """How many origins a transport remembers the way to. Servers choose their own URLs, so there may be any number."""
 _PROXY_STATUSES: Final = frozenset({403, 407, 502, 503, 504})
@@ -178,6 +180,9 @@ class Transport(_Router[httpx2.HTTPTransport], httpx2.BaseTransport):
 
     def handle_request(self, request: httpx2.Request) -> httpx2.Response:
         pool, proxy = self._route(request.url)
+        timeouts = request.extensions.get("timeout", {})
+        if (timeouts.get("connect") or 0) > _LONGEST_CONNECT_S:
+            timeouts["connect"] = _LONGEST_CONNECT_S
         try:
             with self._blocked.watching(request):
                 response = pool.handle_request(request)

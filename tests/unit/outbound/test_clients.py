@@ -205,3 +205,8 @@ def test_closing_ends_a_request_that_another_thread_waits_for():
             connection.recv(1_000)
             http.close()
             assert isinstance(waiting.exception(), httpx2.TransportError)
+
+
+def test_a_timeout_of_years_is_as_good_as_none(get: Get) -> None:
+    with peer() as server:
+        assert get(server.url, timeout=1_500_000_000).json() == {}
