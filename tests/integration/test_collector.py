@@ -81,7 +81,21 @@ def collector(backend: Backend, tmp_path: Path) -> Iterator[str]:
     if not sys.platform.startswith("linux"):
         pytest.skip(f"{COLLECTOR} is tested on Linux only")
     where = "import rotel; print(rotel.__path__[0])"
-    uv = (sys.executable, "-m", "uv", "tool", "run", "--quiet", "--from", COLLECTOR, "python", "-c", where)
+    # It has no wheel for Python 3.14, and its program needs the library of the Python that it was built for.
+    uv = (
+        sys.executable,
+        "-m",
+        "uv",
+        "tool",
+        "run",
+        "--quiet",
+        "--python=3.11",
+        "--from",
+        COLLECTOR,
+        "python",
+        "-c",
+        where,
+    )
     folder = subprocess.run(uv, check=True, capture_output=True, text=True).stdout.strip()
     port = free_port()
     command = [f"{folder}/rotel-agent", "start", f"--otlp-http-endpoint=127.0.0.1:{port}"]
@@ -92,6 +106,7 @@ def collector(backend: Backend, tmp_path: Path) -> Iterator[str]:
             with contextlib.suppress(ConnectionError), socket.create_connection(("127.0.0.1", port)):
                 break
             time.sleep(0.05)
+        assert process.returncode is None, (tmp_path / "collector.log").read_text()
         yield f"http://127.0.0.1:{port}"
         process.terminate()
 
