@@ -479,6 +479,8 @@ class Capture(pickle.Pickler):
                 self._sent.modules[value.__name__] = value
                 return calls.same, (self._home(vars(value)),)
             self._need(value.__name__)
+            if getattr(array_api := sys.modules.get("scipy._lib._array_api"), "np_compat", None) is value:
+                return getattr, (array_api, "np_compat")  # its own name differs between versions of scipy
             is_os_path = IS_WINDOWS and value is os.path and ("ntpath", "ntpath") not in self._sent.aliases
             return calls.library, ("posixpath" if is_os_path else value.__name__,)
         return self._instance(value)

@@ -93,13 +93,15 @@ _BY_TYPE: Mapping[Any, Callable[[Any], Any]] = {
 
 
 def reduce_known(value: Any, *, has_numpy: bool = False) -> Any:
-    """Return None unless it is such an object of the standard library, of numpy or of mpmath."""
+    """Return None unless it is such an object of the standard library, of numpy, Pillow or mpmath."""
     kind = type(value)
     if kind in _BY_TYPE:
         return _BY_TYPE[kind](value)
     library = str(kind.__module__).partition(".")[0]
     if library == "numpy" and not has_numpy:
         return _reduce_array(value)
+    if library == "PIL" and getattr(value, "mode", None) in {"P", "PA"} and getattr(value, "palette", None):
+        return _reduce_picture(value)
     if library == "pathlib" and isinstance(value, PurePath):
         if isinstance(value, Path):
             return Path, (portable_path(value),)
@@ -125,6 +127,13 @@ def by_name(value: object, module: str) -> Any:
             if held is value and name != "_":  # a prompt keeps its last result there
                 return getattr, (owner, name)
     return None
+
+
+def _reduce_picture(image: Any) -> Any:
+    """The palette goes apart, because an older Pillow cannot read it in a pickle of 13.1 or later."""
+    make, arguments, fields, *_ = image.__reduce_ex__(2)
+    palette = image.palette.mode, bytes(image.getpalette(image.palette.mode))
+    return make, arguments, ([*fields[:3], None, *fields[4:]], palette), None, None, instances.restore_picture
 
 
 def _reduce_array(value: Any) -> Any:

@@ -70,7 +70,12 @@ VALUES = [
     lambda: [np.array([[1, 2], None], object), np.ma.masked_less([1, 5], 2), np.ma.masked, np.array(["a"], "T")],
     lambda: np.linalg.slogdet(np.eye(2)),
     lambda: special.gammaln(np.fft.fft([1.0, 2.0]).real + 9),
-    lambda: (stats.ttest_ind(X[:, 0], X[:, 1]), stats.linregress(X[:, 0], Y), stats.pearsonr(X[:, 0], Y)),
+    # Few round numbers, because versions of scipy sum in different orders.
+    lambda: (
+        stats.ttest_ind(X[:, 0], X[:, 1]),
+        stats.linregress([0, 0, 2, 2], [0, 2, 4, 6]),
+        stats.pearsonr(X[:, 0], Y),
+    ),
     # Its solution is exact. Otherwise the last digits would depend on the BLAS kernels that each side picks.
     lambda: optimize.minimize(
         lambda x: (((x - [1, 2]) ** 2).sum(), 2 * (x - [1, 2])), [0, 0], method="L-BFGS-B", jac=True

@@ -125,3 +125,9 @@ def restore(instance: Any, state: Any) -> Any:
         else:
             object.__getattribute__(instance, "__dict__")[name] = value
     return instance
+
+
+def restore_picture(image: Any, state: Any) -> None:
+    fields, (mode, palette) = state
+    image.__setstate__(fields)
+    image.putpalette(palette, mode)

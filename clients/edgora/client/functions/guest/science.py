@@ -90,7 +90,7 @@ NAMED = {
     "float64 int32 int64 uint8 bool complex64 complex128 float16 int8 int16 uint16 uint32 uint64 object_ str_",
     "numpy.ma": "masked",
     "pandas": "NA NaT",
-    "scipy._lib.array_api_compat": "numpy",
+    "scipy._lib._array_api": "np_compat",
     "sklearn.externals.array_api_compat": "numpy",
     "sklearn.feature_selection": "chi2 f_classif f_regression mutual_info_classif mutual_info_regression",
     "sklearn.metrics": "accuracy_score average_precision_score balanced_accuracy_score brier_score_loss "
