@@ -108,7 +108,7 @@ def test_money_is_rounded_and_the_exact_amount_is_at_hand(platform: BoardPlatfor
     exact = page.eval_on_selector_all("#money [data-wei]", "all => all.map(one => one.title)")
     assert exact == [f"{int(wei):,} wei" for wei in wanted]
     thousands, price = -(-paid["result"]["fuel_used"] // 1000), paid["offer"]["long"]["fine_price"]
-    assert int(paid["amount"]) == 1000 * thousands * price
+    assert int(paid["amount"]) == 2 * int(data["TaskFinal"]["amount"]) == 2 * 1000 * thousands * price, "two runs"
     expect(page.locator("#money .disagrees")).to_have_count(0)
     expect(page.locator("#money")).to_contain_text(f"{1000 * thousands:,} fuel x {price / 1000:g} gwei/Mfuel")
     assert not re.search(r"\d (wei|ether)\b", page.locator("main").text_content()), "the page has one unit"
