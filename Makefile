@@ -350,7 +350,7 @@ mutants-ledger: $(VENV)/.dev
 mutants-market: $(VENV)/.dev
 	$(BIN)/python tests/unit/market/mutants.py
 
-mutants-contracts: $(VENV)/.dev node_modules/.ready
+mutants-contracts: $(VENV)/.dev node_modules/.ready # it needs pyrevm, so make the environment with PY=python3.11
 	$(BIN)/python tests/chain/mutants.py
 
 invariants: node_modules/.ready ## what the contract must never do, on random calls, by forge
