@@ -85,9 +85,10 @@ def test_q_learnings_answer_stands_beside_what_other_solvers_earn(solver, said):
 
 
 def test_its_speeds_and_costs_stand_in_the_manual():
-    rest = {row[0]: row for row in table(BENCHMARKS, "| a request | median ms | 99th percentile | a second")}
-    assert f"median of {rest['tasks, 1 caller'][1]} ms for one caller" in README
-    assert f"32 callers together get {rest['tasks, 32 callers'][3]} results a second" in README
+    _, checked, unchecked, *_ = next(
+        iter(table(BENCHMARKS, "| median of three runs | Edgora | with `verify=False` | Dask | Ray"))
+    )
+    assert f"a median of {float(checked):.0f} ms, and an unchecked one {float(unchecked):.0f} ms" in README
     full, alone = f"{round(gas_table()['settle_2000x100'] / 2_000):,}", f"{gas_table()['settle_1']:,}"
     assert f"a measured {full} gas a task. A lone task takes {alone}," in (ROOT / "docs/gas.md").read_text()
 
