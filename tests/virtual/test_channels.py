@@ -266,6 +266,26 @@ async def test_an_idle_channel_lets_its_server_go(platform, edge):
         assert (await near(b"two")).stdout == b"two\n"
 
 
+@pytest.mark.slow
+@on_platform()
+async def test_a_close_does_not_wait_for_a_server_that_crashes_between_its_filing_and_the_check(platform, edge):
+    bulk = platform.nodes[0]._data.bulk
+    read = bulk.part
+
+    async def part(area, *more):
+        return await (asyncio.Future() if area is StorageArea.CALLS else read(area, *more))
+
+    bulk.part = part
+    near = edge.channel(ECHO)
+    assert ((await near(b"one")).stdout, near.server) == (b"one\n", 0)
+    began_s, closing = asyncio.get_running_loop().time(), asyncio.ensure_future(near.aclose())
+    await platform.until(lambda: any(platform.ledger.market.tasks(TaskState.DONE)))
+    await platform.kill(0)
+    await closing
+    assert asyncio.get_running_loop().time() - began_s < 60
+    await platform.reboot(0, seconds=1)
+
+
 def hold_up(platform, server, marker):
     """Let calls with the marker take 30 s. One that is stopped before has got half a million fuel far."""
     honest = platform.runners[server].run

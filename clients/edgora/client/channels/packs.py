@@ -223,7 +223,7 @@ class Packs:
             await self.client.run(post_cancel(self.client.session, pack.ticket.task))
 
     async def result(self, pack: Pack, *, is_lost: bool, may_run_on: bool = False) -> Delivery | NoResult:
-        """Wait for the end of a closed pack. NoResult is certain to cost nothing. Raises EdgoraError.
+        """Wait for the end of a closed pack. NoResult costs nothing, unless a stalled pack is checked after all. Raises EdgoraError.
 
         may_run_on: Only its connection has failed. Its server finishes the call, which a repeat would pay for again.
         """
@@ -235,7 +235,8 @@ class Packs:
         except NoResult as nothing:
             if not (nothing.is_certain or await run(confirm_loss(session, ticket.task))):
                 raise
-            self.spending.settle(ticket.offer.max_cost + pack.settling)
+            if nothing.reason != "GRACE":
+                self.spending.settle(ticket.offer.max_cost + pack.settling)
             return nothing
         finally:
             cancelling.cancel()

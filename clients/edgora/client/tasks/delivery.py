@@ -41,6 +41,7 @@ from edgora.client.tasks.watch import (
     PAST_ASSIGNED,
     EndReports,
     has_ended_empty,
+    is_stalled_pack,
     retry_not_found,
     timeout_error,
     watch,
@@ -136,7 +137,7 @@ class NoResult(Refused):
     def __init__(self, state: rest.Task, *, is_certain: bool = False) -> None:
         fix = "nothing was charged; submit it again"
         super().__init__(f"the task ended without a result: {state.why}", field="task", fix=fix)
-        self.reason = None if state.reason is None else state.reason.code
+        self.reason = "GRACE" if is_stalled_pack(state) else None if state.reason is None else state.reason.code
         if self.reason == "RESULTS_DIFFER":
             self.fix = DIFFERENCE_FIX
         self.executor = state.executor
@@ -262,7 +263,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
         if state.why != last_why and not follows_later:
             last_why = state.why
             yield Tell(state.state.lower(), last_why)
-        if answer.result is not None:
+        if answer.result is not None and not is_stalled_pack(state):
             try:
                 delivery = yield from _verify_and_open(session, ticket, answer.result, answer.proofs)
                 break

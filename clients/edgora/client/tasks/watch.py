@@ -15,7 +15,7 @@ from edgora.client.network.turns import Turns
 from edgora.client.tasks.inputs import upload_to_executor
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Unavailable, Unknown
-from edgora.wire.market.transactions import TaskState
+from edgora.wire.market.transactions import OfferFlag, TaskState
 
 __all__ = [
     "NO_RESULT_STATES",
@@ -23,6 +23,7 @@ __all__ = [
     "EndReports",
     "finish",
     "has_ended_empty",
+    "is_stalled_pack",
     "retry_not_found",
     "timeout_error",
     "wait_until_final",
@@ -40,6 +41,8 @@ _NOT_FOUND_RETRY_MS = 20_000
 """How long NotFound is retried for an accepted task, because the nodes may be behind."""
 _PROGRESS_MS = 500
 """The least time between two questions for progress. A short task is never asked."""
+_IN_GRACE = "its audit waits for server "
+"""How the sentence of the reason GRACE begins. A task has a reason's code only once it has ended."""
 
 
 class EndReports:
@@ -91,7 +94,15 @@ def has_result(state: rest.Task) -> bool:
 
 
 def has_ended_empty(state: rest.Task) -> bool:
-    return state.state in NO_RESULT_STATES or (state.state in PAST_ASSIGNED and not has_result(state))
+    """A stalled pack counts too, since another server repeats it sooner than its audit would end."""
+    is_empty = state.state in NO_RESULT_STATES or (state.state in PAST_ASSIGNED and not has_result(state))
+    return is_empty or is_stalled_pack(state)
+
+
+def is_stalled_pack(state: rest.Task) -> bool:
+    """Whether a channel's pack cannot be checked until a server comes back, which may take half an hour."""
+    flags = OfferFlag.CHANNEL | OfferFlag.VERIFY
+    return state.why.startswith(_IN_GRACE) and state.offer.flags & flags == flags
 
 
 def timeout_error(state: rest.Task, patience_ms: int) -> Unknown:

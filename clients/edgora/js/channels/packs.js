@@ -93,7 +93,7 @@ export class Packs {
     this.unfinished.delete(record.task);
     if ("why" in delivery) {
       if (!delivery.isCertain && !(await confirmLoss(session, record.task))) throw unavailable(`too few nodes confirm that ${delivery.why}`);
-      this.committed -= maxCost(offer);
+      if (delivery.reason !== "GRACE") this.committed -= maxCost(offer); // a stalled pack may yet be paid
     } else {
       const most = this.budget === undefined ? mostCost(delivery) : await confirmedMostCost(session, delivery);
       this.committed -= maxCost(offer) - most;

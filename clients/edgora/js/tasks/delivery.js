@@ -16,7 +16,7 @@ import { isClearlyNearer } from "../network/nearness.js";
 import { Turns } from "../network/turns.js";
 import { monotonicMs, pause } from "../network/waits.js";
 import { newestEpoch, offerOf } from "../keys/trust.js";
-import { retryNotFound, PAST_ASSIGNED, hasEndedEmpty, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
+import { retryNotFound, PAST_ASSIGNED, hasEndedEmpty, isStalledPack, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
 import { isUnnamedStranger } from "../account/readers.js";
 import { VERIFY, CHANNEL } from "../wire/structures.js";
 import { isSlow } from "../wire/times.js";
@@ -100,7 +100,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
       lastWhy = state.why;
       report(state.state.toLowerCase(), lastWhy, { task });
     }
-    if (result) {
+    if (result && !isStalledPack(state)) {
       try {
         const delivery = await verifyAndOpen(session, record, result, proofs, isOwnModule, report);
         session.sealedInputs.delete(task);
@@ -129,7 +129,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
         session.demoteNode(sender); // or it stays ahead of all that were silent a moment ago
       }
     } else if (hasEndedEmpty(state)) {
-      if (endReports.recordReport(sender)) return { why: lastWhy, reason: state.reason?.code ?? null, isCertain: endReports.isCertain, state };
+      if (endReports.recordReport(sender)) return { why: lastWhy, reason: isStalledPack(state) ? "GRACE" : (state.reason?.code ?? null), isCertain: endReports.isCertain, state };
     } else if (state.state === "DONE" && await timeForCheck() < 0) {
       if (lateReports.recordReport(sender)) {
         throw refused(`task ${task} has run, but its deadline passed before other servers had checked the result`, { field: "deadline", fix: "it is paid if they confirm it; next time, allow more time" });

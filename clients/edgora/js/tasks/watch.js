@@ -2,6 +2,7 @@
 
 import { maxFaulty } from "../keys/certificates.js";
 import { EdgoraError, outcomeUnknown } from "../wire/errors.js";
+import { CHANNEL, VERIFY } from "../wire/structures.js";
 import { uploadToExecutor } from "./inputs.js";
 import { Turns } from "../network/turns.js";
 import { pause } from "../network/waits.js";
@@ -19,7 +20,10 @@ const FINISH_QUIET_MS = 5_000; // how long `finish` waits for an event before it
 const hasResult = (state) => Boolean(state.result?.cipher_digest);
 
 /** @param {any} state */
-export const hasEndedEmpty = (state) => NO_RESULT_STATES.includes(state.state) || (PAST_ASSIGNED.includes(state.state) && !hasResult(state));
+export const hasEndedEmpty = (state) => NO_RESULT_STATES.includes(state.state) || (PAST_ASSIGNED.includes(state.state) && !hasResult(state)) || isStalledPack(state);
+
+/** Whether a channel's pack cannot be checked until a server comes back. Another server repeats it sooner. @param {any} state */
+export const isStalledPack = (state) => state.why?.startsWith("its audit waits for server ") && Boolean(state.offer.flags & CHANNEL && state.offer.flags & VERIFY);
 
 /**
  * Counts the nodes that report that a task ended without a result. There is no proof for such a report.
