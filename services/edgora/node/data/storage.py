@@ -128,15 +128,16 @@ class Storage:
                 raise _disk_full()
         self._charge(area, key, len(data), self._payer(key) if owner is None else owner)
         self._queued_bytes += len(data)
-        await shielded(self._write_queued(area, key, data, durable))
+        try:
+            await shielded(self._write_queued(area, key, data, durable))
+        except OSError as error:  # a duty lets it through, because it makes the server examine its disk
+            if is_upload and error.errno in {errno.ENOSPC, errno.EDQUOT}:
+                raise _disk_full() from None
+            raise
 
     async def _write_queued(self, area: StorageArea, key: bytes, data: bytes, durable: bool) -> None:
         try:
             await self._write_serialized(area, key, data, durable)
-        except OSError as error:
-            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
-                raise _disk_full() from None
-            raise
         finally:
             self._queued_bytes -= len(data)
 
