@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from api.public_chain import PAYER, public_platform
+from edgora.adapters.chain.tx_sender import MINING_TIMEOUT_S
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.chain_terms import ChainMeasure, fitted_settings
 from edgora.node.chain.facts import IDLE_READ_MS
@@ -25,7 +26,10 @@ async def test_an_idle_node_asks_little_and_still_sees_a_deposit_and_a_fee_spike
         provider.base_fee = 300 * 10**9
         task = (await user.compute(spin())).task
         settling = [platform.duty(node, "settle") for node in range(4)]
-        await platform.within(90, lambda: all("EDGORA_CHAIN_MOST_FEE_GWEI" in duty.says for duty in settling))
+        # One that has signed before its provider showed the spike first waits for that transaction.
+        await platform.within(
+            MINING_TIMEOUT_S + 30, lambda: all("EDGORA_CHAIN_MOST_FEE_GWEI" in duty.says for duty in settling)
+        )
         assert "unreachable" not in settling[0].says
         provider.base_fee = 10**9
         await platform.within(30, lambda: platform.state(task) == "SETTLED")

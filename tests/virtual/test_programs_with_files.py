@@ -194,7 +194,7 @@ def test_a_result_comes_from_another_holder_if_one_loses_or_falsifies_a_chunk(us
     def lie_once_filed(tell: Tell) -> None:
         if tell.stage == "task":
             tasks.append(tell.sentence)
-        elif tell.stage in {"done", "final"} and not liars:
+        elif tell.stage in {"done", "final", "certified", "settled"} and not liars:
             filed = user.platform.get(f"/v1/tasks/{tasks[0]}", node=1).json()["result"]
             if filed is not None:
                 liars.extend(node for node in range(4) if node != filed["holders"][-1])
