@@ -30,7 +30,7 @@ from edgora.wire.chain.settlement import created_address
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import keccak
-from edgora.wire.errors import Refused
+from edgora.wire.errors import Refused, Unavailable
 
 MERGE = 23_000_000
 USER = SigningKey.derived("user of an ordinary provider")
@@ -173,45 +173,44 @@ def test_with_the_block_a_deposit_takes_at_most_50_requests(
 @pytest.mark.slow
 @both_clients
 @pytest.mark.parametrize(
-    ("kind", "offset", "wei", "told"),
+    ("kind", "offset", "told"),
     [
-        ("unknown constructor", 0, 0, "an unknown constructor created the shared contract"),
-        ("factory", 0, 1, "does not show the transaction that created the shared contract"),
-        ("own", -1, 0, "does not show the transaction that created the contract"),
+        ("unknown constructor", 0, "an unknown constructor created the shared contract"),
+        ("factory", 0, "does not show the transaction that created the shared contract"),
+        ("own", -1, "does not show the transaction that created the contract"),
     ],
 )
-def test_only_a_region_whose_creation_is_not_found_gets_money_unchecked(
-    world: World, deposits: Any, kind: str, offset: int, wei: int, told: str, capsys: Any
+def test_no_contract_whose_creation_is_unknown_gets_money(
+    world: World, deposits: Any, kind: str, offset: int, told: str, capsys: Any
 ) -> None:
     genesis, block = world.consortia[kind]
-    with world.gaining(genesis, wei):
+    with world.gaining(genesis, 0):
         assert told in deposits(world, genesis, block + offset, capsys)
 
 
 @pytest.mark.slow
-def test_a_program_with_its_own_connection_checks_a_region_too(world: World, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_program_with_its_own_connection_checks_a_region_too(world: World) -> None:
     def check(kind: str) -> None:
         genesis, block = world.consortia[kind]
         check_code(genesis, Web3(HTTPProvider(world.url)).eth, block_hint=block)
 
     check("own")
     check("region")
-    assert "cannot be checked" not in caplog.text
-    check("factory")
-    assert "cannot be checked" in caplog.text
+    with pytest.raises(Refused, match="cannot be checked"):
+        check("factory")
     with pytest.raises(Refused, match="unknown constructor"):
         check("unknown constructor")
 
 
 @pytest.mark.slow
-def test_a_provider_that_fails_during_the_search_refuses_no_region(world: World, capsys: Any) -> None:
+def test_a_provider_that_fails_during_the_search_lets_no_money_into_a_region(world: World, capsys: Any) -> None:
     genesis, block = world.consortia["region"]
 
     def answer(method: str, params: list[Any]) -> Any:
         return (502, "Bad Gateway") if params == [hex(block), True] else world.provider(method, params)
 
-    with world.gaining(genesis, 1), in_thread(answer) as url:
-        assert "cannot be checked" in command_deposits(world._replace(url=url), genesis, block, capsys)
+    with world.gaining(genesis, 0), in_thread(answer) as url, pytest.raises(Unavailable, match="HTTP 502"):
+        command_deposits(world._replace(url=url), genesis, block, capsys)
 
 
 @pytest.mark.slow
