@@ -3,7 +3,8 @@
 from edgora.node.data.storage import DISK_RESERVE
 from edgora.ports.blobs import StorageArea
 from virtual import Virtual
-from virtual.test_gateway_jobs import MATMUL, keyed, product
+from virtual.test_gateway import wait_until_ordered
+from virtual.test_gateway_jobs import ASYNC, MATMUL, keyed, product
 
 
 def test_full_nodes_drop_what_they_do_not_owe_then_refuse_and_sell_nothing(monkeypatch):
@@ -30,3 +31,17 @@ def test_full_nodes_drop_what_they_do_not_owe_then_refuse_and_sell_nothing(monke
         free[0] = 2**40
         platform.until(lambda: capacities() == before)
         assert http.post(MATMUL, content=product(2), headers=keyed("a")).json()["c"] == [[6.0]]
+
+
+def test_a_full_node_keeps_the_input_of_an_unfinished_task(monkeypatch):
+    with Virtual() as platform, platform.gateway() as http, platform.runs_held():
+
+        def inputs():
+            stores = (node._data.storage.blobs for node in platform.simulated.nodes)
+            return {(server, blob.key) for server, blobs in enumerate(stores) for blob in blobs.all(StorageArea.INPUTS)}
+
+        wait_until_ordered(http, http.post(MATMUL, content=product(1), headers=ASYNC).json())
+        owed = inputs()
+        monkeypatch.setattr("edgora.adapters.disk.chunk_files.ChunkFiles.free_bytes", lambda _: DISK_RESERVE - 1)
+        assert http.post(MATMUL, content=product(2)).status_code >= 400
+        assert set() < owed <= inputs()

@@ -47,6 +47,7 @@ def test_without_a_key_only_a_request_that_has_paid_nothing_gets_503(platform):
             platform.sleep(60)
             refused = [http.post(MATMUL, content=product(3)) for _ in range(3)]
             assert not signed.done()
+            keyed_job = http.post(MATMUL, content=product(4), headers=keyed("a")).headers["Location"]
         finally:
             for node in (2, 3):
                 platform.start_node(node)
@@ -54,7 +55,8 @@ def test_without_a_key_only_a_request_that_has_paid_nothing_gets_503(platform):
         assert signed.result().json()["c"] == [[6.0]]
         platform.until(lambda: http.get("/readyz").is_success)
         assert http.post(MATMUL, content=product(3)).json()["c"] == [[9.0]]
-        assert len(tasks(platform, http)) == 3
+        assert http.get(f"{keyed_job}/result").json()["c"] == [[12.0]]
+        assert len(tasks(platform, http)) == 4
 
 
 @pytest.mark.parametrize(("reason", "status"), [("NOTHING_FILED", 503), ("CANCELLED", 503), ("BAD_INPUT", 400)])
