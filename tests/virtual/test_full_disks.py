@@ -1,7 +1,10 @@
 """Users' data leaves the ledger its part of a node's disk."""
 
+import pytest
+
 from edgora.node.data.storage import DISK_RESERVE
 from edgora.ports.blobs import StorageArea
+from edgora.wire.errors import NoSpace
 from virtual import Virtual
 from virtual.test_gateway import wait_until_ordered
 from virtual.test_gateway_jobs import ASYNC, MATMUL, keyed, product
@@ -34,6 +37,8 @@ def test_full_nodes_drop_what_they_do_not_owe_then_refuse_and_sell_nothing(monke
 
 
 def test_a_full_node_keeps_the_input_of_an_unfinished_task(monkeypatch):
+    free = [2**40]
+    monkeypatch.setattr("edgora.adapters.disk.chunk_files.ChunkFiles.free_bytes", lambda _: free[0])
     with Virtual() as platform, platform.gateway() as http, platform.runs_held():
 
         def inputs():
@@ -42,6 +47,8 @@ def test_a_full_node_keeps_the_input_of_an_unfinished_task(monkeypatch):
 
         wait_until_ordered(http, http.post(MATMUL, content=product(1), headers=ASYNC).json())
         owed = inputs()
-        monkeypatch.setattr("edgora.adapters.disk.chunk_files.ChunkFiles.free_bytes", lambda _: DISK_RESERVE - 1)
-        assert http.post(MATMUL, content=product(2)).status_code >= 400
+        free[0] = DISK_RESERVE - 1
+        for node in platform.simulated.nodes:
+            with pytest.raises(NoSpace):
+                platform.run(node._data.bulk.store_upload(StorageArea.INPUTS, bytes(32), b"more", "a stranger"))
         assert set() < owed <= inputs()
