@@ -179,19 +179,26 @@ async def test_a_server_whose_admission_has_ended_is_no_source_and_gets_no_key()
         assert offers(platform)[-1].source != SELLER
 
 
+async def let_all_print(platform, stdout, stderr):
+    """Any result may be audited until it is paid, and a server whose result then differs gets no further task."""
+    await platform.until(lambda: len(platform.events(events.TaskSettled)) == len(offers(platform)))
+    for runner in platform.runners:
+        runner.stdout, runner.stderr = stdout, stderr
+
+
 @pytest.mark.slow
 async def test_a_user_gets_result_and_stderr_without_a_request_to_the_seller():
     async with consortium() as platform:
         user = user_of(platform, wrap=(link := Link()), verify=False, servers="any")
         for stdout in b"ok", 5 * LARGE:
-            platform.runners[SELLER].stdout = stdout
+            await let_all_print(platform, stdout, STDERR)
             result = await user.run(Program(WASM, output_bytes=6 * len(LARGE)))
             assert (result.servers, result.stderr, result.stdout == stdout) == ((SELLER,), STDERR, True)
         await user.run(Program(WASM, LARGE, output_bytes=6 * len(LARGE)))
         async with user.channel(Program(WASM)) as near:
             await near(b"a")
         assert not any(url.path.endswith("/log") for url in link.urls)
-        platform.runners[SELLER].stdout = platform.runners[SELLER].stderr = b""
+        await let_all_print(platform, b"", b"")
         quiet = await user.compute(replace(spin(), label=""))  # a classic run, which then leaves no log
         assert (quiet.executor, quiet.log, link.to_sellers) == (SELLER, None, [])
 
