@@ -26,6 +26,7 @@ __all__ = [
     "others_rights",
     "portable_path",
     "shell_line",
+    "trim_heap",
     "unlock_byte",
     "when_not_in_use",
 ]
@@ -188,3 +189,11 @@ def shell_line(*words: object) -> str:
         return shlex.join(map(str, words))
     escaped = (str(word).replace('"', '""') for word in words)
     return " ".join(word if re.fullmatch(r"[\w+=:./\\-]+", word) else f'"{word}"' for word in escaped)
+
+
+def trim_heap() -> None:
+    """Give the heap's free pages back to the system. glibc returns only the top of its heap by itself."""
+    import ctypes  # most programs that import this module never need it
+
+    if not IS_WINDOWS and (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
+        trim(0)

@@ -1,7 +1,12 @@
 """A gateway's limit covers all its starts, and a full disk loses nothing that was paid."""
 
+import errno
 import shutil
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
 from types import SimpleNamespace
+from unittest import mock
 
 from edgora.client import Journal
 from edgora.client.tools import DiskFull
@@ -46,6 +51,55 @@ def test_a_nearly_full_disk_refuses_before_anything_is_paid(platform, tmp_path, 
             assert http.post(MATMUL, content=product(3), headers=keyed("a")).status_code == 507
         assert tasks(platform, http) == []
         assert http.post(MATMUL, content=product(3), headers=keyed("a")).json()["c"] == [[9.0]]
+
+
+@contextmanager
+def results_do_not_fit():
+    def write_unless_result(path, content):
+        if "spool" in path.parts:
+            write(path, content[:1])
+            raise OSError(errno.ENOSPC, "No space left on device")
+        return write(path, content)
+
+    write = Path.write_bytes
+    with mock.patch.object(Path, "write_bytes", write_unless_result):
+        yield
+
+
+def test_the_same_key_gets_a_paid_result_that_did_not_fit(platform, tmp_path):
+    with platform.gateway(is_play=True, folder=tmp_path) as http:
+        with results_do_not_fit():
+            answers = [http.post(MATMUL, content=product(3), headers=keyed("a")) for _ in range(2)]
+            assert [(answer.status_code, "No space left" in answer.text) for answer in answers] == [(507, True)] * 2
+        assert http.post(MATMUL, content=product(3), headers=keyed("a")).json()["c"] == [[9.0]]
+        assert http.get(f"{answers[0].headers['Location']}/proof").json()["task"] == tasks(platform, http)[0]["id"]
+        assert len(tasks(platform, http)) == 1
+
+
+def test_the_next_gateway_has_a_paid_result_that_did_not_fit(platform, tmp_path):
+    with results_do_not_fit(), platform.gateway(is_play=True, folder=tmp_path) as http:
+        assert http.post(MATMUL, content=product(3), headers=keyed("a")).status_code == 507
+    with platform.gateway(is_play=True, folder=tmp_path) as http:
+        assert http.post(MATMUL, content=product(3), headers=keyed("a")).json()["c"] == [[9.0]]
+        assert len(tasks(platform, http)) == 1
+
+
+def test_a_caller_without_a_key_who_has_paid_waits_for_space(platform, tmp_path):
+    with platform.gateway(is_play=True, folder=tmp_path) as http, ThreadPoolExecutor(1) as pool:
+        with results_do_not_fit():
+            asked = pool.submit(http.post, MATMUL, content=product(3))
+            platform.until(lambda: "No space left" in http.get("/v1/jobs").text)
+            platform.sleep(10)
+            assert not asked.done()
+        assert asked.result().json()["c"] == [[9.0]]
+        assert len(tasks(platform, http)) == 1
+
+
+def test_a_job_that_is_deleted_while_it_waits_for_space_has_no_result(platform, tmp_path):
+    with platform.gateway(is_play=True, folder=tmp_path) as http, results_do_not_fit():
+        job = http.post(MATMUL, content=product(3), headers=keyed("a")).headers["Location"]
+        ended = http.delete(job).json()
+        assert (ended["state"], ended["result"], ended["proof"]) == ("cancelled", None, None)
 
 
 def test_the_same_key_gets_the_paid_result_after_the_journals_disk_was_full(platform, tmp_path, monkeypatch):

@@ -1,7 +1,7 @@
 """How a job reaches its caller: as its result, as its description, or as events."""
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Any
 from urllib.parse import quote
 
@@ -11,12 +11,13 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from edgora.adapters.net.idempotency_key import REPLAYED_HEADER
-from edgora.client.tools import format_cost, format_money
+from edgora.client.tools import DiskFull, format_cost, format_money
 from edgora.gateway.downloads import Download, result_response, stream_response
 from edgora.gateway.jobs import GatewayJob, JobRequest, Jobs, JobState
 from edgora.gateway.jobs.job import unix_ms
 from edgora.gateway.jobs.preferences import Preferences
 from edgora.gateway.problems import cancelled, ending, problem_of, problem_response
+from edgora.gateway.spool import Folder
 from edgora.wire.errors import NoQuorum
 from edgora.wire.rest import Problem
 
@@ -104,27 +105,25 @@ async def describe(jobs: Jobs, job: GatewayJob) -> JobBody:
     )
 
 
-async def answer(request: Request, jobs: Jobs, asked: JobRequest, preferred: Preferences) -> Response:
-    """Answer a request that pays, whose body is read: with its result or error, or with its job."""
-    try:
-        if preferred.key is None and preferred.wait_s is None:
-            await jobs.quorum.require()
-        job, is_repeat = await jobs.accept(asked, preferred.key, is_awaited=preferred.wait_s is None)
-    except Exception:
-        asked.body.remove()
-        raise
+async def answer(
+    request: Request, jobs: Jobs, receive: Callable[[Folder], Awaitable[JobRequest]], preferred: Preferences
+) -> Response:
+    """Answer a request that pays: with its result or error, or with its job. `receive` reads its body into a folder."""
+    is_awaited = preferred.wait_s is None
+    if preferred.key is None and is_awaited:
+        await jobs.quorum.require()
+    with jobs.admitted(preferred.key, is_awaited=is_awaited), jobs.spool.incoming() as body:
+        job, is_repeat = await jobs.accept(await receive(body), preferred.key, is_awaited=is_awaited)
     headers = {_JOB: job.id} | ({_REPLAYED: "true"} if is_repeat else {})
-    no_quorum = None if preferred.wait_s == 0 else await _await_answer(request, jobs, job, preferred.wait_s)
+    trouble = None if preferred.wait_s == 0 else await _await_answer(request, jobs, job, preferred.wait_s)
     if preferred.wait_s != 0 and job.has_answer:
         response = await _outcome(jobs, job, request, has_room=preferred.wait_s is not None or jobs.table.has_room)
-    elif no_quorum is not None:
+    elif trouble is not None:
         if job.record.is_detached:
-            no_quorum, headers["Location"] = goes_on(job, no_quorum), f"/v1/jobs/{job.id}"
+            trouble, headers["Location"] = goes_on(job, trouble), f"/v1/jobs/{job.id}"
         else:
-            no_quorum = NoQuorum(
-                no_quorum.detail, field=no_quorum.field, fix="start the silent nodes; nothing was paid"
-            )
-        response = problem_response(problem_of(no_quorum), request.scope["path"])
+            trouble = NoQuorum(trouble.detail, field=trouble.field, fix="start the silent nodes; nothing was paid")
+        response = problem_response(problem_of(trouble), request.scope["path"])
     else:
         response = JSONResponse((await describe(jobs, job)).model_dump(), 202, {"Location": f"/v1/jobs/{job.id}"})
         headers |= {_APPLIED: preferred.applied} if preferred.applied else {}
@@ -136,23 +135,31 @@ async def answer(request: Request, jobs: Jobs, asked: JobRequest, preferred: Pre
     return response
 
 
-def goes_on(job: GatewayJob, cause: NoQuorum) -> NoQuorum:
-    """Return the error for a caller whose job waits for a quorum."""
-    fix = f"start the silent nodes. The job goes on: get /v1/jobs/{job.id}/result later, or DELETE the job"
-    return NoQuorum(cause.detail, field=cause.field, fix=fix)
+def goes_on(job: GatewayJob, cause: NoQuorum | DiskFull) -> NoQuorum | DiskFull:
+    """Return the error for a caller whose job waits for a quorum or for space."""
+    cure = "start the silent nodes" if isinstance(cause, NoQuorum) else "free some space on the gateway's disk"
+    fix = f"{cure}. The job goes on: get /v1/jobs/{job.id}/result later, or DELETE the job"
+    return type(cause)(cause.detail, field=cause.field, fix=fix)
 
 
-async def _await_answer(request: Request, jobs: Jobs, job: GatewayJob, wait_s: int | None) -> NoQuorum | None:
-    """Wait for the job's end, or for its first piece, so that a refusal has its status. A lost quorum ends an unlimited wait.
+async def _await_answer(
+    request: Request, jobs: Jobs, job: GatewayJob, wait_s: int | None
+) -> NoQuorum | DiskFull | None:
+    """Wait for the job's end, or for its first piece, so that a refusal has its status.
 
-    A caller that hangs up cancels the job, unless it has a way to come back for it.
+    A lost quorum or a full disk ends an unlimited wait, unless the caller has paid and has no way to come back for its
+    job. If such a caller hangs up, that cancels the job.
     """
     if not job.is_active:
         return None
 
-    async def begins() -> None:
+    async def begins() -> DiskFull | None:
+        earlier = job.full_disk  # there may be space by now
         while not job.has_answer:
+            if job.full_disk is not earlier and job.record.is_detached and wait_s is None:
+                return job.full_disk
             await job.changed()
+        return None
 
     async def loses_quorum() -> NoQuorum:
         """A caller without a key would ask again, and pay twice: a signed task may run before any cancellation."""
@@ -173,7 +180,7 @@ async def _await_answer(request: Request, jobs: Jobs, job: GatewayJob, wait_s: i
     try:
         ends: list[asyncio.Future[Any]] = [begun, hung_up, lost]
         await asyncio.wait(ends, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
-        return lost.result() if lost.done() else None
+        return lost.result() if lost.done() else begun.result() if begun.done() else None
     finally:
         job.callers -= 1
         begun.cancel()

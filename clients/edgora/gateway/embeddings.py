@@ -19,7 +19,7 @@ from edgora.gateway.jobs.preferences import PreferencesFromHeaders
 from edgora.gateway.models import TEXTS_FIX, Models, TextOptions, keep_json
 from edgora.gateway.options import Limits
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
-from edgora.gateway.spool import MAX_JSON_BYTES, Part
+from edgora.gateway.spool import MAX_JSON_BYTES, Folder, Part
 from edgora.wire.errors import NotFound, Refused
 from edgora.wire.json_values import check_count
 
@@ -98,11 +98,12 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
         request: Request, limits: Annotated[Limits, Query()], preferred: PreferencesFromHeaders
     ) -> Response:
         """A vector for each text of `input`."""
-        jobs.check_room(preferred.key, is_awaited=preferred.wait_s is None)
-        with jobs.spool.incoming() as body:
+
+        async def receive(body: Folder) -> JobRequest:
             part = Part("", "", await body.receive(request, MAX_JSON_BYTES))
-        asked = JobRequest.of("embeddings", "embeddings", request, limits, body, [part])
-        return await answer(request, jobs, asked, preferred)
+            return JobRequest.of("embeddings", "embeddings", request, limits, body, [part])
+
+        return await answer(request, jobs, receive, preferred)
 
     return routes
 

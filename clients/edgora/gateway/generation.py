@@ -26,7 +26,7 @@ from edgora.gateway.openai_api.responses import ModelResponse
 from edgora.gateway.openai_api.transcriptions import keep_transcription, read_form
 from edgora.gateway.options import Limits
 from edgora.gateway.problems import openai_error
-from edgora.gateway.spool import Part
+from edgora.gateway.spool import Folder, Part
 from edgora.wire.errors import NoRuntime, NotFound, Refused
 from edgora.wire.json_values import check_count
 from edgora.wire.text import as_utf8, parse_json
@@ -144,10 +144,11 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
     jobs.planners |= {**dict.fromkeys(_PROTOCOLS, plan_chat), "transcriptions": plan_transcription}
 
     async def chat(route: str, request: Request, limits: _GenerationLimits, preferred: Preferences) -> Response:
-        jobs.check_room(preferred.key, is_awaited=preferred.wait_s is None)
-        with jobs.spool.incoming() as body:
+        async def receive(body: Folder) -> JobRequest:
             part = Part("", "", await body.receive(request, _MAX_CHAT_BYTES))
-        return await answer(request, jobs, JobRequest.of(route, "chat", request, limits, body, [part]), preferred)
+            return JobRequest.of(route, "chat", request, limits, body, [part])
+
+        return await answer(request, jobs, receive, preferred)
 
     @routes.post("/chat/completions", openapi_extra=_example(messages=[{"role": "user", "content": _QUESTION}]))
     async def create_chat_completion(
@@ -177,16 +178,17 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
         request: Request, limits: _LimitsInUrl, preferred: PreferencesFromHeaders
     ) -> Response:
         """What is said in the form's `file`, a recording of any length."""
-        jobs.check_room(preferred.key, is_awaited=preferred.wait_s is None)
-        with jobs.spool.incoming() as body:
+
+        async def receive(body: Folder) -> JobRequest:
             parts, fields = await body.receive_form(request, _MAX_AUDIO_BYTES, _MAX_FIELDS)
             if [part.field for part in parts] != ["file"]:
                 raise Refused(
                     "the body is not a form with one file", field="file", fix="send it as curl -F file=@talk.mp3 does"
                 )
             part = parts[0]._replace(path=body.rename(parts[0].path, "file"))  # errors name it
-        asked = JobRequest.of("transcriptions", "transcribe", request, limits, body, [part], fields=fields)
-        return await answer(request, jobs, asked, preferred)
+            return JobRequest.of("transcriptions", "transcribe", request, limits, body, [part], fields=fields)
+
+        return await answer(request, jobs, receive, preferred)
 
     return routes
 

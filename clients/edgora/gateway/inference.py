@@ -20,7 +20,7 @@ from edgora.gateway.jobs.preferences import PreferencesFromHeaders
 from edgora.gateway.models import Models, keep_answer, keep_json
 from edgora.gateway.options import Limits
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
-from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE, Part
+from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE, Folder, Part
 from edgora.wire.errors import NotFound, Refused, Unavailable
 from edgora.wire.json_values import Outline
 
@@ -175,12 +175,13 @@ def router(jobs: Jobs, catalogue: Catalogue, models: Models) -> APIRouter:
         """Run a model on `inputs`, each with `name`, `shape`, `datatype` and `data`."""
         is_deleted = name not in catalogue.entries and jobs.table.has_key(preferred.key)  # its job is still there
         upload = None if is_deleted else entry_of(request, name).as_upload()
-        jobs.check_room(preferred.key, is_awaited=preferred.wait_s is None)
-        with jobs.spool.incoming() as body:
+
+        async def receive(body: Folder) -> JobRequest:
             part = Part("", "", await body.receive(request, MAX_JSON_BYTES if json_bytes is None else MAX_READ_WHOLE))
-        fields = [(JSON_LENGTH, str(body.size if json_bytes is None else json_bytes))]
-        asked = JobRequest.of("infer", name, request, limits, body, [part], fields=fields, upload=upload)
-        return await answer(request, jobs, asked, preferred)
+            fields = [(JSON_LENGTH, str(body.size if json_bytes is None else json_bytes))]
+            return JobRequest.of("infer", name, request, limits, body, [part], fields=fields, upload=upload)
+
+        return await answer(request, jobs, receive, preferred)
 
     return routes
 

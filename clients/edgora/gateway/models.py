@@ -19,7 +19,7 @@ from edgora.gateway.fields import TRUNCATED_HEADER, NullAsAbsent, listed, mended
 from edgora.gateway.jobs import JobPlan, Jobs, Output
 from edgora.gateway.jobs.channel_use import JobChannels
 from edgora.gateway.options import Limits, RunOptions
-from edgora.gateway.programs import MEMORY_PER_JSON_BYTE, only_file, picture_memory
+from edgora.gateway.programs import MEMORY_PER_JSON_BYTE, only_file, picture_plan
 from edgora.gateway.spool import Part
 from edgora.wire.errors import Conflict, Refused, TooLarge
 from edgora.wire.json_values import MOST_VALUES, Outline, check_count
@@ -159,7 +159,7 @@ class Models:
                 await asyncio.to_thread(keep_json, output, [item._asdict() for item in found])
                 await asyncio.to_thread(keep_answer, output, found)
 
-            return JobPlan(look, picture_memory(file))
+            return picture_plan(look, file)
         options.refuse(
             entry.name, *(name for name in extra if entry.kind != "embed" or name not in TextOptions.model_fields)
         )
@@ -249,5 +249,4 @@ def keep_answer(output: Output, answer: Any) -> None:
     """Keep the proof of what the SDK has returned, and where it was computed."""
     output.headers[RUNTIME_HEADER] = answer.runtime
     if output.in_channel.channel is None:
-        answer.save_proof(proof := output.folder.new_path())
-        output.proof = proof
+        output.proof = output.folder.write_with(answer.save_proof)

@@ -14,7 +14,8 @@ from starlette.responses import JSONResponse, Response
 from edgora.adapters.net.access import NoToken
 from edgora.adapters.net.idempotency_key import KEY_HEADER, KeyReused
 from edgora.client import NoResult, ProgramFailed, Untrusted
-from edgora.wire.errors import Conflict, EdgoraError, NoSpace, NotFound, Refused, Unavailable
+from edgora.gateway.spool import disk_full
+from edgora.wire.errors import Conflict, EdgoraError, NotFound, Refused, Unavailable
 from edgora.wire.problems import problem_from_error
 from edgora.wire.rest import Problem
 
@@ -124,7 +125,7 @@ def problem_of(error: BaseException) -> Problem:
         case EdgoraError():
             known = error
         case OSError(errno=errno.ENOSPC | errno.EDQUOT):
-            known = NoSpace(f"the gateway cannot write to its disk: {error.strerror}", fix="free some disk space")
+            known = disk_full(error)
         case RequestValidationError() | ValidationError():
             known = _first_fault(error.errors())
         case HTTPException(status_code=405):

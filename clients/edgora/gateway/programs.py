@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -33,10 +33,12 @@ from edgora.kernels.bundled import result_suffix
 from edgora.kernels.images import count_samples
 from edgora.wire.errors import NotFound, OverBudget, Refused
 
-__all__ = ["MEMORY_PER_JSON_BYTE", "kernel_work", "only_file", "picture_memory", "program_work"]
+__all__ = ["MEMORY_PER_JSON_BYTE", "kernel_work", "only_file", "picture_plan", "program_work"]
 
 _BYTES_PER_SAMPLE = 8
 """A picture exists decoded, in tiles, sealed, and as the result in the same forms."""
+_SAMPLES_PER_PLACE = 450_000
+"""A picture keeps processors busy. More pictures at once would all end later, and no more of them would end."""
 MEMORY_PER_JSON_BYTE = 32
 """Two bytes of JSON can become a float of Python, and a place in a list and in two arrays."""
 
@@ -47,9 +49,10 @@ def only_file(name: str, parts: Sequence[Part]) -> Path:
     return parts[0].path
 
 
-def picture_memory(file: Path) -> int:
+def picture_plan(run: Callable[[Jobs, Output], Awaitable[None]], file: Path) -> JobPlan:
     """This reads only the picture's head, since a few kilobytes may unpack to hundreds of megabytes."""
-    return 2 * file.stat().st_size + _BYTES_PER_SAMPLE * count_samples(file)
+    samples = count_samples(file)
+    return JobPlan(run, 2 * file.stat().st_size + _BYTES_PER_SAMPLE * samples, places=samples // _SAMPLES_PER_PLACE)
 
 
 @contextmanager
@@ -95,15 +98,14 @@ def kernel_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Job
         await asyncio.to_thread(_keep_kernel_result, result, output)
         result.check()
 
-    return JobPlan(run, picture_memory(file) if is_picture else MEMORY_PER_JSON_BYTE * file.stat().st_size)
+    return picture_plan(run, file) if is_picture else JobPlan(run, MEMORY_PER_JSON_BYTE * file.stat().st_size)
 
 
 def _keep_kernel_result(result: KernelResult, output: Output) -> None:
     if result.ok:
         output.content = output.folder.write(result.content)
     if output.in_channel.channel is None:
-        result.save_proof(proof := output.folder.new_path())
-        output.proof = proof
+        output.proof = output.folder.write_with(result.save_proof)
 
 
 def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> JobPlan:

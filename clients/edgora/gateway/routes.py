@@ -18,7 +18,7 @@ from edgora.gateway.jobs.preferences import PreferencesFromHeaders
 from edgora.gateway.options import KernelOption, ListQuery, RunOptions, kernel_options
 from edgora.gateway.programs import kernel_work, only_file, program_work
 from edgora.gateway.scripts import read_script
-from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE
+from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE, Folder
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 
@@ -88,12 +88,13 @@ def router(jobs: Jobs, catalogue: Catalogue, models: "Models") -> APIRouter:
         limit = _largest_body(entry)
         refuse_repeats(request.query_params)
         preferred = preferred if options.wait else preferred._replace(wait_s=0)
-        jobs.check_room(preferred.key, is_awaited=preferred.wait_s is None)
-        with jobs.spool.incoming() as body:
-            receive = body.receive_input if entry.kind in {"module", "script"} else body.receive_parts
-            parts = list(await receive(request, limit))
-        asked = JobRequest.of("run", name, request, options, body, parts, upload=entry.as_upload())
-        return await answer(request, jobs, asked, preferred)
+
+        async def receive(body: Folder) -> JobRequest:
+            read = body.receive_input if entry.kind in {"module", "script"} else body.receive_parts
+            parts = list(await read(request, limit))
+            return JobRequest.of("run", name, request, options, body, parts, upload=entry.as_upload())
+
+        return await answer(request, jobs, receive, preferred)
 
     @routes.get("/programs", tags=["programs"], response_model_exclude_unset=True)
     async def list_programs(query: Annotated[_ProgramQuery, Query()]) -> list[ProgramBody] | ProgramPage:

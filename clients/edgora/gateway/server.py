@@ -31,6 +31,7 @@ from edgora.gateway.jobs.folder import open_folder
 from edgora.gateway.models import RUNTIME_HEADER, Models
 from edgora.gateway.problems import problem_response
 from edgora.gateway.settings import GatewaySettings
+from edgora.gateway.shedding import SheddingMiddleware
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.rest import Problem
 
@@ -124,6 +125,7 @@ def _build_app(settings: GatewaySettings, jobs: Jobs, catalogue: Catalogue) -> F
 
     for kind in (EdgoraError, RequestValidationError, ValidationError, HTTPException, Exception):
         app.add_exception_handler(kind, answer_error)
+    app.add_middleware(SheddingMiddleware, jobs=jobs)
     app.add_middleware(AccessMiddleware, settings=settings)
     if settings.origins:  # outermost, because a browser's preflight carries no token
         app.add_middleware(

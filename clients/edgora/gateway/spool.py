@@ -10,7 +10,7 @@ import shutil
 import tempfile
 import weakref
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from hashlib import file_digest, sha256
 from itertools import count
@@ -22,7 +22,7 @@ from starlette.datastructures import UploadFile
 from starlette.formparsers import MultiPartException, MultiPartParser
 from starlette.requests import ClientDisconnect, Request
 
-from edgora.client.tools import format_bytes
+from edgora.client.tools import DiskFull, format_bytes
 from edgora.timeouts import within
 from edgora.wire.errors import NoSpace, Refused, TooLarge, Unavailable
 from edgora.wire.market.transactions import MAX_FILES
@@ -30,7 +30,7 @@ from edgora.wire.market.transactions import MAX_FILES
 if TYPE_CHECKING:
     from _hashlib import HASH
 
-__all__ = ["MAX_JSON_BYTES", "MAX_READ_WHOLE", "Folder", "Part", "Spool"]
+__all__ = ["MAX_JSON_BYTES", "MAX_READ_WHOLE", "Folder", "Part", "Spool", "disk_full"]
 
 MAX_READ_WHOLE = 2**28
 """The largest body that has to be in memory at once. A program's files are sent on chunk by chunk."""
@@ -95,7 +95,7 @@ class Spool:
             return Folder(self, Path(tempfile.mkdtemp(prefix=_PREFIX, dir=self.root)))
 
     def require_room(self, body_bytes: int) -> None:
-        """Raise NoSpace unless a job's result is likely to fit. Once it is paid for, that would come too late."""
+        """Raise DiskFull unless a job's result is likely to fit. Once it is paid for, that would come too late."""
         with _disk_errors():
             if shutil.disk_usage(self.root).free < _RESERVE + body_bytes:
                 raise OSError(errno.ENOSPC, f"it has less than {format_bytes(_RESERVE + body_bytes)} free")
@@ -144,6 +144,8 @@ class Folder:
         self.size = spool.sizes[path] = 0
         self.digests: dict[str, str] = {}
         """The SHA-256 of each file, by its name. Files are not flushed, so a power cut may leave anything in them."""
+        self.unwritten: dict[Path, Callable[[Path], object]] = {}
+        """The files that did not fit on the disk, each with the function that writes it."""
         self._appended = defaultdict[str, "HASH"](sha256)
         self._spool, self._numbers = spool, count()
         self.remove = weakref.finalize(self, _remove, path, spool)
@@ -155,20 +157,39 @@ class Folder:
         self._spool.release(self)
 
     def write(self, content: bytes) -> Path:
-        """Store a result. It is paid for, so it is taken even beyond the capacity."""
-        path = self.new_path()
-        with _disk_errors():
+        """Store a result. It is paid for, so it is taken even beyond the capacity. See also `write_with`."""
+
+        def write_blocks(path: Path) -> None:
             path.write_bytes(content)
             if len(content) > _BLOCK_BYTES:
                 whole = memoryview(content)
                 blocks = (whole[start : start + _BLOCK_BYTES] for start in range(0, len(whole), _BLOCK_BYTES))
                 path.with_suffix(".blocks").write_bytes(b"".join(sha256(block).digest() for block in blocks))
-        self.digests[path.name] = sha256(content).hexdigest()
-        self._count(len(content))
+            self.digests[path.name] = sha256(content).hexdigest()
+            self._count(len(content))
+
+        return self.write_with(write_blocks)
+
+    def write_with(self, write: Callable[[Path], object]) -> Path:
+        """Return the path of a new file that `write` makes. If the disk is full, the file exists only after `flush`."""
+        self.unwritten[path := self.new_path()] = write
+        with suppress(DiskFull):
+            self.flush()
         return path
 
+    def flush(self) -> None:
+        """Write the files that did not fit. Raises DiskFull."""
+        for path, write in list(self.unwritten.items()):
+            with _disk_errors():
+                try:
+                    write(path)
+                except OSError:
+                    path.unlink(missing_ok=True)  # the databases need the space that its beginning has taken
+                    raise
+            self.unwritten.pop(path, None)
+
     def append(self, name: str, content: bytes) -> Path:
-        """Like `write`, for a result that comes in pieces."""
+        """Store a piece of a result. Raises DiskFull."""
         with _disk_errors(), (self.path / name).open("ab") as file:
             file.write(content)
         self._appended[name].update(content)
@@ -243,7 +264,10 @@ class Folder:
                 f"the form has the part 'stdin', and its text field {fields[0][0][:80]!r} would be standard input too"
             )
             raise Refused(detail, field="body", fix="give that part another name, or put the text into arg= or env=")
-        return [*parts, Part("stdin", "stdin", self.write(urlencode(fields).encode()))] if fields else parts
+        if fields:
+            parts.append(Part("stdin", "stdin", self.write(urlencode(fields).encode())))
+        self.flush()
+        return parts
 
     async def receive_form(
         self, request: Request, limit: int, most_texts: int
@@ -339,10 +363,14 @@ def _remove(path: Path, spool: Spool) -> None:
         spool.sizes.pop(path, None)
 
 
+def disk_full(error: OSError) -> DiskFull:
+    fix = "free some disk space, or start the gateway with --folder and TMPDIR on a larger disk"
+    return DiskFull(f"the gateway cannot write to its disk: {error.strerror}", fix=fix)
+
+
 @contextmanager
 def _disk_errors() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        fix = "free some disk space, or start the gateway with --folder and TMPDIR on a larger disk"
-        raise NoSpace(f"the gateway cannot write to its disk: {error.strerror}", fix=fix) from None
+        raise disk_full(error) from None

@@ -17,7 +17,7 @@ from edgora.gateway.jobs.request import JobRequest
 from edgora.gateway.problems import KEY_HEADER, Gone, OverLimit, RequestLost, problem_of
 from edgora.gateway.spool import Folder
 from edgora.timeouts import within
-from edgora.wire.errors import DepositShort, NoSpace, TooMany, Unavailable
+from edgora.wire.errors import DepositShort, TooMany, Unavailable
 from edgora.wire.rest import Problem
 
 __all__ = ["Event", "GatewayJob", "JobRecord", "JobState", "Output", "unix_ms"]
@@ -95,7 +95,7 @@ class JobRecord(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
 
 
 class GatewayJob:
-    """A job in this process. Only one that has run here has a `task`."""
+    """A job in this process. It has a `task` while it is active."""
 
     task: "asyncio.Task[Problem | None]"
 
@@ -109,6 +109,8 @@ class GatewayJob:
         self.cancelling: asyncio.Task[None] | None = None
         self.disproof: Problem | None = None
         """Set once a task of it has failed a check that came after the answer."""
+        self.full_disk: DiskFull | None = None
+        """The error of its latest attempt to write, if it has had to wait for space."""
         self.callers = 0
         """While one waits, a job is not forgotten."""
         self.readers = 0
@@ -173,7 +175,7 @@ class GatewayJob:
         """
         if self.record.key is None or isinstance(error, Gone):
             return problem
-        is_interrupted = isinstance(error, _INTERRUPTIONS) and not isinstance(error, NoSpace)
+        is_interrupted = isinstance(error, _INTERRUPTIONS)
         is_over = self.output.content is not None or self.output.in_channel.has_begun
         self.record.may_run_again = not is_over and (is_interrupted or not any(self.costs.values()))
         if self.record.may_run_again:
@@ -189,6 +191,11 @@ class GatewayJob:
             del events[:-_KEPT_EVENTS]
             self._wake()
 
+    def meet_full_disk(self, error: DiskFull) -> None:
+        self.full_disk = error
+        self.tell("waiting", error.detail)
+        self._wake()
+
     def send(self, events: bytes) -> None:
         """Add to the answer that is streamed."""
         if events:
@@ -202,6 +209,10 @@ class GatewayJob:
         record.request, record.output, record.may_have_paid = None, self.output, self.may_have_paid
         record.may_have_called = record.may_have_called and record.may_have_paid
         record.may_run_again &= state == "failed"
+        if self.output.folder.unwritten:  # it was cancelled while it waited for space
+            self.output.folder.unwritten.clear()
+            self.output.proof = None
+            self._withdraw_output()
         if self.disproof is not None and self.output.stream is None:  # a stream ends with the error
             self._withdraw_output()
         self.deactivate()

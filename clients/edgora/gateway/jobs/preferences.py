@@ -7,7 +7,7 @@ from fastapi import Depends, Header, Request
 
 from edgora.adapters.net.idempotency_key import KEY_HEADER, read_key
 
-__all__ = ["Preferences", "PreferencesFromHeaders"]
+__all__ = ["Preferences", "PreferencesFromHeaders", "read_preferences"]
 
 _KEY = Header(
     alias=KEY_HEADER,
@@ -27,7 +27,7 @@ class Preferences(NamedTuple):
     """For the header Preference-Applied."""
 
 
-async def _read(
+async def read_preferences(
     request: Request, _key: Annotated[str | None, _KEY] = None, _prefer: Annotated[str | None, _PREFER] = None
 ) -> Preferences:
     key = read_key(request.headers.getlist(KEY_HEADER))
@@ -41,4 +41,4 @@ async def _read(
     return Preferences(key, int(wait), f"respond-async, wait={wait}")
 
 
-PreferencesFromHeaders = Annotated[Preferences, Depends(_read)]
+PreferencesFromHeaders = Annotated[Preferences, Depends(read_preferences)]

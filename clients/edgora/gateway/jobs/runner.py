@@ -1,22 +1,25 @@
 """Runs the gateway's jobs with the owner's client: accepts, resumes, cancels and ends them."""
 
 import asyncio
+import errno
+import gc
 import logging
 import re
 import time
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
 from edgora.client import AsyncClient, BudgetSpent, Tell, Untrusted
-from edgora.client.tools import SILENCE_MESSAGE, format_money, look_for_lies
+from edgora.client.tools import SILENCE_MESSAGE, DiskFull, format_money, look_for_lies
 from edgora.gateway.jobs.channel_use import JobChannels
 from edgora.gateway.jobs.fees import JobFees
 from edgora.gateway.jobs.folder import GatewayFolder
 from edgora.gateway.jobs.job import GatewayJob, Output, unix_ms
+from edgora.gateway.jobs.overload import Overload
 from edgora.gateway.jobs.quorum import QuorumWatch
 from edgora.gateway.jobs.request import JobRequest
 from edgora.gateway.jobs.turns import Turns
@@ -31,9 +34,10 @@ from edgora.gateway.problems import (
     problem_of,
 )
 from edgora.gateway.settings import GatewaySettings
-from edgora.gateway.spool import Folder
+from edgora.gateway.spool import Folder, disk_full
+from edgora.systems import trim_heap
 from edgora.timeouts import within
-from edgora.wire.errors import EdgoraError, NoAnswer, NoQuorum, NoSpace, OldRules, TooMany, Unavailable
+from edgora.wire.errors import EdgoraError, NoAnswer, NoQuorum, OldRules, TooMany, Unavailable
 from edgora.wire.rest import Problem
 
 __all__ = ["JobPlan", "Jobs"]
@@ -49,6 +53,8 @@ _LAST_ANSWERS_S = 3
 """How long a gateway that ends waits for answers in channels, which the next one could not get."""
 _KEPT_TASKS = 512
 """Of ended jobs. The SDK learns from them what a program needs, and reads them all for each request."""
+_RELEASED_MEMORY = 2**27
+"""Once jobs have used this much, the next pause gives it back to the system."""
 _POLL_S = 2
 _PLATFORM_START_S = 180
 _MAX_OFFLINE_S = 600
@@ -63,6 +69,8 @@ class JobPlan(NamedTuple):
     """An estimate of the bytes that it needs."""
     error_event: Callable[[Problem], bytes] | None = None
     """For an answer that is streamed: how it ends if the job fails."""
+    places: int = 1
+    """How many it takes, unless its memory takes more."""
 
 
 _job = ContextVar[GatewayJob]("job")
@@ -98,7 +106,11 @@ class Jobs:
         self.fees = JobFees(self.client)
         self.planners: dict[str, Callable[[JobRequest], Awaitable[JobPlan]]] = {}
         """By `JobRequest.route`. They raise Refused for bad input."""
-        self._turns = Turns()
+        self._turns, self._overload = Turns(), Overload()
+        self._used_memory = 0
+        """By the estimates of the jobs that have run since memory was last given back."""
+        self._arriving = 0
+        """The admitted callers who will wait, and have no job yet."""
         self._is_lasting = settings.folder is not None
         self._is_closed = self._is_connected = False
         self._handed_on: set[GatewayJob] = set()
@@ -106,17 +118,33 @@ class Jobs:
         self._connecting, self._needs_play_money = asyncio.Lock(), settings.is_play
         self._own_paths = re.compile(re.escape(str(self.spool.root)) + r"/\w+/")
 
-    def check_room(self, key: str | None = None, *, is_awaited: bool = True) -> None:
-        """A request that is repeated with its key needs none, and one whose caller waits needs none for its result."""
+    @contextmanager
+    def admitted(self, key: str | None, *, is_awaited: bool) -> Iterator[None]:
+        """Refuse a request before its body is read, or count it until it has its job. A known key is always admitted."""
         if self._is_closed:
             raise ending()
-        if self.table.has_key(key):
-            return
+        if not self.table.has_key(key):
+            self._check_room(is_awaited=is_awaited)
+            self.spool.require_room(0)  # jobs that wait for space may hold all places
+        self._arriving += is_awaited
+        try:
+            yield
+        finally:
+            self._arriving -= is_awaited
+
+    def check_wait(self, body_bytes: float) -> None:
+        """Raise TooMany if a further caller would find no free place, and wait too long for one."""
+        awaited = [job.record for job in self.table.active() if job.callers]
+        queued = [record.request.body.size for record in awaited if record.state == "queued" and record.request]
+        # Its size is unknown yet. It is taken to need as much as a waiting job, unless its body is much smaller.
+        if not (self._turns.has_free_place and all(2 * body_bytes < size for size in queued)):
+            now = asyncio.get_running_loop().time()
+            self._overload.check(now, waiting=len(queued) + self._arriving, running=len(awaited) - len(queued))
+
+    def _check_room(self, *, is_awaited: bool) -> None:
+        """A request whose caller waits needs none for its result."""
         if not is_awaited:
             self.table.check_room()
-        self._check_places(is_awaited=is_awaited)
-
-    def _check_places(self, *, is_awaited: bool) -> None:
         active = self.table.active()
         if is_awaited and len(active) >= _MOST_UNFINISHED:
             raise TooMany(f"{_MOST_UNFINISHED} jobs are unfinished", retry_after_s=5, fix="send it again later")
@@ -130,7 +158,10 @@ class Jobs:
         if (job := self.table.with_key(key, digest)) is None or job.record.may_run_again:
             plan = await self.planners[request.route](request)  # meanwhile, a repeat may start the job
             if (job := self.table.with_key(key, digest)) is None or job.record.may_run_again:
-                self.check_room(is_awaited=is_awaited or job is not None)
+                if self._is_closed:
+                    raise ending()
+                if job is None:
+                    self._check_room(is_awaited=is_awaited)
                 job = self.table.add(request, key, digest, is_detached=key is not None or not is_awaited)
                 self.start(job, plan)
                 return job, False
@@ -196,6 +227,10 @@ class Jobs:
                 self.table.update_costs()
             self.client.journal.trim(_KEPT_TASKS, {task for one in self.table.resumable() for task in one.bill.costs})
             self.table.forget_oldest()
+            if self._turns.is_idle and self._used_memory >= _RELEASED_MEMORY:
+                self._used_memory = 0
+                gc.collect()  # the tracebacks of cancelled requests hold pictures in cycles
+                trim_heap()
 
     def max_cost(self, asked: int | None) -> int:
         """Return the most that a job may cost. With this, the SDK gives a program no more fuel than can be paid."""
@@ -216,7 +251,7 @@ class Jobs:
         self._handed_on = {job for job in lasting if job.is_active}
         if self._handed_on:
             self.client.detach()
-        for job in active:
+        for job in self.table.active():
             job.task.cancel()
         await asyncio.gather(*(job.wait() for job in active))
         self.quorum.close()
@@ -239,7 +274,7 @@ class Jobs:
                 if request.upload is not None:
                     await _require_intact(request.upload.folder, f"upload {request.name}")
                 plan = await self.planners[request.route](request)
-            async with self._turns.taken(plan.memory, lambda: job.callers > 0):
+            async with self._turn(job, plan):
                 self.spool.require_room(request.body.size)
                 self.table.begin(job)
                 await self._through_outages(job, self._connect)
@@ -249,8 +284,13 @@ class Jobs:
                     and unix_ms() - (job.record.started_ms or job.record.submitted_ms) >= _RESULTS_KEPT_MS
                 ):
                     job.bill.may_sign = False
-                with self.budget.charged_to(job.bill):
-                    await self._through_outages(job, partial(plan.run, self, job.output))
+                try:
+                    with self.budget.charged_to(job.bill):
+                        await self._through_outages(job, partial(plan.run, self, job.output))
+                except Exception:  # a program that has failed has left files too
+                    await _await_space(job)
+                    raise
+                await _await_space(job)
         except Exception as error:
             if not job.bill.may_sign and isinstance(error, BudgetSpent | OverLimit):
                 return problem_of(
@@ -260,11 +300,21 @@ class Jobs:
             return job.fail(cause, self.problem_of(cause))
         return None
 
+    @asynccontextmanager
+    async def _turn(self, job: GatewayJob, plan: JobPlan) -> AsyncIterator[None]:
+        clock, was_idle = asyncio.get_running_loop().time, self._turns.is_idle
+        async with self._turns.taken(plan.memory, lambda: job.callers > 0, plan.places):
+            self._used_memory += plan.memory
+            self._overload.note_start(began := clock(), was_idle=was_idle)
+            yield
+            if job.callers:
+                self._overload.note_answer(clock() - began)
+
     async def _through_outages(self, job: GatewayJob, work: Callable[[], Awaitable[None]]) -> None:
         """Repeat work that finds no node before it has paid. The SDK's calls wait by themselves, but its queries fail.
 
         Work that finds no quorum is repeated in any case: the journal gives it the tasks that it has signed. So is
-        resumed work that finds old rules, which pass once the nodes are upgraded.
+        resumed work that finds old rules, which pass once the nodes are upgraded, and paid work that finds the disk full.
         """
         clock = asyncio.get_running_loop().time
         until_s, earlier_tasks = clock() + _MAX_OFFLINE_S, set(job.bill.costs)
@@ -272,7 +322,12 @@ class Jobs:
             job.tell("waiting", SILENCE_MESSAGE)
         while True:
             try:
-                return await work()
+                with _as_disk_full():
+                    return await work()
+            except DiskFull as error:
+                if not job.may_have_paid or job.output.in_channel.has_begun or clock() >= until_s:
+                    raise
+                job.meet_full_disk(DiskFull(self.problem_of(error).detail))
             except OldRules as error:
                 if not job.is_resumed or clock() >= until_s:
                     raise
@@ -287,15 +342,17 @@ class Jobs:
     def _end(self, job: GatewayJob, plan: JobPlan | None) -> None:
         if job.cancelling is not None:
             job.cancelling.cancel()
+        task = job.task
+        del job.task  # a cancelled one holds its traceback, and with it the job's whole input
         # An answer in a channel cannot be taken up, and its stream must end with an error.
-        if job.task.cancelled() and job in self._handed_on and not job.output.in_channel.has_begun:
+        if task.cancelled() and job in self._handed_on and not job.output.in_channel.has_begun:
             job.deactivate()
             return
-        request, problem = job.record.request, cancelled() if job.task.cancelled() else job.task.result()
-        is_cancelled = job.task.cancelled() or (job.record.is_cancelling and problem is not None)
+        request, problem = job.record.request, cancelled() if task.cancelled() else task.result()
+        is_cancelled = task.cancelled() or (job.record.is_cancelling and problem is not None)
         problem = problem or job.disproof
         if problem is not None and job.output.stream is not None and plan is not None and plan.error_event is not None:
-            with suppress(NoSpace):
+            with suppress(DiskFull):
                 job.send(plan.error_event(problem))
         if is_cancelled:
             job.end("cancelled")
@@ -374,6 +431,27 @@ class Jobs:
                 each.tell(update.stage, update.sentence)
         elif update.sentence and (job := _job.get(None)) is not None:
             job.tell(update.stage, self._own_paths.sub("", update.sentence))
+
+
+@contextmanager
+def _as_disk_full() -> Iterator[None]:
+    """The SDK writes some files, such as a map's proof, without naming a full disk."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+            raise
+        raise disk_full(error) from None
+
+
+async def _await_space(job: GatewayJob) -> None:
+    """Keep a paid result in memory until it fits on the disk. If the gateway ends first, its journal has the result."""
+    while job.output.folder.unwritten:
+        try:
+            await asyncio.to_thread(job.output.folder.flush)
+        except DiskFull as error:
+            job.meet_full_disk(error)
+            await asyncio.sleep(_POLL_S)
 
 
 async def _require_intact(folder: Folder, what: str) -> None:

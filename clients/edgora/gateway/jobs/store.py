@@ -13,12 +13,13 @@ from typing import Any, NamedTuple, TypeVar
 import msgspec
 
 from edgora.adapters.disk.sqlite_files import open_database
+from edgora.client.tools import DiskFull
 from edgora.decoding import prepared
 from edgora.gateway.catalogue import Upload
 from edgora.gateway.jobs.job import JobRecord
 from edgora.gateway.spool import Folder, Spool
 from edgora.wire.encoding.codec import decode, encode
-from edgora.wire.errors import NoSpace, Refused
+from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import LongOffer, Offer
 
 __all__ = ["KeyUse", "NoFolder", "Store"]
@@ -193,7 +194,7 @@ class Store:
             with self._database:
                 yield self._database
         except sqlite3.OperationalError as error:
-            raise NoSpace(f"the gateway cannot write to its disk: {error}", fix="free some disk space") from None
+            raise DiskFull(f"the gateway cannot write to its disk: {error}", fix="free some disk space") from None
 
 
 def _size_of(path: Path) -> int | None:

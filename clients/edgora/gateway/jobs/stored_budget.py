@@ -3,8 +3,8 @@
 from contextlib import suppress
 
 from edgora.client import Budget
+from edgora.client.tools import DiskFull
 from edgora.gateway.jobs.store import Store
-from edgora.wire.errors import NoSpace
 from edgora.wire.market.transactions import Offer
 
 __all__ = ["StoredBudget"]
@@ -26,13 +26,13 @@ class StoredBudget(Budget):
             self.adopt(task, offer, fee)
 
     def hold(self, task: bytes, offer: Offer, fee: int) -> None:
-        """Raises NoSpace too."""
+        """Raises DiskFull too."""
         is_new = task not in self._holds
         super().hold(task, offer, fee)
         if is_new:
             try:
                 self._store.save_hold(task, offer, fee)
-            except NoSpace:
+            except DiskFull:
                 super().settle(task, 0)
                 raise
 
@@ -46,6 +46,6 @@ class StoredBudget(Budget):
         self._save()
 
     def _save(self) -> None:
-        with suppress(NoSpace):  # the store then has the tasks' highest costs, until the next write
+        with suppress(DiskFull):  # the store then has the tasks' highest costs, until the next write
             self._store.save_spent(self.spent, self._settled)
             self._settled.clear()

@@ -13,7 +13,7 @@ from contextlib import suppress
 from msgspec import structs
 
 from edgora.client import Journal
-from edgora.client.tools import bills_with_tasks, format_bytes
+from edgora.client.tools import DiskFull, bills_with_tasks, format_bytes
 from edgora.gateway.jobs.ended import EndedJobs, JobSummary
 from edgora.gateway.jobs.job import GatewayJob, JobRecord, Output, unix_ms
 from edgora.gateway.jobs.request import JobRequest
@@ -150,7 +150,7 @@ class JobTable:
         return self.get(use.job)
 
     def add(self, request: JobRequest, key: str | None, digest: str | None, *, is_detached: bool) -> GatewayJob:
-        """Store a new job, or put a failed one with this key back into the queue. Raises NoSpace."""
+        """Store a new job, or put a failed one with this key back into the queue. Raises DiskFull."""
         if (failed := self.with_key(key, digest)) is not None:
             old = failed.record
             record = structs.replace(
@@ -203,7 +203,7 @@ class JobTable:
             self._spool.kept_bytes = self._ended.size
 
     def begin(self, job: GatewayJob) -> None:
-        """Note that a job may pay from now on. Raises NoSpace."""
+        """Note that a job may pay from now on. Raises DiskFull."""
         job.record.state, job.record.may_have_paid = "running", True
         if not job.is_resumed:
             job.record.started_ms = unix_ms()
@@ -211,7 +211,7 @@ class JobTable:
         self._store.save(job.record)
 
     def begin_call(self, record: JobRecord) -> None:
-        """Note that a job is about to send a call in a channel. Raises NoSpace."""
+        """Note that a job is about to send a call in a channel. Raises DiskFull."""
         if not record.may_have_called:
             record.may_have_called = True
             self._store.save(record)
@@ -238,13 +238,13 @@ class JobTable:
         """Store a job as it is now. A full disk must not cost its caller the result."""
         job.record.costs = _stored_costs(job)
         if (proof := job.output.proof) is not None and proof.name not in job.output.folder.digests:
-            with suppress(NoSpace):
+            with suppress(DiskFull):
                 job.output.folder.record_digest(proof)  # the SDK writes these files itself
         self._file(job)
         try:
             self._store.save(job.record)
             self._unsaved.discard(job.id)
-        except NoSpace as error:
+        except DiskFull as error:
             self._unsaved.add(job.id)
             _log.warning("a job was not stored", extra={"job": job.id, "detail": error.detail})
 
@@ -260,7 +260,7 @@ class JobTable:
         self._remove_ended(job_id)  # first, since the database may need the space
         self._loaded.pop(job_id, None)
         self._unsaved.discard(job_id)
-        with suppress(NoSpace):
+        with suppress(DiskFull):
             self._store.forget(number)
 
     def forget_oldest(self) -> None:
@@ -271,7 +271,7 @@ class JobTable:
                 _log.warning("a result that nobody has fetched was dropped after its time", extra={"job": job.id})
             self.forget(job.id)
         self.keep_to_limits()
-        with suppress(NoSpace):
+        with suppress(DiskFull):
             self._store.forget_keys(due_ms)
 
     def keep_to_limits(self) -> None:

@@ -19,9 +19,11 @@ __all__ = ["Turns"]
 _MEMORY = 2**30
 """What running jobs may need together, by their estimates."""
 _LEAST_MEMORY = _MEMORY // 32
-"""The ledger's rounds take no more of one user's tasks at once."""
+"""One place. The ledger's rounds take no more of one user's tasks at once than there are places."""
 _BACKGROUND_MEMORY = _MEMORY * 3 // 4
 """No job counts for more than this either, so small ones run beside the largest."""
+_MOST_PLACES = 8
+"""What a job may take beyond its memory. It leaves room for others, which work while it waits for the network."""
 _QUIET_S, _QUIET_GAP_S = 1.0, 0.25
 """How long background jobs start slowly, and the time between two of them meanwhile."""
 
@@ -44,10 +46,19 @@ class Turns:
         self._was_background = False
         self._timer: asyncio.TimerHandle | None = None
 
+    @property
+    def is_idle(self) -> bool:
+        return not self._used
+
+    @property
+    def has_free_place(self) -> bool:
+        return self._used + _LEAST_MEMORY <= _MEMORY
+
     @asynccontextmanager
-    async def taken(self, estimate: int, is_awaited: Callable[[], bool]) -> AsyncIterator[None]:
+    async def taken(self, estimate: int, is_awaited: Callable[[], bool], places: int = 1) -> AsyncIterator[None]:
         """Wait for a job's turn. `estimate` is its memory. `is_awaited` may change while it waits: callers give up."""
-        self._queue.append(claim := _Claim(min(max(estimate, _LEAST_MEMORY), _BACKGROUND_MEMORY), is_awaited))
+        least = _LEAST_MEMORY * min(max(places, 1), _MOST_PLACES)
+        self._queue.append(claim := _Claim(min(max(estimate, least), _BACKGROUND_MEMORY), is_awaited))
         try:
             self._start_jobs()
             await claim.granted.wait()
@@ -61,7 +72,7 @@ class Turns:
 
     def _start_jobs(self) -> None:
         self._start_in_order()
-        if self._used + _LEAST_MEMORY <= _MEMORY:
+        if self.has_free_place:
             for claim in [claim for claim in self._queue if claim.is_awaited()]:
                 if claim.size <= min(_MEMORY - self._used, _MEMORY - _BACKGROUND_MEMORY - self._used_in_passing):
                     claim.in_background, claim.has_passed = False, True

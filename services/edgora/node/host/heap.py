@@ -1,11 +1,12 @@
 """Gives a node's freed memory back to the system.
 
-glibc returns only the top of its heap by itself. Small lasting objects pin the holes that large buffers leave, and so
-a consensus process would grow by some 10 MiB an hour while it holds the same amount.
+Small lasting objects pin the holes that large buffers leave, and so a consensus process would grow by some 10 MiB an
+hour while it holds the same amount.
 """
 
 import asyncio
-import ctypes
+
+from edgora.systems import trim_heap
 
 __all__ = ["keep_heap_trimmed"]
 
@@ -13,7 +14,6 @@ _EVERY_S = 60.0
 
 
 def keep_heap_trimmed(loop: asyncio.AbstractEventLoop) -> None:
-    """Release the heap's free pages now, and then once a minute. Other C libraries have no such call."""
-    if (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
-        trim(0)
-        loop.call_later(_EVERY_S, keep_heap_trimmed, loop)
+    """Release the heap's free pages now, and then once a minute."""
+    trim_heap()
+    loop.call_later(_EVERY_S, keep_heap_trimmed, loop)
