@@ -83,6 +83,14 @@ def rest(found: Any) -> Iterator[str]:
     yield table(heads, columns(found["rest"], "what median_ms p99_ms per_s cpu_ms blocks"))
 
 
+def overload(found: Any) -> Iterator[str]:
+    heads = (
+        "task | capacity, a second | patience, s | load | sent | answered in time | refused | goodput | gateway, MiB"
+    )
+    keys = "task capacity_per_s patience_s load sent answered refused goodput gateway_mib"
+    yield table(heads, columns(found["overload"], keys))
+
+
 def solvers(found: Any) -> Iterator[str]:
     rows = found["solvers"]
     cells = [[f"`{row['solver']}`", round(row["gap_percent"], 2) or 0, row["cpu_s"]] for row in rows]
@@ -227,6 +235,7 @@ TABLES: dict[str, Callable[[Any], Iterator[str]]] = {
         crowds,
         limits,
         rest,
+        overload,
         solvers,
         calls,
         link,

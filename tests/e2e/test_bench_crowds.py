@@ -51,3 +51,17 @@ def test_rest_is_measured_beside_plain_fastapi(monkeypatch):
     assert alone["blocks"] >= 4, "task, result, settlement and payment"
     assert [row["what"].partition(",")[0] for row in rows[::2]] == ["tasks", "a channel", "plain FastAPI"]
     assert all(row["median_ms"] > 0 and row["per_s"] > 0 for row in rows)
+
+
+@pytest.mark.slow
+def test_goodput_is_measured_against_the_offered_load(monkeypatch):
+    monkeypatch.setenv("EDGORA_RUNTIMES", "none")
+    words = Path(sys.executable).with_name("edgora"), "bench", "calls", "--part", "overload", "--quick", "--json"
+    done = subprocess.run(words, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    rows = json.loads(done.stdout)["overload"]
+    assert [row["load"] for row in rows] == [2, 2]
+    for row in rows:
+        assert row["sent"] == pytest.approx(row["capacity_per_s"] * row["patience_s"], abs=1)
+        assert row["answered"] + row["refused"] <= row["sent"]
+        assert row["gateway_mib"] > 0

@@ -21,6 +21,7 @@ _UNUSED_OPTIONS = {
     "limits": {*_SIZES, "turns", "quick"},
     "data": {*_SIZES, "turns"},
     "rest": {*_SIZES, "turns"},
+    "overload": {*_SIZES, "turns"},
     "link": {*_SIZES, "turns"},
     "offload": {*_SIZES, "turns"},
     "layouts": {*_SIZES, "turns"},
@@ -49,6 +50,7 @@ def bench_calls(
             "limits",
             "data",
             "rest",
+            "overload",
             "layouts",
             "loops",
         ],
@@ -58,7 +60,8 @@ def bench_calls(
             "`crowds` is many calls at once, in three runs. "
             "`paired` alternates with another release every few seconds. "
             "`limits` is what native work is billed, and how users take turns. `data` is large values, and a search. "
-            "`rest` is the gateway beside plain FastAPI. `layouts` is short calls among distant servers. "
+            "`rest` is the gateway beside plain FastAPI, and `overload` its goodput against the offered load. "
+            "`layouts` is short calls among distant servers. "
             "`loops` is pure Python in the sandbox beside this interpreter."
         ),
     ] = "all",
@@ -97,6 +100,8 @@ def bench_calls(
         return _data(release, quick=quick)
     if release is not None:
         raise Refused("this part measures no other release", field="release", fix="add --part crowds")
+    if part == "overload":
+        return _overload(quick=quick)
     if part == "offload":
         return _offload(quick=quick)
     if part == "layouts":
@@ -234,6 +239,18 @@ def _rest(release: Path | None, *, quick: bool) -> CommandResult:
     ]
     heads = "load | system | median ms | p99 ms | a second | processor ms | blocks"
     return CommandResult({"rest": rows}, build_table("the README's matmul by REST", heads, cells))
+
+
+def _overload(*, quick: bool) -> CommandResult:
+    from edgora.lab.benchmarks.work.overload import OverloadSizes, bench_overload
+
+    small = OverloadSizes(multiples=(2,), patiences=0.5, photo_side=64, has_allocators=False)
+    rows = bench_overload(small if quick else OverloadSizes(), progress)
+    cells = [[f"{cell:,.2f}" if isinstance(cell, float) else cell for cell in astuple(row)] for row in rows]
+    heads = "task | capacity, a second | patience, s | load | sent | answered | refused | goodput | gateway, MiB"
+    return CommandResult(
+        {"overload": rows}, build_table("load and goodput, as multiples of the capacity", heads, cells)
+    )
 
 
 def _limits(release: Path | None) -> CommandResult:
