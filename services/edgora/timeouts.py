@@ -8,9 +8,21 @@ import asyncio
 from collections.abc import Awaitable
 from typing import TypeVar
 
-__all__ = ["shielded", "within"]
+__all__ = ["MIN_BYTES_PER_S", "postpone", "shielded", "within"]
 
 T = TypeVar("T")
+MIN_BYTES_PER_S = 2 * 1024
+"""The lowest rate that counts as moving, a quarter of a throttled phone's."""
+
+
+def postpone(timeout: asyncio.Timeout, moved_bytes: int, silence_s: float) -> None:
+    """Give a transfer the time that its bytes take at the lowest rate, but never more than `silence_s` from now.
+
+    So it ends when it stands still or only trickles, and a quick start saves no time for later.
+    """
+    if not timeout.expired():
+        earned_s = (timeout.when() or 0) + moved_bytes / MIN_BYTES_PER_S
+        timeout.reschedule(min(earned_s, asyncio.get_running_loop().time() + silence_s))
 
 
 async def within(work: Awaitable[T], seconds: float) -> T:

@@ -73,7 +73,11 @@ class PeerApi(Protocol):
     async def get(
         self, base_url: str, path: str, limit: int, timeout_s: float, headers: Mapping[str, str] | None = None
     ) -> bytes:
-        """Return a body of at most `limit` bytes. Raises Conflict for status 409, and Unavailable for all else."""
+        """Return a body of at most `limit` bytes. Raises Conflict for status 409, and Unavailable for all else.
+
+        `timeout_s` is how long the reply may stand still. One that moves may take as long as `limit` does at the lowest
+        rate (`timeouts.postpone`).
+        """
         ...
 
     async def close(self) -> None: ...

@@ -94,7 +94,8 @@ class Transport(Protocol):
     async def call(self, peer: int, request: bytes, timeout_ms: int) -> bytes:
         """Send a request in the sync traffic class and return the answer.
 
-        Raises Unavailable if the peer is not connected, times out or refuses.
+        Raises Unavailable if the peer is not connected, times out or refuses. `timeout_ms` starts anew, for up to five
+        minutes, while the link moves large frames or the line of waiting calls moves.
         """
         ...
 

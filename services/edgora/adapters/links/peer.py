@@ -22,7 +22,9 @@ class Connection:
         self.wake_writer = asyncio.Event()
         """Wakes the writer task, when frames are queued or the connection closes."""
         self.heard_at = self.sent_at = now
-        """When the last frame was received, and when the last one was written."""
+        """When a frame or a piece of one was last received, and when the last frame was written."""
+        self.is_reading = self.is_writing = False
+        """Whether a frame is on its way in, and whether the stream has yet to take what was written."""
         self.closed = False
 
     def close(self) -> None:
@@ -52,6 +54,10 @@ class Peer:
         """A peer that broke the protocol is neither dialled nor accepted before this time."""
         self.pending_requests = PendingRequests[bytes]()
         """Our requests that the peer has not answered yet."""
+        self.call_timeouts: dict[asyncio.Timeout, tuple[float, float]] = {}
+        """Those of our calls, each with the silence that it allows, and the time at which it ends in any case."""
+        self.has_line_moved = False
+        """Whether an answer has freed a turn, while all were taken, since the links were last looked at."""
         self.requests_in_progress = 0
         """The number of the peer's requests that we are still answering."""
         self.request_turns = asyncio.Semaphore(MAX_REQUESTS)
@@ -62,6 +68,15 @@ class Peer:
     @property
     def is_follower(self) -> bool:
         return self.allowance is not None
+
+    def postpone_calls_if_busy(self, now: float) -> None:
+        """Start the timeouts of our calls anew, if they may be waiting behind something that moves."""
+        sync = self.connections.get(TrafficClass.SYNC)
+        if self.has_line_moved or (sync is not None and (sync.is_reading or sync.is_writing)):
+            for timeout, (silence_s, latest) in self.call_timeouts.items():
+                if not timeout.expired():
+                    timeout.reschedule(min(now + silence_s, latest))
+        self.has_line_moved = False
 
     def close(self) -> None:
         for connection in self.connections.values():

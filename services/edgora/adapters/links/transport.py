@@ -11,6 +11,7 @@ Rule 4: a follower dials every member, whatever their indices. A member limits t
         rates of each and of all together (`followers`).
 Rule 5: a node swaps address books with each member when its own has changed, and while it lacks a link to some member.
         That takes a connection of its own, which either side may dial (`address_book`).
+Rule 6: a call times out only once its link stands still, so a slow link or a long line of calls fails none.
 
 Both sides of a new connection send a HELLO (`handshake`). Then one task reads and another writes, until either
 ends. The side that dialled reconnects, with an exponential backoff of up to one second.
@@ -39,6 +40,7 @@ from edgora.adapters.links.handshake import (
 from edgora.adapters.links.peer import MAX_REQUESTS, Connection, Peer
 from edgora.ports.clock import Clock
 from edgora.ports.transport import MAX_ANSWER, LinkView, Receiver
+from edgora.timeouts import MIN_BYTES_PER_S
 from edgora.wire.errors import EdgoraError, Refused, TooLarge, Unavailable, WireError
 from edgora.wire.ledger.members import Member
 from edgora.wire.ledger.pbft import MAX_GUEST_MESSAGE, TrafficClass
@@ -50,7 +52,11 @@ _SECOND_INSTANCE = "is a second instance of a validator that is connected alread
 _WARNING_GAP_S = 60.0
 
 SILENCE_S = 5.0
-"""A connection that receives no frame for this long is closed. An idle connection sends a PING every second."""
+"""A connection that receives nothing for this long is closed. An idle connection sends a PING every second."""
+_PIECE_OCTETS = 16 * 1024
+"""A frame is read in such pieces, each of which ends a silence."""
+_MAX_POSTPONED_S = 300.0
+"""A peer may keep its link busy and yet never answer a call. The slowest link that stays up moves a chunk in this time."""
 _MAX_WRITE_OCTETS = 256 * 1024
 """Queued frames are joined into writes of up to this many bytes."""
 _OFFLINE_QUEUE_OCTETS = 2**20
@@ -193,11 +199,17 @@ class Links:
             self._enqueue(remote, TrafficClass.SYNC, frame(Kind.REQUEST, content))
 
         turn = contextlib.nullcontext() if remote.is_follower else remote.request_turns
+        # Once the stream's buffers have taken a request, nothing shows how far it is.
+        silence_s = timeout_ms / 1000 + min(len(request) / MIN_BYTES_PER_S, _MAX_POSTPONED_S)
+        timeout = asyncio.timeout(silence_s)
+        remote.call_timeouts[timeout] = silence_s, self._now() + timeout_ms / 1000 + _MAX_POSTPONED_S
         try:
-            async with asyncio.timeout(timeout_ms / 1000), turn:
+            async with timeout, turn:
                 return await remote.pending_requests.request(send)
         except TimeoutError:
             raise Unavailable(f"server {peer} did not answer within {timeout_ms} ms") from None
+        finally:
+            del remote.call_timeouts[timeout]
 
     def cut(self, peer: int, reason: str) -> None:
         """Disconnect a peer that broke the protocol, and ban it for `LinkLimits.penalty_s`."""
@@ -257,7 +269,9 @@ class Links:
                 await asyncio.sleep(allowance.write(len(batch)))
             connection.sent_at = self._now()
             connection.stream.write(batch)
+            connection.is_writing = True
             await connection.stream.drain()
+            connection.is_writing = False
 
     def _allowances(self, peer: Peer) -> Sequence[Allowance]:
         """A follower's own comes first, so that it takes no more than that from the one that all share."""
@@ -270,6 +284,7 @@ class Links:
         pacer = Pacer(getattr(self._limits, traffic.name.lower()), self._now)  # LinkLimits has a field per class
         while True:
             length, kind = parse_header(await stream.readexactly(HEADER.size), traffic)
+            connection.is_reading = length > _PIECE_OCTETS
             if pause_s := pacer.take(HEADER.size + length):
                 await asyncio.sleep(pause_s)
             # A server that was just made a validator may send more before we know that, so it is not cut off.
@@ -278,7 +293,11 @@ class Links:
                 connection.heard_at = math.inf
                 await asyncio.sleep(allowance.read(Kind.PING if is_ignored else kind, length))
                 connection.heard_at = self._now()
-            content = await stream.readexactly(length)
+            pieces = []
+            for start in range(0, length, _PIECE_OCTETS):
+                pieces.append(await stream.readexactly(min(_PIECE_OCTETS, length - start)))
+                connection.heard_at = self._now()
+            content, connection.is_reading = b"".join(pieces), False
             connection.heard_at = peer.heard_at = self._now()
             if kind == traffic and not is_ignored:  # a data frame: its kind is the number of its traffic class
                 # Suspend the silence timeout: no frames are read while the receiver is busy.
@@ -324,6 +343,7 @@ class Links:
         number = int.from_bytes(content[:_NUMBER_OCTETS], "big")
         status = content[_NUMBER_OCTETS]
         body = content[_NUMBER_OCTETS + 1 :]
+        peer.has_line_moved |= peer.request_turns.locked()
         if status == _STATUS_OK:
             peer.pending_requests.resolve(number, body)
         else:
@@ -530,7 +550,7 @@ class Links:
         peer.boot_nonce = hello.boot_nonce
 
     async def _watch_silence(self) -> None:
-        """Once a second, close connections whose peer has gone silent, and send a PING on idle ones."""
+        """Once a second, close silent connections, send a PING on idle ones, and give calls on busy ones more time."""
         ping = frame(Kind.PING, b"")
         while True:
             await asyncio.sleep(1)
@@ -538,6 +558,7 @@ class Links:
             for peer in self._peers.values():
                 if peer.index in self._followers and self._receiver.registration(peer.index) is None:
                     peer.close()
+                peer.postpone_calls_if_busy(now)
                 for connection in list(peer.connections.values()):
                     if now - connection.heard_at > SILENCE_S:
                         peer.failure_reason = f"silent for {SILENCE_S:.0f} s"

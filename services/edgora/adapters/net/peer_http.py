@@ -5,7 +5,7 @@ followed, a reply is neither decompressed nor read beyond its limit, and no erro
 """
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from http import HTTPStatus
 
 import httpx2
@@ -13,6 +13,7 @@ import httpx2
 from edgora.adapters.net.dial import url_origin
 from edgora.outbound.clients import async_http_client, failure_name
 from edgora.ports.files import NotThere
+from edgora.timeouts import postpone
 from edgora.wire.errors import Conflict, Unavailable
 from edgora.wire.problems import proxy_refusal
 
@@ -39,14 +40,14 @@ class PeerHttp:
         if not url_origin(base_url) or any(mark in base_url for mark in "?#@"):  # they would cut our path off
             raise Unavailable("its key document has no usable URL")
         try:
-            async with asyncio.timeout(timeout_s):
+            async with asyncio.timeout(timeout_s) as timeout:
                 for _ in range(_BUSY_TRIES):
                     async with self._http.stream("GET", base_url.rstrip("/") + path, headers=headers) as response:
                         if response.status_code != HTTPStatus.TOO_MANY_REQUESTS:
-                            return await _read_body(response, limit)
+                            return await _read_body(response, limit, lambda count: postpone(timeout, count, timeout_s))
                     await asyncio.sleep(_BUSY_PAUSE_S)
         except TimeoutError:
-            raise Unavailable(f"no whole answer within {timeout_s:.0f} s") from None
+            raise Unavailable(f"its answer stands still for {timeout_s:.0f} s, or only trickles") from None
         except (httpx2.HTTPError, httpx2.StreamError, httpx2.InvalidURL, UnicodeError) as error:
             raise Unavailable(f"it cannot be reached ({failure_name(error)})") from None
         raise Unavailable("it is busy")
@@ -55,7 +56,7 @@ class PeerHttp:
         await self._http.aclose()
 
 
-async def _read_body(response: httpx2.Response, limit: int) -> bytes:
+async def _read_body(response: httpx2.Response, limit: int, on_bytes: Callable[[int], None]) -> bytes:
     if response.status_code == HTTPStatus.CONFLICT:
         raise Conflict("it lacks that part")
     if "json" not in response.headers.get("content-type", "") and (refusal := proxy_refusal(response.status_code)):
@@ -72,4 +73,5 @@ async def _read_body(response: httpx2.Response, limit: int) -> bytes:
         if length > limit:
             raise Unavailable(f"it sends more than {limit} bytes")
         parts.append(part)
+        on_bytes(len(part))
     return b"".join(parts)

@@ -7,7 +7,6 @@ cached in the local store. If the quota is full (TooMany), the data is returned 
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
-from itertools import islice
 from pathlib import Path
 from typing import TypeVar
 
@@ -19,7 +18,7 @@ from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.early_results import EarlyResults
 from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.module_access import ModuleAccess
-from edgora.node.data.peers import Peers, decode_answer, opened_input
+from edgora.node.data.peers import MAX_SEALED_RESULT, Peers, decode_answer, first_of, opened_input
 from edgora.node.data.quota import Owner
 from edgora.node.data.records import InputRecord, ResultRecord, bare_log, misfit
 from edgora.node.data.snippets import SnippetCache
@@ -28,7 +27,7 @@ from edgora.node.data.task_files import TaskFiles
 from edgora.node.limits.threads import MAX_INLINE_OCTETS, to_thread_if_large
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
-from edgora.timeouts import shielded
+from edgora.timeouts import shielded, within
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import NoSpace, NotFound, TooMany, Unavailable, WireError
 from edgora.wire.market.transactions import MAX_MODULE, Held, HeldPart, LongOffer, Offer, OfferFlag
@@ -50,6 +49,8 @@ MAX_LINK_MODULE = 256 * 1024
 """A larger module is fetched over HTTP, so that it does not pass through the consensus process."""
 RETRY_S = 0.5
 """The maximum delay before `Bulk.replicate_result` retries when too few servers hold a result."""
+_LONGEST_RELAY_S = 3_600
+"""The fetch of a result outlives the request for it, and no task's deadline bounds it. Holders keep a result so long."""
 MAX_LARGE_READS = 2
 """The maximum number of concurrent reads of large files. The limit keeps requests from exhausting memory."""
 
@@ -233,7 +234,7 @@ class Bulk:
                         raise
             return await self._peers.module(server, digest, offer_id)
 
-        wasm = await self._peers.first_of(self._other_servers(servers), fetch_from, size)
+        wasm = await first_of(self._other_servers(servers), fetch_from, size)
         with contextlib.suppress(TooMany, NoSpace):
             await access.grant(digest, offer.ue, offer.ue)
             if not self.has(StorageArea.MODULES, digest):
@@ -254,10 +255,8 @@ class Bulk:
                 raise Unavailable(f"server {server} sent an input whose {part} is not the offer's")
             return fetched
 
-        record = await self._peers.first_of(self._other_servers(servers), fetch_from, offer.input_octets)
-        with contextlib.suppress(
-            TooMany, NoSpace
-        ):  # the caller has the input; the stored copy only serves other servers
+        record = await first_of(self._other_servers(servers), fetch_from, offer.input_octets)
+        with contextlib.suppress(TooMany, NoSpace):  # the caller has the input; the copy only serves other servers
             await self.put(StorageArea.INPUTS, offer_id, encode(record), durable=durable)
         return record
 
@@ -318,18 +317,19 @@ class Bulk:
     async def _fetch_result(
         self, offer_id: bytes, code: int, cipher_digest: bytes, servers: Sequence[int]
     ) -> tuple[Envelope, int]:
-        for server in self._other_servers(servers):
-            try:
-                envelope, digest = await self._peers.sealed_result(server, offer_id, cipher_digest)
-            except Unavailable:
-                continue
-            copy = encode(ResultRecord(offer_id, code, digest, envelope))
-            with contextlib.suppress(TooMany, NoSpace, OSError):
-                await self.put(StorageArea.RESULTS, offer_id, copy, durable=False)
-            return envelope, server
-        raise Unavailable(
-            "no holder of the result can be reached, or all have cleared it", fix="ask one of the holders itself"
-        )
+        async def fetch_from(server: int) -> tuple[Envelope, bytes, int]:
+            return *await self._peers.sealed_result(server, offer_id, cipher_digest), server
+
+        fetch = first_of(self._other_servers(servers), fetch_from, MAX_SEALED_RESULT)
+        try:
+            envelope, digest, server = await within(fetch, _LONGEST_RELAY_S)
+        except (Unavailable, TimeoutError):
+            detail = "no holder of the result can be reached, or all have cleared it"
+            raise Unavailable(detail, fix="ask one of the holders itself") from None
+        copy = encode(ResultRecord(offer_id, code, digest, envelope))
+        with contextlib.suppress(TooMany, NoSpace, OSError):
+            await self.put(StorageArea.RESULTS, offer_id, copy, durable=False)
+        return envelope, server
 
     async def store_log(self, offer_id: bytes, log: Envelope, owner: bytes | None = None) -> None:
         """Store the sealed log of a run if there is space. A full store is not an error: logs are optional."""
@@ -386,31 +386,32 @@ class Bulk:
 
         The confirmations that arrive are added to `confirmations`, by server id.
         """
-        candidates = iter(
-            [server for server in self._candidate_holders(result.offer_id) if server not in confirmations]
-        )
-        pending: set[asyncio.Task[HeldPart]] = set()
+        candidates = [server for server in self._candidate_holders(result.offer_id) if server not in confirmations]
+        pending: dict[asyncio.Task[HeldPart], int] = {}
         asked: list[int] = []
+        failed: list[int] = []
 
         def request_copies(count: int) -> None:
-            for server in islice(candidates, count):
+            for server in candidates[:count]:
                 asked.append(server)
-                pending.add(asyncio.ensure_future(self._hold(server, result, ahead)))
+                pending[asyncio.ensure_future(self._hold(server, result, ahead))] = server
+            del candidates[:count]
 
         request_copies(needed - len(confirmations))
         try:
             while pending and len(confirmations) < needed:
                 done, _ = await asyncio.wait(pending, timeout=patience_s, return_when=asyncio.FIRST_COMPLETED)
-                pending -= done
                 failures = 0
                 for task in done:
+                    server = pending.pop(task)
                     try:
-                        part = task.result()
+                        confirmations[server] = task.result()
                     except Unavailable:
                         failures += 1
-                    else:
-                        confirmations[part.server] = part
+                        failed.append(server)
                 on_progress(len(confirmations), needed)
+                if not (done or candidates) and failed:  # a silent server must not hide that another is back
+                    candidates.append(failed.pop(0))
                 request_copies(failures if done else 1)  # `done` is empty after a timeout
             overtaken = (server for server in asked[:needed] if pending and server not in confirmations)
             self._slow_until_ms |= dict.fromkeys(overtaken, self._member.clock.now_ms() + _SLOW_HOLDER_MS)

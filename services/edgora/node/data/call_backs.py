@@ -8,6 +8,7 @@ import msgspec
 from edgora.decoding import prepared
 from edgora.node.data.directory import Directory
 from edgora.ports.files import PeerApi
+from edgora.timeouts import within
 from edgora.wire.errors import EdgoraError, Unavailable
 
 __all__ = ["CallBacks"]
@@ -39,9 +40,9 @@ class CallBacks:
             raise Unavailable("ask again in a second")
         self._called_s[server] = now_s
         try:
-            body = await self._http.get(document.endpoint, "/v1/info", _MAX_INFO_BYTES, _TIMEOUT_S)
+            body = await within(self._http.get(document.endpoint, "/v1/info", _MAX_INFO_BYTES, _TIMEOUT_S), _TIMEOUT_S)
             return msgspec.json.decode(body, type=prepared(_Identity)) == _Identity(
                 f"0x{self._genesis_id.hex()}", server
             )
-        except (EdgoraError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except (EdgoraError, TimeoutError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             return False

@@ -17,6 +17,7 @@ import msgspec
 
 from edgora.decoding import prepared
 from edgora.node.data.files import Files, KeptFile
+from edgora.node.data.peers import SILENCE_S, first_of
 from edgora.ports.clock import Clock
 from edgora.ports.files import NotThere, PeerApi
 from edgora.wire.encoding.hashing import keccak_large
@@ -37,11 +38,8 @@ __all__ = ["Downloads"]
 _SERVERS_AT_ONCE = 3
 _REQUESTS_PER_SERVER = 2
 """One run of chunks is on its way while the other is checked and written."""
-_CHUNK_TIMEOUT_S = 32.0
-"""Two chunks at 64 KiB a second, the least that a node asks of its own clients."""
 _QUICK_MS = 250
 """A server that has taken less for each chunk is asked for several at once."""
-_MANIFEST_TIMEOUT_S = 5.0
 _MAX_MISSES = 32
 """A server that has failed on this many chunks of a file is not asked for the rest."""
 _UPLOAD_SILENCE_MS = 20_000
@@ -103,18 +101,25 @@ class Downloads:
         return await self._files.begin(manifest, owner, task)
 
     async def _manifest(self, file_id: bytes, servers: Sequence[int]) -> Manifest:
-        failures = []
-        for server in servers:
+        failures: dict[int, str] = {}
+
+        async def fetch_from(server: int) -> Manifest:
             try:
-                packed = await self._get(server, manifest_path(file_id), MAX_MANIFEST_BYTES, _MANIFEST_TIMEOUT_S)
+                packed = await self._get(server, manifest_path(file_id), MAX_MANIFEST_BYTES, SILENCE_S)
                 return Manifest.unpack(packed, file_id)
             except (Unavailable, Conflict) as error:
-                failures.append(f"server {server}: {error.detail}")
+                failures[server] = f"server {server}: {error.detail}"
             except WireError:
-                failures.append(f"server {server}: it sends a wrong manifest")
-            if (brought := await self._files.find(file_id)) is not None:
-                return brought.manifest
-        raise Unavailable("; ".join([f"no server gives file 0x{file_id.hex()}", *failures[:4]]))
+                failures[server] = f"server {server}: it sends a wrong manifest"
+            if (brought := await self._files.find(file_id)) is None:
+                raise Unavailable(failures[server])
+            return brought.manifest
+
+        try:
+            return await first_of(servers, fetch_from)
+        except Unavailable:
+            causes = list(failures.values())[:4]
+            raise Unavailable("; ".join([f"no server gives file 0x{file_id.hex()}", *causes])) from None
 
     async def complete(
         self, file: KeptFile, servers: Sequence[int], on_chunk: Callable[[], None] = lambda: None
@@ -172,7 +177,7 @@ class Downloads:
         manifest, began_ms = file.manifest, self._clock.now_ms()
         path, length = chunk_path(manifest.id, run.start, len(run)), sum(manifest.span(index)[1] for index in run)
         try:
-            chunks = manifest.cut(run.start, await self._get(holder.server, path, length, _CHUNK_TIMEOUT_S))
+            chunks = manifest.cut(run.start, await self._get(holder.server, path, length, SILENCE_S))
             holder.is_quick = self._clock.now_ms() - began_ms < _QUICK_MS * len(chunks)
             await self._files.add_chunks(file, chunks.items())
         except NoSpace:
@@ -205,7 +210,7 @@ class Downloads:
         try:
             for start in range(0, size, CHUNK_BYTES):
                 span = f"bytes={start}-{min(start + CHUNK_BYTES, size) - 1}"
-                buffer.write(await self._get(server, path, CHUNK_BYTES, _CHUNK_TIMEOUT_S, Range=span))
+                buffer.write(await self._get(server, path, CHUNK_BYTES, SILENCE_S, Range=span))
         except (Unavailable, Conflict) as error:
             raise Unavailable(f"server {server} gives no module: {error.detail}") from None
         wasm = buffer.getvalue()

@@ -2,13 +2,13 @@
 
 Rule 1: no peer is trusted. Its data is verified against a digest on the ledger.
 Rule 2: a peer's refusal is raised as Unavailable, because another server may have the same data.
-Rule 3: a peer may answer as slowly as it likes, so the caller sets a deadline.
+Rule 3: a transfer is given up only when it stands still. A peer may trickle, so the caller sets a deadline.
 """
 
 import asyncio
 import math
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import TypeVar
@@ -26,7 +26,16 @@ from edgora.wire.errors import Unavailable, WireError
 from edgora.wire.market.transactions import MAX_INPUT, MAX_MODULE, MAX_OUTPUT, LongOffer, Offer
 from edgora.wire.tasks import peer
 
-__all__ = ["MAX_MODULE", "MAX_SEALED_RESULT", "Peers", "decode_answer", "decode_request", "opened_input"]
+__all__ = [
+    "MAX_MODULE",
+    "MAX_SEALED_RESULT",
+    "SILENCE_S",
+    "Peers",
+    "decode_answer",
+    "decode_request",
+    "first_of",
+    "opened_input",
+]
 
 T = TypeVar("T")
 Part = TypeVar("Part", peer.Chunk, peer.InputAnswer, peer.ResultAnswer)
@@ -34,6 +43,9 @@ Part = TypeVar("Part", peer.Chunk, peer.InputAnswer, peer.ResultAnswer)
 MAX_SEALED_RESULT = MAX_OUTPUT + 1024 * 1024
 """The maximum size in bytes of a sealed result, including its envelope."""
 TIMEOUT_MS = 5_000
+SILENCE_S = 20
+"""How long a transfer may stand still. A starved host takes many seconds for a chunk, and the links notice a dead one."""
+_TRANSFERS = (peer.GetModule, peer.GetInputShared, peer.GetCalls, peer.GetResult, peer.HoldResult)
 _DISTANT_S = 0.045
 """Below this round trip, an input that travels twice costs more than half a trip saves."""
 _SURE_CALLS = 4
@@ -42,7 +54,7 @@ _ASK_AGAIN_S = 0.05
 _ALONE_S, _ALONE_BYTES_PER_S = 1.0, 8 * 2**20
 """How long one server alone is asked for something."""
 _ASK_FAILED_S = 6.0
-"""It is longer than a call may take, so a fetch fails if all are silent. Over HTTP it may go on until its deadline."""
+"""It is longer than one server is asked alone, so silent ones fail in a row, and the fetch with them."""
 _request_decoder: msgspec.msgpack.Decoder[peer.Request] = msgspec.msgpack.Decoder(prepared(peer.Request))
 _answer_decoder: msgspec.msgpack.Decoder[peer.Answer] = msgspec.msgpack.Decoder(prepared(peer.Answer))
 
@@ -82,7 +94,8 @@ class Peers:
 
     async def _exchange(self, server: int, request: peer.Request) -> bytes:
         loop = asyncio.get_running_loop()
-        began_s, call = loop.time(), self.consensus.call(server, encode(request), TIMEOUT_MS)
+        timeout_ms = 1000 * SILENCE_S if isinstance(request, _TRANSFERS) else TIMEOUT_MS
+        began_s, call = loop.time(), self.consensus.call(server, encode(request), timeout_ms)
         if not (isinstance(request, peer.GetInputShared) and not request.offset and self.is_distant(server)):
             answer = await call
             self.round_trip_s[server] = min(loop.time() - began_s, self.round_trip_s.get(server, math.inf))
@@ -234,33 +247,34 @@ class Peers:
             raise Unavailable(f"server {server} sent a result that does not match {cipher_digest.hex()}")
         return envelope, first.result_digest
 
-    async def first_of(self, servers: list[int], ask: Callable[[int], Awaitable[T]], octets: int = 0) -> T:
-        """Ask the servers in order and return the first answer. Raises Unavailable if all fail.
 
-        A server that is slow for `octets` may go on, but the next one is asked beside it. So are those that have failed,
-        from time to time: one that never ends its answer must not hide that another is back.
-        """
-        unasked = iter(servers)
-        errors: dict[int, str] = {}
-        pending: dict[asyncio.Future[T], int] = {}
-        try:
-            while True:
-                if (server := next(unasked, None)) is not None:
-                    pending[asyncio.ensure_future(ask(server))] = server
-                if not pending:
-                    raise Unavailable("; ".join(errors.values()) or "no server holds it")
-                patience_s = _ASK_FAILED_S if server is None else _ALONE_S + octets / _ALONE_BYTES_PER_S
-                done, _ = await asyncio.wait(pending, timeout=patience_s, return_when=asyncio.FIRST_COMPLETED)
-                if server is None and not done:
-                    pending |= {asyncio.ensure_future(ask(failed)): failed for failed in errors}
-                    errors.clear()
-                for request in done:
-                    asked = pending.pop(request)
-                    try:
-                        return request.result()
-                    except Unavailable as error:
-                        errors[asked] = error.detail
-        finally:
-            for request in pending:
-                request.cancel()
-            await asyncio.gather(*pending, return_exceptions=True)
+async def first_of(servers: Sequence[int], ask: Callable[[int], Awaitable[T]], octets: int = 0) -> T:
+    """Ask the servers in order and return the first answer. Raises Unavailable if all fail.
+
+    A server that is slow for `octets` may go on, but the next one is asked beside it. So are those that have failed,
+    from time to time: one that never ends its answer must not hide that another is back.
+    """
+    unasked = iter(servers)
+    errors: dict[int, str] = {}
+    pending: dict[asyncio.Future[T], int] = {}
+    try:
+        while True:
+            if (server := next(unasked, None)) is not None:
+                pending[asyncio.ensure_future(ask(server))] = server
+            if not pending:
+                raise Unavailable("; ".join(errors.values()) or "no server holds it")
+            patience_s = _ASK_FAILED_S if server is None else _ALONE_S + octets / _ALONE_BYTES_PER_S
+            done, _ = await asyncio.wait(pending, timeout=patience_s, return_when=asyncio.FIRST_COMPLETED)
+            if server is None and not done:
+                pending |= {asyncio.ensure_future(ask(failed)): failed for failed in errors}
+                errors.clear()
+            for request in done:
+                asked = pending.pop(request)
+                try:
+                    return request.result()
+                except Unavailable as error:
+                    errors[asked] = error.detail
+    finally:
+        for request in pending:
+            request.cancel()
+        await asyncio.gather(*pending, return_exceptions=True)

@@ -342,7 +342,7 @@ async def test_holders_that_are_dead_silent_or_incomplete_do_not_hold_the_others
         while (await receive())["type"] != "http.disconnect":
             pass
 
-    monkeypatch.setattr("edgora.node.data.downloads._CHUNK_TIMEOUT_S", None)
+    monkeypatch.setattr("edgora.node.data.downloads.SILENCE_S", 3_600)
     others.urls.append(f"http://127.0.0.1:{free_port()}")
     await others.holder([0, 1, 2])
     await others.serve(silent)

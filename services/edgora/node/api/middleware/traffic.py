@@ -22,6 +22,7 @@ from edgora.node.api.middleware.problems import problem, problem_response
 from edgora.node.api.middleware.uploaders import Uploader
 from edgora.node.limits.fair_share import FairShare
 from edgora.node.limits.threads import MAX_INLINE_OCTETS
+from edgora.timeouts import MIN_BYTES_PER_S, postpone
 from edgora.wire.errors import Refused, TooLarge, TooMany
 from edgora.wire.json_values import LARGE_BYTES, check_count
 
@@ -29,8 +30,6 @@ __all__ = ["BodyRule", "TrafficLimits"]
 
 BASE_TIMEOUT_S = 30.0
 """How long the transfer of a request body or a large response may stand still."""
-MIN_OCTETS_PER_S = 2 * 1024
-"""The minimum transfer rate, a quarter of a throttled phone's. Bytes that move earn the time that they take at it."""
 REQUEST_OCTETS = 16 * 1024
 """Bytes of memory that each pending request is charged, not counting its body."""
 _PIECE_OCTETS, _LAST_PIECE_OCTETS = 2**19, 1024
@@ -148,12 +147,12 @@ class TrafficLimits:
                             raise _too_large(rule)
                         progress.received += file.write(chunk)
                         progress.moved_s = asyncio.get_running_loop().time()
-                        _postpone(timeout, len(chunk))
+                        postpone(timeout, len(chunk), BASE_TIMEOUT_S)
             except TimeoutError:
                 raise SlowBody(
                     f"the body has stalled after {progress.received} bytes",
                     field="body",
-                    fix=f"send at least {MIN_OCTETS_PER_S // 1024} KiB a second",
+                    fix=f"send at least {MIN_BYTES_PER_S // 1024} KiB a second",
                 ) from None
             file.seek(0)
             if on_disk:
@@ -193,14 +192,7 @@ class TrafficLimits:
 
 
 def _timeout_s(octets: int) -> float:
-    return BASE_TIMEOUT_S + octets / MIN_OCTETS_PER_S
-
-
-def _postpone(timeout: asyncio.Timeout, octets: int) -> None:
-    """Add the time that these bytes have earned. A quick start saves none for later."""
-    if not timeout.expired():
-        earned_s = (timeout.when() or 0) + octets / MIN_OCTETS_PER_S
-        timeout.reschedule(min(earned_s, asyncio.get_running_loop().time() + BASE_TIMEOUT_S))
+    return BASE_TIMEOUT_S + octets / MIN_BYTES_PER_S
 
 
 def _split(message: Message) -> list[Message]:
