@@ -1,5 +1,6 @@
 """Operators see how many more failures their consortium can take, and who runs out of gas."""
 
+import asyncio
 import dataclasses
 import json
 from collections.abc import Iterator
@@ -12,6 +13,7 @@ from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from edgora.cli import app
+from edgora.node.view.follower import Follower
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import quorum
@@ -30,7 +32,9 @@ def platform() -> Iterator[Virtual]:
 
 
 def edgora(platform: Virtual, *words: str, node: int = 0) -> tuple[int, Any]:
-    with mock.patch("asyncio.run", platform.run):  # the nodes are reached only from their own loop
+    clock = mock.Mock(time=lambda: platform.simulated.clock.now_ms() / 1000)
+    # The nodes are reached only from their own loop, and their blocks have its time.
+    with mock.patch("asyncio.run", platform.run), mock.patch("edgora.deploy.operate.ledger_verdict.time", clock):
         done = CliRunner().invoke(app, [*words, "--node", platform.urls[node], "--json"], catch_exceptions=False)
     return done.exit_code, json.loads(done.stdout)
 
@@ -207,3 +211,69 @@ def test_the_status_counts_as_the_board_does_and_ends_with_the_worst_news(platfo
         "the ledger stands still: only 2 of 4 validators are heard, and 3 are needed; "
         "validator 2 is silent; validator 3 is silent"
     )
+
+
+def delay_statuses(platform: Virtual, *nodes: int) -> None:
+    """They come later than anybody waits, and then as an error."""
+
+    async def late(scope, receive, send) -> None:
+        await asyncio.sleep(2)
+        await send({"type": "http.response.start", "status": 504})
+        await send({"type": "http.response.body", "body": b""})
+
+    hosts = platform.simulated.network.hosts
+    hosts |= {name: (node, late) for name, (node, _) in hosts.items() if node in nodes}
+
+
+def tools_that_say_it_runs(platform: Virtual, *, with_blocks: bool) -> list[str]:
+    asks = {
+        "node": lambda: platform.get("/v1/tolerance").json()["ledger"] == "RUNS",
+        "status": lambda: edgora(platform, "status")[1]["tolerance"]["ledger"] == "RUNS",
+        "doctor": lambda: finding(platform, "failures")["verdict"] != "bad",
+        "why": lambda: edgora(platform, "ledger", "why")[1]["commits"],
+    }
+
+    def says_so(tool: str) -> bool:
+        if with_blocks:
+            platform.run(platform.simulated.nodes[0].follower.ask_for_block())
+        return bool(asks[tool]())
+
+    return list(filter(says_so, asks))
+
+
+def test_a_new_block_shows_that_the_ledger_runs_while_statuses_are_late(platform: Virtual) -> None:
+    delay_statuses(platform, 1, 2, 3)
+    assert tools_that_say_it_runs(platform, with_blocks=True) == ["node", "status", "doctor", "why"]
+    told = platform.get("/v1/tolerance").json()
+    assert (told["spare"], told["voting"], told["unconfirmed"]) == (0, [0], [1, 2, 3])
+    assert told["sentence"].startswith("the ledger has just certified a block, but")
+    assert edgora(platform, "status", "--spare=1")[0] == 1, "no validator may be stopped on the strength of a block"
+    platform.simulated.ledger.frozen = True
+    platform.sleep(10)
+    assert tools_that_say_it_runs(platform, with_blocks=False) == []
+
+
+def test_a_new_block_does_not_hide_that_a_quorum_has_just_gone(platform: Virtual) -> None:
+    statuses = statuses_with(platform, {node: {"waiting": "NO_QUORUM"} for node in range(4)})
+    assert rest.tolerance_of(statuses, block_age_ms=0).ledger == "STANDS_STILL"
+
+
+@pytest.mark.parametrize(("age_ms", "ledger"), [(9_999, "RUNS"), (10_000, "UNKNOWN"), (-10_000, "UNKNOWN")])
+def test_a_block_counts_only_while_it_is_new_by_our_clock(platform: Virtual, age_ms: int, ledger: str) -> None:
+    assert rest.tolerance_of({0: statuses_with(platform, {})[0]}, block_age_ms=age_ms).ledger == ledger
+
+
+def test_tools_take_no_nodes_word_for_a_block(platform: Virtual, monkeypatch: pytest.MonkeyPatch) -> None:
+    delay_statuses(platform, 1, 2, 3)
+    platform.simulated.ledger.frozen = True
+    platform.sleep(10)
+    real = Follower.certified_state
+
+    def redated(follower: Follower):
+        state = real(follower)
+        newest = replace(state.headers[-1], time_ms=platform.simulated.clock.now_ms())
+        return state._replace(headers=(*state.headers[:-1], newest))
+
+    monkeypatch.setattr(Follower, "certified_state", redated)
+    platform.simulated.nodes[0].follower.header_time_ms = platform.simulated.clock.now_ms()
+    assert tools_that_say_it_runs(platform, with_blocks=False) == ["node"]

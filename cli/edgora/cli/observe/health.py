@@ -4,7 +4,6 @@ import asyncio
 import os
 import re
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -14,7 +13,7 @@ from edgora.cli.options import TIMEOUT_S, NodeUrls, Timeout
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 
 if TYPE_CHECKING:
-    from edgora.wire.rest import Status, Tolerance
+    from edgora.wire.rest import Status
 
 __all__ = ["app_commands"]
 
@@ -109,7 +108,7 @@ def status(
     """
     from edgora.cli.observe.top_source import NodePoller, query_nodes
 
-    probes = query_nodes(node, timeout, NodePoller.probe_nodes)
+    probes, found = query_nodes(node, timeout, NodePoller.judge_ledger)
     entries, rows = [], []
     for probe in probes:
         sentence = probe.problem if probe.status is None else _node_sentence(probe.status)
@@ -119,9 +118,8 @@ def status(
         rows.append((probe.url, height, view, sentence))
     table = build_table("consensus", "node | height | view | why", rows)
     statuses = {probe.status.server: probe.status for probe in probes if probe.status is not None}
-    if not statuses:
+    if found is None:
         return CommandResult({"nodes": entries, "tolerance": None, "broken": []}, table, success=False)
-    found = _judge_ledger(statuses, [probe.url for probe in probes if probe.status is not None], timeout)
     good = spare is None or found.spare >= spare
     broken = _broken_parts({server: one.broken for server, one in sorted(statuses.items())})
     document = {"nodes": entries, "tolerance": found, "broken": list(broken.values())}
@@ -139,20 +137,6 @@ def _node_sentence(status: "Status") -> str:
         return f"voting has stopped for good: {alarm}"
     trouble = status.reach_trouble or status.sales_trouble
     return f"{status.sentence}; {trouble}" if trouble else status.sentence
-
-
-def _judge_ledger(statuses: Mapping[int, "Status"], urls: list[str], timeout_s: float) -> "Tolerance":
-    """If validators gave us no status, let the first node ask them."""
-    from edgora.cli.observe.top_source import query_nodes
-    from edgora.wire.errors import EdgoraError
-    from edgora.wire.rest.tolerance import Tolerance, tolerance_of, with_roll_call
-
-    found = tolerance_of(statuses)
-    if found.unconfirmed:
-        with suppress(EdgoraError):  # our own count then stands
-            told = query_nodes(urls[:1], timeout_s, lambda poller: poller.get("/v1/tolerance", Tolerance))
-            return with_roll_call(found, told)
-    return found
 
 
 def _round_trip_rows(statuses: Mapping[int, "Status"]) -> list[tuple[str, str]]:

@@ -21,13 +21,13 @@ ledger_app = typer.Typer(help="Inspect the ledger, and find out why it is stalle
 
 
 async def _fetch_diagnosis(poller: NodePoller) -> Diagnosis:
-    probes = await poller.probe_nodes()
-    if all(probe.status is None for probe in probes):
+    probes, found = await poller.judge_ledger()
+    if found is None:
         problems = "; ".join(f"{probe.url} {probe.problem}" for probe in probes)
         raise Unavailable(
             f"no node answers: {problems}", field="node", fix="give the URL of a running node with --node"
         )
-    return diagnose(probes)
+    return diagnose(probes, found)
 
 
 @ledger_app.command("status")

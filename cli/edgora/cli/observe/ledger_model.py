@@ -91,15 +91,14 @@ def _validator_row(index: int, probe: StatusProbe | None, statuses: Sequence[res
     )
 
 
-def diagnose(nodes: Sequence[StatusProbe]) -> Diagnosis:
-    """Decide whether blocks can be ordered, and explain why. Raises ValueError if no node answers."""
+def diagnose(nodes: Sequence[StatusProbe], found: rest.Tolerance) -> Diagnosis:
+    """Explain the verdict `found` on whether blocks can be ordered. Raises ValueError if no node answers."""
     rows = validator_rows(nodes)
     statuses = [probe.status for probe in nodes if probe.status is not None]
     newest = max(statuses, key=lambda status: status.committed_height)
     quorum = newest.quorum
     voting = [row for row in rows if row.votes]
     max_links = max((row.links for row in voting if row.links is not None), default=0)
-    found = rest.tolerance_of({status.server: status for status in statuses})
     alarmed = {status.server: alarm for status in statuses if (alarm := status.trouble("alarm"))}
     unreachable = [row.index for row in rows if not row.votes and row.links is None]
     partitioned = len(voting) >= quorum and max_links < quorum

@@ -163,6 +163,15 @@ class NodePoller:
         new_urls = [] if servers is None else self._discover(servers)
         return [*probes, *await asyncio.gather(*map(self._probe_node, new_urls))]
 
+    async def judge_ledger(self) -> tuple[list[StatusProbe], rest.Tolerance | None]:
+        """Return what `probe_nodes` does, and whether the ledger runs. That is None if no node gives a status."""
+        from edgora.deploy.operate.ledger_verdict import judge_ledger
+
+        probes = await self.probe_nodes()
+        # A probe's own URL lacks the login.
+        statuses = {url: probe.status for url, probe in zip(self._nodes, probes, strict=True) if probe.status}
+        return probes, await judge_ledger(self._http, statuses) if statuses else None
+
     def _discover(self, servers: rest.ServerList) -> list[str]:
         """Add the servers' public URLs to the known nodes, and return the new ones.
 

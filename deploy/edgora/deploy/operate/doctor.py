@@ -7,7 +7,6 @@ import statistics
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import TypeVar
@@ -24,6 +23,7 @@ from edgora.compute.generations import NEWEST, PORTABLE_FIX, generation_of, id_i
 from edgora.compute.meter import calibrated_speed, ordinary_speed
 from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.decoding import prepared
+from edgora.deploy.operate.ledger_verdict import judge_ledger
 from edgora.deploy.operate.native_classes import shortfalls
 from edgora.deploy.operate.votes import OPEN_NOTICE
 from edgora.fsync import sync
@@ -36,7 +36,6 @@ from edgora.wire.consortium.genesis import LinkEndpoint
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import MAX_SERVERS
 from edgora.wire.problems import error_from_response
-from edgora.wire.rest.tolerance import with_roll_call
 from edgora.wire.tasks.classes import short_name
 from edgora.wire.troubles import Trouble
 from edgora.wire.urls import redact, shown_url, split_urls
@@ -241,17 +240,12 @@ def _check_consensus(url: str, status: rest.Status) -> Finding:
 
 
 async def _check_tolerance(http: httpx2.AsyncClient, statuses: Mapping[str, rest.Status]) -> Finding:
-    """Count the voting validators from the statuses by URL. If some are missing, let a node ask for them."""
-    found = rest.tolerance_of({status.server: status for status in statuses.values()})
-    if found.unconfirmed:
-        with suppress(httpx2.HTTPError, msgspec.DecodeError, UnicodeDecodeError):  # our own count then stands
-            reply = await http.get(f"{next(iter(statuses))}/v1/tolerance")
-            found = with_roll_call(found, msgspec.json.decode(reply.content, type=prepared(rest.Tolerance)))
+    found = await judge_ledger(http, statuses)
     numbers = {"spare": found.spare}
     if found.spare > 0:
         return Finding("failures", "ok", found.sentence, numbers=numbers)
     fix = "stop no validator that votes until the others are back or replaced; `edgora status` shows each"
-    if found.ledger == "UNKNOWN":
+    if found.ledger != "STANDS_STILL" and len(found.voting) < found.quorum:
         fix = "give the URLs of the other validators with --node, or ask their operators. Until then, stop none"
     return Finding("failures", "warn" if found.ledger == "RUNS" else "bad", found.sentence, fix, numbers)
 

@@ -59,7 +59,7 @@ class Services:
         self.submissions = Submissions(member, self.gateway, heads, self.queries, shedder, chain.journal)
         self.submissions.start_ahead = runs.start_ahead
         self.health = Health(member, consensus, duties, lambda: runs.running, earnings)
-        self.roll_call = RollCall(self.health, data.directory, data.peer_api)
+        self.roll_call = RollCall(member, self.health, data.directory, data.peer_api)
         self.streams = EventStreams(follower, limits.streams)
         key = chain.faucet_key
         self.faucet = (

@@ -8,7 +8,9 @@ import msgspec
 from edgora.decoding import prepared
 from edgora.node.data.directory import Directory
 from edgora.node.serving.health import Health
+from edgora.node.view.member import Member
 from edgora.ports.files import PeerApi
+from edgora.timeouts import within
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 
@@ -24,8 +26,8 @@ _MAX_STATUS_BYTES = 256 * 1024
 class RollCall:
     """Counts the voting validators on demand. It reads their /v1/status."""
 
-    def __init__(self, health: Health, directory: Directory, http: PeerApi) -> None:
-        self._health, self._directory, self._http = health, directory, http
+    def __init__(self, member: Member, health: Health, directory: Directory, http: PeerApi) -> None:
+        self._member, self._health, self._directory, self._http = member, health, directory, http
         self._counting = asyncio.Lock()
         self._latest: rest.Tolerance | None = None
         self._counted_s = -math.inf
@@ -44,14 +46,16 @@ class RollCall:
         others = [voter.index for voter in own.voters if voter.connected and voter.index != own.server]
         answers = await asyncio.gather(*map(self._status_of, others))
         statuses = {server: status for server, status in zip(others, answers, strict=True) if status is not None}
-        return rest.tolerance_of({**statuses, own.server: own}, own)
+        follower = self._member.follower  # it has only blocks whose certificates this node has verified
+        age_ms = self._member.clock.now_ms() - follower.header_time_ms if follower.height else None
+        return rest.tolerance_of({**statuses, own.server: own}, own, block_age_ms=age_ms)
 
     async def _status_of(self, server: int) -> rest.Status | None:
         if (document := self._directory.get(server)) is None:
             return None
         try:
-            body = await self._http.get(document.endpoint, "/v1/status", _MAX_STATUS_BYTES, _TIMEOUT_S)
-            status = msgspec.json.decode(body, type=prepared(rest.Status))
-        except (EdgoraError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+            asking = self._http.get(document.endpoint, "/v1/status", _MAX_STATUS_BYTES, _TIMEOUT_S)
+            status = msgspec.json.decode(await within(asking, _TIMEOUT_S), type=prepared(rest.Status))
+        except (EdgoraError, TimeoutError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             return None
         return status if status.server == server else None

@@ -32,7 +32,10 @@ class Tolerance:
     """How many more validators may fail before the ledger stands still. It rests on their own words."""
 
     spare: int
-    """The validators that vote and all hear each other, less the quorum. It is negative unless the ledger runs."""
+    """The validators that vote and all hear each other, less the quorum. It is negative unless the ledger runs.
+
+    It is 0 if only a new block shows that the ledger runs.
+    """
     quorum: int
     voting: list[int]
     """The server ids of the validators that say that they vote."""
@@ -53,11 +56,15 @@ def ledger_state(*, has_quorum: bool | None = None, makes_blocks: bool | None = 
     return "UNKNOWN" if runs is None else "RUNS" if runs else "STANDS_STILL"
 
 
-def tolerance_of(statuses: Mapping[int, Status], witness: Status | None = None) -> Tolerance:
+def tolerance_of(
+    statuses: Mapping[int, Status], witness: Status | None = None, *, block_age_ms: int | None = None
+) -> Tolerance:
     """Judge the ledger and count the validators that vote, from at least one status by server id.
 
     A link does not show that a validator only observes, so each one's own status decides. `witness` names the
     validators, and says which of those without a status are silent. By default it is the first node that votes.
+    `block_age_ms` is the age of the newest block whose certificate the caller has verified. A new one stands in for
+    missing statuses. It overrules none, because a ledger may have stopped since.
     """
     witness = witness or min(statuses.values(), key=lambda status: status.waiting in NOT_VOTING)
     quorum = witness.quorum
@@ -67,15 +74,20 @@ def tolerance_of(statuses: Mapping[int, Status], witness: Status | None = None) 
     at_most = len(voting) + len(unconfirmed)
     # Whoever takes part in a quorum gets its blocks. So a few that wait in vain, or say so, prove no standstill.
     is_stalled = at_most - sum(_waits_in_vain(statuses[server]) for server in voting) < quorum <= at_most
+    lacks_statuses = len(voting) < quorum <= at_most
+    # To a clock that is far behind, an old block seems to lie in the future.
+    has_new_block = block_age_ms is not None and abs(block_age_ms) < STANDSTILL_MS
     state = ledger_state(
-        has_quorum=None if len(voting) < quorum <= at_most else len(voting) >= quorum,
+        has_quorum=(has_new_block or None) if lacks_statuses else len(voting) >= quorum,
         makes_blocks=False if is_stalled else None,
     )
     cuts = _broken_links(voting, statuses)
     spare = len(voting) - quorum
     spare = min(spare, max(0, spare - _validators_to_leave_out(cuts)))  # a broken link alone stops no ledger
     verdicts = {
-        "RUNS": f"the consortium can take {spare or 'no'} more failure{'s' if spare > 1 else ''}",
+        "RUNS": "the ledger has just certified a block, but it is not known how many failures it can take"
+        if lacks_statuses
+        else f"the consortium can take {spare or 'no'} more failure{'s' if spare > 1 else ''}",
         "STANDS_STILL": "the ledger stands still",
         "UNKNOWN": "it is not known whether the ledger runs",
     }
@@ -93,7 +105,7 @@ def tolerance_of(statuses: Mapping[int, Status], witness: Status | None = None) 
         *(f"validator {server} gave no status, and is not counted" for server in unconfirmed),
     ]
     return Tolerance(
-        spare=spare if state == "RUNS" else min(spare, -1),
+        spare=max(spare, 0) if state == "RUNS" else min(spare, -1),
         quorum=quorum,
         voting=voting,
         unconfirmed=unconfirmed,
@@ -105,7 +117,8 @@ def tolerance_of(statuses: Mapping[int, Status], witness: Status | None = None) 
 def with_roll_call(found: Tolerance, told: Tolerance) -> Tolerance:
     """Return a node's count `told` if it knows more than our own, as when we cannot reach validators that it can.
 
-    It may only fill in what we could not confirm, and never overrules what we have seen.
+    It may only fill in what we could not confirm, and never overrules what we have seen. Nor does its word for a new
+    block count, since that has a spare which its votes do not explain.
     """
     knows_more = set(told.unconfirmed) < set(found.unconfirmed)
     agrees = set(told.voting) <= {*found.voting, *found.unconfirmed} and told.spare <= len(told.voting) - found.quorum

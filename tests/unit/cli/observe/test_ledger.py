@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from edgora.cli.observe.ledger_model import diagnose
+from edgora.cli.observe import ledger_model
 from edgora.cli.observe.top_model import StatusProbe
 from edgora.wire import rest
 from edgora.wire.troubles import Trouble
@@ -31,6 +31,11 @@ def node(number: int, sees: set[int], **changes: Any) -> StatusProbe:
 
 def gone(number: int) -> StatusProbe:
     return StatusProbe(url=f"http://node{number}", server=number, status=None, problem="does not answer (ConnectError)")
+
+
+def diagnose(probes: list[StatusProbe]) -> ledger_model.Diagnosis:
+    statuses = {probe.status.server: probe.status for probe in probes if probe.status}
+    return ledger_model.diagnose(probes, rest.tolerance_of(statuses))
 
 
 def test_two_of_four_away() -> None:
