@@ -12,11 +12,11 @@ __all__ = ["live_members", "no_member_error"]
 
 
 def live_members(session: Session, live: Sequence[Seller], order: Order) -> list[Seller]:
-    """Raises NoSource if the order names a stranger as its source, and NoServers if no member is live."""
+    """Raises NoSource if the order names a stranger as its source, and NoServers if no member takes tasks."""
     members = [seller for seller in live if may_read(session, seller.server, for_members=True)]
     if any(seller.id == order.source for seller in live) and all(seller.id != order.source for seller in members):
         raise no_member_error(order.source)
-    if not members:
+    if not any(seller.takes_tasks for seller in members):
         detail = "the task is for members only, and no validator or admitted server is live"
         raise NoServers(detail, field="servers", fix="ask again in a few seconds")
     return members

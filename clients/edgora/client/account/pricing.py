@@ -52,8 +52,9 @@ def choose_price(
         if s.objection(offer) is None
         and (order.patience_ms is None or s.expected_ms(offer, source) + slack_ms <= order.patience_ms)
     }
-    counted = members_among(live, validators)
-    voters = counted if any(s.id in costs for s in counted) else live
+    selling = [s for s in live if s.takes_tasks]  # nobody can buy at the others' asks
+    counted = members_among(selling, validators)
+    voters = counted if any(s.id in costs for s in counted) else selling
     # Who comes last is a node's word, but the ceiling bounds what a lie can cost. LOWEST means the lowest of all.
     ranked = sorted((s.server.last and order.max_price != LOWEST, costs[s.id]) for s in voters if s.id in costs)
     wanted = [cost for _, cost in ranked[: max_faulty(len(validators)) + 1]]
@@ -104,7 +105,8 @@ def able_to_run(session: Session, sellers: Sequence[Seller], order: Order) -> li
     able = [seller for seller in sellers if seller.objection(offer) is None]
     limit = order.max_price if order.price is None else order.price
     if limit is None:
-        highest = _MAX_PRICE_FACTOR * median_low(seller.terms.fine_ask for seller in members_or_all(session, sellers))
+        selling = members_or_all(session, [seller for seller in sellers if seller.takes_tasks])
+        highest = _MAX_PRICE_FACTOR * median_low([seller.terms.fine_ask for seller in selling] or [0])
     elif limit == LOWEST:
         highest = min((seller.terms.fine_ask for seller in members_or_all(session, able)), default=0)
     else:

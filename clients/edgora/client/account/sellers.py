@@ -7,7 +7,7 @@ from edgora.client.amounts import format_bytes, format_ms
 from edgora.wire import rest
 from edgora.wire.errors import DoesNotFit, NoRuntime, NoServers, Refused
 from edgora.wire.market import times
-from edgora.wire.market.terms import Terms, memory_mib
+from edgora.wire.market.terms import TOKEN_CAPACITY, Terms, memory_mib
 from edgora.wire.market.transactions import Advert, Offer
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import FINE_PER_WHOLE
@@ -31,6 +31,11 @@ class Seller(NamedTuple):
         """The most fuel that one task may have. `credit` is the limit that the server's record earns."""
         return min(self.advert.capacity, self.server.credit, self.terms.limits.fuel)
 
+    @property
+    def takes_tasks(self) -> bool:
+        """A full or sick server may stay live only to pass its users' inputs on."""
+        return self.advert.capacity > TOKEN_CAPACITY
+
     def expected_ms(self, offer: Offer, source: "Seller") -> int:
         """Return the time to fetch the input, use all fuel and return the output (market.md 4), without a margin."""
         uplink = None if self.id == source.id else source.advert.uplink
@@ -49,6 +54,8 @@ class Seller(NamedTuple):
         """Return why the server would not take the offer at any price, or None."""
         if self.terms.engine(offer.runtime) is None:
             return NoRuntime(f"server {self.id} does not have the runtime {offer.runtime}", field="runtime")
+        if not self.takes_tasks and offer.fuel_limit > self.room:
+            return DoesNotFit(f"server {self.id} takes no tasks now", field="servers")
         if not self.terms.has_cores(offer.cores):
             return Refused(f"server {self.id} sells fewer than {offer.cores} cores", field="cores")
         if offer.fuel_limit > self.room:
@@ -95,10 +102,10 @@ def advertisers(listed: Sequence[rest.Server]) -> list[Seller]:
 
 
 def live_sellers(sellers: Sequence[Seller]) -> list[Seller]:
-    """Return the servers that accept tasks now. Raises Unavailable if there are none."""
+    """Return the servers that accept tasks or their inputs now. Raises NoServers if none `takes_tasks`."""
     live = [seller for seller in sellers if seller.server.live and seller.advert.capacity]
-    if not live:
-        raise NoServers("no server has a live advert now", field="servers", fix="ask again in a few seconds")
+    if not any(seller.takes_tasks for seller in live):
+        raise NoServers("no server takes tasks now", field="servers", fix="ask again; `edgora status` says why")
     return live
 
 

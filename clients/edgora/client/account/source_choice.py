@@ -11,7 +11,6 @@ from edgora.client.network.nodes import ask_several
 from edgora.client.network.steps import Entropy, Flow, Http
 from edgora.client.network.surveys import await_nearest
 from edgora.wire.errors import EdgoraError, NoSource, Unavailable
-from edgora.wire.market.terms import TOKEN_CAPACITY
 from edgora.wire.urls import shown_url
 
 __all__ = ["choose_source", "nearest_first"]
@@ -75,9 +74,8 @@ def choose_source(session: Session, live: Sequence[Seller], order: Order) -> Flo
         url = urls[seller.id]
         # A record is one of runs, so it does not overrule the user's choice of a node that only passes the input on.
         is_last = seller.server.last and (url != chosen_url or order.at_source or order.channel)
-        is_sick = seller.advert.capacity <= TOKEN_CAPACITY
         place = places.get(seller.id, len(places))
-        return url in session.demoted, is_last or is_sick, place, seller.server.tasks, seller.id
+        return url in session.demoted, is_last or not seller.takes_tasks, place, seller.server.tasks, seller.id
 
     ranked = sorted(reachable, key=rank)
     ranked_urls = [urls[server.id] for server in ranked]

@@ -67,7 +67,6 @@ import { requireWorkingRules } from "./working-rules.js";
  */
 
 const MAX_PRICE_FACTOR = 2; // the default maximum price, as a multiple of the median ask plus forwarding cost
-const TOKEN_CAPACITY = 1; // that of a sick server, which stays live only for the tasks whose source it is
 const DESIRED_FACTOR = 2; // the desired time, as a multiple of the expected time; a server that takes longer counts as slow
 const MIN_DESIRED_MS = 1_000;
 const DEFAULT_DEADLINE_MS = 60_000; // or DEADLINE_FACTOR times the desired time, if that is longer
@@ -96,7 +95,7 @@ export async function quoteOrders(session, orders, preferences, maxAgeMs, limitW
   const { info, servers } = await session.getListing(maxAgeMs);
   for (const order of orders) checkLimits(order, info.limits);
   const live = liveSellers(servers).filter(({ server }) => mayRead(session, server, preferences));
-  if (!live.length) throw unavailable("the task is for members only, and no validator or admitted server is live", { field: "servers", fix: "ask again in a few seconds" });
+  if (!live.some(({ takesTasks }) => takesTasks)) throw unavailable("the task is for members only, and no validator or admitted server is live", { field: "servers", fix: "ask again in a few seconds" });
   // A pack that its source does not take may go to a stranger, whom the user would have to reach.
   const shouldRun = orders[0].isChannel && membersOrAll(session, live).length < live.length;
   const source = await chooseSource(session, live, orders[0].source, shouldRun ? ableToRun(session, live, orders[0], preferences) : undefined);
@@ -169,8 +168,9 @@ function computeQuote(session, wanted, preferences, info, listed, source) {
   const { fuelLimit, runMs, module, runtime = "", files = [] } = order;
   const inTime = live.filter((seller) => seller.expectedMs(order, source) + info.params.slack_ms <= (preferences.deadlineMs ?? Infinity));
   // Anybody can register servers, so strangers have a say in the price only if no other server can take the order.
-  const counted = live.filter(({ server }) => isMember(session, server));
-  const voters = counted.some((seller) => inTime.includes(seller) && !seller.objection(order)) ? counted : live;
+  const selling = live.filter(({ takesTasks }) => takesTasks); // nobody can buy at the others' asks
+  const counted = selling.filter(({ server }) => isMember(session, server));
+  const voters = counted.some((seller) => inTime.includes(seller) && !seller.objection(order)) ? counted : selling;
   const { fine, maxFine } = choosePrice(order, preferences, voters, inTime.filter((seller) => voters.includes(seller)), source, runs);
   const isLong = fine <= MAX_FINE_PRICE;
   if (!isLong && (runtime || preferences.verify)) throw refused(`the price is above ${MAX_FINE_PRICE / FINE_PER_WHOLE} gwei/Mfuel`, { field: "price" });
@@ -409,7 +409,7 @@ async function chooseSource(session, live, preferred, takers) {
   const near = await nearestFirst(session, candidates);
   const place = (/** @type {Seller} */ seller) => (near.includes(seller) ? near.indexOf(seller) : near.length);
   const sortKey = (/** @type {Seller} */ seller) =>
-    [session.isDemoted(url(seller)), seller.id !== preferred, isLast(seller) || seller.advert.capacity <= TOKEN_CAPACITY, place(seller), seller.server.tasks, seller.id].map(Number);
+    [session.isDemoted(url(seller)), seller.id !== preferred, isLast(seller) || !seller.takesTasks, place(seller), seller.server.tasks, seller.id].map(Number);
   const ranked = [...candidates].sort((a, b) => {
     const [left, right] = [sortKey(a), sortKey(b)];
     return left.map((value, index) => value - right[index]).find((difference) => difference) ?? 0;

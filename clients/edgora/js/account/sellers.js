@@ -12,6 +12,7 @@ import { ceilDiv, promisedMs, transferMs } from "../wire/times.js";
 /** @import { TermsFields } from "../wire/structures.js" */
 
 const MIB = 2 ** 20;
+const TOKEN_CAPACITY = 1;
 const UNLIMITED = { fuel: Infinity, runMs: Infinity, memoryPages: Infinity, outputBytes: Infinity, moduleBytes: Infinity, fileBytes: Infinity };
 
 /** @param {Pick<Order, "files">} order */
@@ -32,6 +33,8 @@ export class Seller {
     this.terms = server.terms ?? { fineAsk: FINE_PER_WHOLE * server.advert.ask, cores: 0, memoryMib: 0, runtimes: [["", ""]], limits: UNLIMITED };
     /** The most fuel for one task. `credit` is the limit that the server's record earns. */
     this.room = Math.min(server.advert.capacity, server.credit, this.terms.limits.fuel);
+    /** A full or sick server may stay live only to pass its users' inputs on. */
+    this.takesTasks = server.advert.capacity > TOKEN_CAPACITY;
   }
 
   /** @param {string} runtime */
@@ -55,6 +58,7 @@ export class Seller {
     const { id, room, terms: { limits, memoryMib } } = this;
     const { fuelLimit, runMs = 0, memoryPages, outputOctets, module, runtime = "" } = order;
     if (!this.has(runtime)) return { field: "runtime", detail: `server ${id} does not have the runtime ${runtime}` };
+    if (!this.takesTasks && fuelLimit > room) return { field: "servers", detail: `server ${id} takes no tasks now` };
     if (fuelLimit > room) return { field: "fuel_limit", detail: `server ${id} may hold ${room} fuel at once, ${fuelLimit} are needed`, fix: `ask for at most ${room} fuel` };
     /** @type {[string, string, number, number][]} */
     const bounds = [
@@ -75,10 +79,10 @@ export class Seller {
 /** The servers that have an advert, even an expired one. @param {any[]} listed */
 export const advertisers = (listed) => listed.filter(({ advert }) => advert).map((server) => new Seller(server));
 
-/** The servers that take tasks now. Throws if there are none. @param {any[]} listed */
+/** The servers that take tasks or their inputs now. Throws if none takes tasks. @param {any[]} listed */
 export function liveSellers(listed) {
   const live = advertisers(listed).filter(({ server, advert }) => server.live && advert.capacity);
-  if (!live.length) throw unavailable("no server has a live advert now", { field: "servers", fix: "ask again in a few seconds" });
+  if (!live.some(({ takesTasks }) => takesTasks)) throw unavailable("no server takes tasks now", { field: "servers", fix: "ask again; `edgora status` says why" });
   return live;
 }
 

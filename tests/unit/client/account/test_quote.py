@@ -200,10 +200,10 @@ def test_a_wished_source_whose_keys_the_node_still_lacks_is_worth_another_try() 
 
 def test_a_live_server_is_waited_for_and_the_wait_is_told() -> None:
     seen = asked_for([server(0, live=False)])
-    with pytest.raises(Unavailable, match="no server has a live advert"):
+    with pytest.raises(Unavailable, match="no server takes tasks now"):
         seen.value()
     assert seen.clock_ms >= 30_000
-    assert seen.told == ["no server has a live advert now"]
+    assert seen.told == ["no server takes tasks now"]
 
 
 @pytest.mark.parametrize(
@@ -242,7 +242,7 @@ def test_a_server_that_is_away_has_no_room() -> None:
     small = [replace(server(index), credit=10**6) for index in range(3)]
     assert play(most_fuel(asker()), node(listed([*small, server(3, live=False)]))).value() == 10**6
     nobody = [server(index, live=False) for index in range(4)]
-    with pytest.raises(Unavailable, match="no server has a live advert"):
+    with pytest.raises(Unavailable, match="no server takes tasks now"):
         play(most_fuel(asker()), node(listed(nobody))).value()
 
 

@@ -266,6 +266,20 @@ function sessionWithStranger() {
   };
 }
 
+test("full servers do not set the default price, and are not taken for a fault of the order", async () => {
+  const order = { module: new Uint8Array(), plaintext: new Uint8Array(1), fuelLimit: 1e6, outputOctets: 1, memoryPages: 1, source: 0 };
+  const quoteWith = async (full) => {
+    const session = sessionWithStranger();
+    for (const { id, advert, terms } of (await session.getListing()).servers) {
+      [advert.capacity, terms.fineAsk] = full.includes(id) ? [1, 10] : [1e13, 30];
+    }
+    return (await quoteOrders(session, [order], {}))[0];
+  };
+  const { price, refusals } = await quoteWith([2, 3, 4]);
+  assert.deepEqual([price >= 0.03, refusals[0]], [true, "server 2 takes no tasks now"]);
+  await assert.rejects(quoteWith([0, 1, 2, 3, 4]), { code: "unavailable", message: /no server takes tasks now/ });
+});
+
 test("only a short call among distant servers offers its source's ask, and only within its limits", async () => {
   const short = { module: new Uint8Array(), plaintext: new Uint8Array(1), fuelLimit: 1e6, outputOctets: 1, memoryPages: 1, source: 0 };
   const priceOf = async (wishes, order = short, { distant = [3], free = 10n ** 18n } = {}) => {
