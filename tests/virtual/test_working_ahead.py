@@ -126,7 +126,7 @@ async def test_a_holder_takes_few_early_results_only_from_their_source_and_drops
         assert sum(more) == MAX_EARLY - 1
         assert await is_held(offer(1, source=3), caller=3), "another member has places of its own"
         blobs = holder._storage.blobs
-        restarted = Storage(holder._member, blobs, dict.fromkeys(StorageArea, 2**16))
+        restarted = Storage(holder._member, blobs, dict.fromkeys(StorageArea, 2**16), lambda: 2**40)
         with pytest.raises(TooMany):
             await restarted.put(StorageArea.RESULTS, bytes(32), b"a result for which nothing early gives way")
         await asyncio.sleep(21)

@@ -15,7 +15,6 @@ stranger's network address (str).
 
 import asyncio
 import errno
-import sys
 from collections.abc import Callable, Mapping
 
 from edgora.market.model.records import FINISHED, UNFINISHED
@@ -66,11 +65,7 @@ class Storage:
     """Writes and deletes blobs within the quotas. To read, use `blobs`."""
 
     def __init__(
-        self,
-        member: Member,
-        blobs: Blobs,
-        quota: Mapping[StorageArea, int],
-        free_bytes: Callable[[], int] = lambda: sys.maxsize,
+        self, member: Member, blobs: Blobs, quota: Mapping[StorageArea, int], free_bytes: Callable[[], int]
     ) -> None:
         """`quota` is the size of each storage area in bytes, and `free_bytes` measures their disk."""
         self._member, self.blobs, self._free_bytes = member, blobs, free_bytes

@@ -107,7 +107,7 @@ async def test_an_upload_that_is_given_up_takes_no_room_of_a_file_that_is_not_th
     disk = SlowDisk(tmp_path)
     tasks = SimpleNamespace(peek=lambda _: None)
     follower = SimpleNamespace(archive=SimpleNamespace(tasks=tasks), listen=lambda _: None)
-    storage = Storage(SimpleNamespace(follower=follower), disk, dict.fromkeys(StorageArea, 10**6))
+    storage = Storage(SimpleNamespace(follower=follower), disk, dict.fromkeys(StorageArea, 10**6), lambda: 2**40)
     keys = [bytes((number,)) * 32 for number in range(3)]
     puts = [asyncio.ensure_future(storage.put(StorageArea.LOGS, key, bytes(10**5), b"owner")) for key in keys]
     await asyncio.sleep(0)
