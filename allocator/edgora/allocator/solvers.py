@@ -24,6 +24,7 @@ from edgora.wire.errors import NotFound, Refused
 from edgora.wire.numpy_values import from_numpy
 
 __all__ = [
+    "STOPPED_BY",
     "Found",
     "PaperProblem",
     "Search",
@@ -43,6 +44,12 @@ __all__ = [
 
 Status = Literal["done", "optimal", "time_limit", "interrupted", "numerical"]
 """Why a search ended: its own stopping rule, a proof of optimality, the deadline, the caller, or numerical failure."""
+STOPPED_BY = {
+    "time_limit": "reached its time limit",
+    "interrupted": "was interrupted",
+    "numerical": "met numerical trouble",
+}
+"""In words, the statuses with which a solver returns its best plan so far."""
 
 
 @dataclass(frozen=True, slots=True)

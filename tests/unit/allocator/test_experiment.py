@@ -13,9 +13,9 @@ from pyarrow import parquet
 from typer.testing import CliRunner
 
 from edgora.adapters.workers.selection import open_workers
-from edgora.allocator.experiment import Piece, ProblemWork, Results, SweepGrid, SweepProgress, run_pieces
+from edgora.allocator.experiment import Piece, ProblemWork, Results, SweepGrid, SweepProgress, run_pieces, sweep
 from edgora.cli import app
-from edgora.wire.errors import Unavailable
+from edgora.wire.errors import Refused, Unavailable
 
 
 def edgora(*arguments: object) -> click.testing.Result:
@@ -216,9 +216,54 @@ def test_a_policy_that_was_changed_is_run_anew(tmp_path: Path, monkeypatch: pyte
     Path("swept_policy.py").write_text(policy)
     command = ("experiment", "mta", "--set", "solver=swept_policy:Mine", "--set", "m=3", "--seeds", "1", "--out", "a")
     assert "1 of 1 pieces" in edgora(*command).stdout
-    assert "from earlier" in edgora(*command).stdout
+    assert "from earlier" not in edgora(*command).stdout, "it may read a file that has changed"
+    assert "from earlier" in edgora(*command, "--resume").stdout
     Path("swept_policy.py").write_text(policy + "# better\n")
-    assert "from earlier" not in edgora(*command).stdout
+    assert "from earlier" not in edgora(*command, "--resume").stdout
+
+
+def test_sweep_returns_no_means_of_the_seeds_that_survived(tmp_path, monkeypatch):
+    def fail_once(work, settings, seed):
+        return 1 / 0 if seed == 1 else run(work, settings, seed)
+
+    run = ProblemWork.run
+    monkeypatch.setattr(ProblemWork, "run", fail_once)
+    with pytest.raises(Refused, match=r"1 of 3 pieces failed.*seed 1: ZeroDivisionError"):
+        sweep("mta", {"n": 2, "m": 3, "solver": "greedy"}, {}, range(3), tmp_path)
+    assert "1 of 3 runs have failed" in (tmp_path / "results.md").read_text()
+
+
+@pytest.mark.parametrize(
+    ("figures", "remark"),
+    [
+        (
+            {"policy": "edf", "rounds": 7, "rounds_decided": 1, "rounds_undecided": 6},
+            "Greedy decided 12 of 14 rounds in place of edf.",
+        ),
+        ({"status": "time_limit"}, "The solver dashf reached its time limit in 2 of 2 runs."),
+        ({"plans_failed": 2}, "A fallback replaced 4 of"),
+        ({"policy": "edf", "rounds": 7, "rounds_decided": 7, "rounds_undecided": 0, "status": "optimal"}, None),
+    ],
+)
+def test_tables_and_plots_say_if_a_figure_is_not_the_methods_own(tmp_path, figures, remark):
+    class Remarkable(Sums):
+        def run(self, settings, seed):
+            return super().run(settings, seed) | figures
+
+    grid = SweepGrid({"solver": "dashf"}, {"x": [10]}, range(2))
+    results = Results(grid, run_pieces(Remarkable(), grid, tmp_path).pieces)
+    texts = [(tmp_path / file).read_text() for file in results.save_tables(tmp_path, "sums", ["sum"])]
+    texts.append(results.drawing("sums", results.lines(["sum"])).get_suptitle())
+    assert len(results.remarks()) == bool(remark)
+    assert [(remark or "over seeds") in text for text in texts] == [True] * 3
+
+
+@pytest.mark.slow
+def test_solve_says_that_its_time_ran_out(tmp_path):
+    edgora("draw", "tcr", "--seed", 1, "--out", tmp_path / "i.json")
+    solve = ("solve", "tcr", "--instance", tmp_path / "i.json", "--out", tmp_path / "o.json", "--solver")
+    assert "reached its time limit" in " ".join(edgora(*solve, "dashf", "--time-limit", 1e-6).stdout.split())
+    assert "so far" not in edgora(*solve, "gucaa").stdout
 
 
 @pytest.mark.slow

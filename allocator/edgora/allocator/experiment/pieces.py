@@ -5,7 +5,8 @@ A piece is one combination of settings (a point) with one seed.
 Each piece is appended to `pieces.jsonl` as soon as it finishes, so Ctrl-C or a crash loses only the pieces in progress.
 A stored piece is keyed by everything that determines its result: the release, the settings, the seed, and the contents
 of every file that a setting names, including a scenario, a user's policy and the modules of the user's own that this
-imports. If any of these changes, the piece is run again.
+imports. If any of these changes, the piece is run again. A user's code may also read what no setting names, such as a
+file of weights, so its pieces are reused only on request.
 """
 
 import hashlib
@@ -177,20 +178,24 @@ def run_pieces(
     out: Path,
     note: Callable[[SweepProgress], None] = lambda _: None,
     workers: Workers = IN_PROCESS,
+    *,
+    resume: bool = False,
 ) -> SweepResult:
     """Run all pieces that the folder `out` does not hold yet, and call `note` after each. Ctrl-C ends the run early.
 
     All settings run with the first seed, then all with the second, and so on. So an interrupted run covers the settings
     evenly. The result does not depend on which workers ran the pieces, or in which order. Raises Refused before the
-    first piece if any setting is invalid.
+    first piece if any setting is invalid. Stored pieces that ran a user's own code count only with `resume`.
     """
     points = grid.points()
-    keys = [input_digest(work.checked_inputs(point)) for point in points]
+    inputs = [work.checked_inputs(point) for point in points]
+    keys = list(map(input_digest, inputs))
     _verified_keys.update(keys)  # spares a worker in this process the check in `_run_piece`
     store = _PieceStore(out)
     completed = {  # a stored piece may spell equivalent settings differently, so it takes this run's spelling
         (index, seed): msgspec.structs.replace(stored, settings=points[index])
         for index, key in enumerate(keys)
+        if resume or not _runs_own_code(inputs[index])
         for seed in grid.seeds
         if (stored := store.pieces.get(f"{key}-{seed}")) is not None
     }
@@ -293,6 +298,11 @@ def input_digest(inputs: object) -> str:
     plain = msgspec.to_builtins(inputs)
     files = [hashlib.sha256(file.read_bytes()).hexdigest() for file in _named_files(plain)]
     return hashlib.sha256(json.dumps([versions(()), plain, files], sort_keys=True).encode()).hexdigest()[:32]
+
+
+def _runs_own_code(inputs: object) -> bool:
+    plain = msgspec.to_builtins(inputs)
+    return "__main__:" in json.dumps(plain) or any(file.suffix == ".py" for file in _named_files(plain))
 
 
 def _named_files(value: object) -> Iterator[Path]:

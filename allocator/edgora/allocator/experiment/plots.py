@@ -23,7 +23,9 @@ class Point(NamedTuple):
     high: float
 
 
-def draw(title: str, panels: Mapping[str, Sequence[Point]], x_name: str, *, is_numeric: bool) -> Any:
+def draw(
+    title: str, panels: Mapping[str, Sequence[Point]], x_name: str, *, is_numeric: bool, remarks: Sequence[str] = ()
+) -> Any:
     """Return a matplotlib Figure. Lines join the points only if x is a number: nothing lies between two categories."""
     rows = -(-len(panels) // _PANELS_IN_A_ROW)
     drawing, grid = item.figure(-(-len(panels) // rows), rows_count=rows)
@@ -42,7 +44,9 @@ def draw(title: str, panels: Mapping[str, Sequence[Point]], x_name: str, *, is_n
             axis.set_ylim(bottom=0)
     if is_numeric and curves != [""]:
         _add_legend(drawing, [handles[curve] for curve in curves], list(map(_escape, curves)))
-    drawing.suptitle(f"{_escape(title)}: means and 95 % intervals over seeds", fontsize=9)
+    lines = f"{title}: means and 95 % intervals over seeds", *remarks
+    drawing.set_figheight(drawing.get_figheight() + _LEGEND_ROW_INCHES * len(remarks))
+    drawing.suptitle("\n".join(map(_escape, lines)), fontsize=9)
     return drawing
 
 

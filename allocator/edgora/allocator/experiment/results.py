@@ -9,6 +9,7 @@ import csv
 import io
 import json
 import math
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
@@ -23,6 +24,7 @@ from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.formats.files import atomic_file, write_atomically
 from edgora.allocator.learn.intervals import mean
 from edgora.allocator.learn.problem import Statistic
+from edgora.allocator.solvers import STOPPED_BY
 from edgora.wire.errors import Refused
 from edgora.wire.extras import install_command
 
@@ -113,6 +115,31 @@ class Results:
                 found.append(name)
         return found
 
+    def remarks(self) -> list[str]:
+        """Return a sentence for each reason why figures are not, or not wholly, those of the method that is named."""
+        rounds, by_greedy, replaced = Counter[str](), Counter[str](), 0
+        runs, stopped = Counter[str](), Counter[tuple[str, str]]()
+        for piece in self._pieces:
+            figures, solver = piece.figures, _text(piece.settings.get("solver"))
+            if figures.get("rounds_undecided") is not None:
+                rounds[str(figures["policy"])] += (count := int(figures["rounds"] or 0))
+                by_greedy[str(figures["policy"])] += count - int(figures["rounds_decided"] or 0)
+            replaced += int(figures.get("plans_failed") or 0)
+            runs[solver] += 1
+            if how := STOPPED_BY.get(str(figures.get("status"))):
+                stopped[solver, how] += 1
+        missing = len(self._grid) - len(self._pieces)
+        return [
+            *(
+                f"Greedy decided {n:,} of {rounds[name]:,} rounds in place of {name}."
+                for name, n in by_greedy.items()
+                if n
+            ),
+            *(f"The solver {name} {how} in {n:,} of {runs[name]:,} runs." for (name, how), n in stopped.items()),
+            *([f"A fallback replaced {replaced:,} of the fleet's plans."] if replaced else []),
+            *([f"{missing:,} of {len(self._grid):,} runs have failed or are unfinished."] if missing else []),
+        ]
+
     def differences(self, shown: Sequence[str]) -> list[FigureMean]:
         """Return how each value of the `compared` setting differs from its first value, paired by seed.
 
@@ -180,7 +207,14 @@ class Results:
 
     def save_tables(self, out: Path, name: str, shown: Sequence[str]) -> list[str]:
         """Write the tables as Markdown and as LaTeX, and return the file names. Nothing is written without a row."""
-        tables = [table._replace(headings=list(map(label_of, table.headings))) for table in self.tables(name, shown)]
+        remarks = " ".join(self.remarks())
+        tables = [
+            table._replace(
+                caption=f"{table.caption}. {remarks}" if remarks else table.caption,
+                headings=list(map(label_of, table.headings)),
+            )
+            for table in self.tables(name, shown)
+        ]
         files = {f"results.{kind}": as_text for kind, as_text in (("md", markdown), ("tex", latex)) if tables}
         for file, as_text in files.items():
             write_atomically(out / file, "\n".join(map(as_text, tables)).encode())
@@ -244,7 +278,7 @@ class Results:
             x, curve = (label or "all", "") if x_setting is None else (line.settings[x_setting], label)
             panels.setdefault(line.figure, []).append(plots.Point(curve, x, value.mean, low, high))
         only = next(iter(self._grid.swept)) if len(self._grid.swept) == 1 else ""
-        return plots.draw(name, panels, x_setting or only, is_numeric=x_setting is not None)
+        return plots.draw(name, panels, x_setting or only, is_numeric=x_setting is not None, remarks=self.remarks())
 
     def _range(self, figure: str) -> tuple[float, float]:
         values = [value for piece in self._pieces if _is_number(value := piece.figures.get(figure))]

@@ -3,7 +3,6 @@
 import logging
 import pkgutil
 import shlex
-import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from importlib.util import find_spec
 from pathlib import Path
@@ -105,10 +104,12 @@ class Experiment:
         show: Sequence[str] = (),
         workers: Workers = IN_PROCESS,
         note: Callable[[SweepProgress], None] = lambda _: None,
+        *,
+        resume: bool = False,
     ) -> Finished:
         """Run the pieces that the folder lacks, and write all files. `about` goes into their metadata."""
         grid, out = self.grid, self._out
-        outcome = run_pieces(self._work, grid, out, note, workers)
+        outcome = run_pieces(self._work, grid, out, note, workers, resume=resume)
         results = Results(grid, outcome.pieces)
         for name in results.without_effect():
             _log.warning("%s has no effect here: all its values gave the same figures", name)
@@ -123,6 +124,7 @@ class Experiment:
             "machine": describe_machine(),
             "pieces": len(outcome.pieces),
             "of": len(grid),
+            "remarks": results.remarks(),
         }
         has_parquet = find_spec("pyarrow") is not None
         files = [results.write(out, metadata)] if has_parquet else []
@@ -148,10 +150,11 @@ def sweep(
     time: str | None = None,
     tasks: bool = False,
     show: Sequence[str] = (),
+    resume: bool = False,
 ) -> Results:
     """Do what `edgora experiment` does, and write the same files into `out`. `problem` may name a scenario too.
 
-    A piece that fails is left out of the results, with a warning that says why.
+    Raises Refused if a piece fails, since means of the others would mislead. The finished pieces stay in `out`.
     """
     seeds = seed_range(seeds)
     grid = SweepGrid(fixed, swept, seeds)
@@ -164,12 +167,18 @@ def sweep(
     sources = [] if places is None else list(places.sources)
     for source in sources:
         words += ["--data", source.file]
-    words += [*("--tasks",) * tasks, "--seeds", f"{seeds.start}..{seeds.stop - 1}", "--out", str(out)]
+    words += [
+        *("--tasks",) * tasks,
+        *("--resume",) * resume,
+        "--seeds",
+        f"{seeds.start}..{seeds.stop - 1}",
+        "--out",
+        str(out),
+    ]
     experiment = Experiment(problem, grid, Path(out), places, time, tasks=tasks)
-    finished = experiment.run({"command": shlex.join(words), "data": sources}, show, workers)
+    finished = experiment.run({"command": shlex.join(words), "data": sources}, show, workers, resume=resume)
     if failed := finished.outcome.failed:
         settings, seed, why = failed[0]
-        warnings.warn(
-            f"{len(failed)} of {len(experiment.grid)} pieces failed; {settings} with seed {seed}: {why}", stacklevel=2
-        )
+        detail = f"{len(failed)} of {len(experiment.grid)} pieces failed; {settings} with seed {seed}: {why}"
+        raise Refused(detail, fix=f"mend that, or leave those settings out; {out} has the other pieces")
     return finished.results

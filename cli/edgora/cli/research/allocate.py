@@ -126,6 +126,7 @@ def solve(
     """Solve an instance. Ctrl-C writes the best solution so far."""
     from edgora.allocator import registry
     from edgora.allocator.formats import files
+    from edgora.allocator.solvers import STOPPED_BY
 
     papers.add_cwd_to_path()
     definition = registry.problem(problem)
@@ -159,7 +160,9 @@ def solve(
         objective += " (maximised)" if summary["goal"] == "max" else " (minimised)"
     bound = "" if summary["bound"] is None else f", bound {summary['bound']:.6f}"
     gap = "" if summary.get("gap") is None else f", gap {100.0 * summary['gap']:.4f} %"
-    line = f"{solver}: {objective}{bound}{gap}, {summary['wall_s']:.2f} s; written to {out}"
+    how = STOPPED_BY.get(summary.get("status") or (summary.get("info") or {}).get("status", ""))
+    stopped = f"; it {how}, so this is its best plan so far" if how else ""
+    line = f"{solver}: {objective}{bound}{gap}, {summary['wall_s']:.2f} s{stopped}; written to {out}"
     return CommandResult({**summary, "out": str(out)}, line)
 
 

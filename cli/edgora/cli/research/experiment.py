@@ -83,10 +83,14 @@ def experiment(
         ),
     ] = None,
     tasks: Annotated[bool, typer.Option("--tasks", help="Write a row for each task of a scenario, too.")] = False,
+    resume: Annotated[
+        bool,
+        typer.Option("--resume", help="Reuse pieces of your own policy too, if nothing that it reads has changed."),
+    ] = False,
 ) -> CommandResult:
     """Run a problem or a platform for every combination of settings and seeds.
 
-    After Ctrl-C, run the same command again to resume.
+    After Ctrl-C, run the same command again to go on.
     """
     limit_to_one_thread()  # before the imports: numeric libraries read their thread count once
     from edgora.adapters.workers.selection import open_workers
@@ -116,15 +120,15 @@ def experiment(
         "--on": [on] if on != "here" else None,
     }
     words = [word for option, values in options.items() for value in values or [] for word in (option, value)]
-    words += [*("--tasks",) * tasks, "--seeds", seeds, "--out", str(out)]
+    words += [*("--tasks",) * tasks, *("--resume",) * resume, "--seeds", seeds, "--out", str(out)]
     about = {"command": shlex.join(["edgora", "experiment", name, *words]), "data": [trace.source for trace in traces]}
     with open_workers(on) as pool, progress.status(f"0 of {len(grid):,} pieces") as status:
-        finished = planned.run(about, show or (), pool, _progress_reporter(status))
+        finished = planned.run(about, show or (), pool, _progress_reporter(status), resume=resume)
     outcome, results, shown, metadata, files = finished
     reused = len(outcome.pieces) - outcome.added_count
     summary = f"{len(outcome.pieces)} of {len(grid)} pieces" + (f", {reused} of them from earlier" if reused else "")
     if not outcome.finished:
-        summary += "; the same command goes on from here"
+        summary += "; the same command with --resume goes on from here"
     orders = {figure: order for figure in shown if (order := results.order(figure))}
     document = {
         **metadata,
@@ -145,6 +149,7 @@ def experiment(
         summary,
         *(build_table(table.caption, table.headings, table.rows) for table in tables),
         *order_lines,
+        *results.remarks(),
         *_undecided_rounds(finished),
         *_mostly_missed(outcome, grid.swept),
         *_failures(outcome),
@@ -163,10 +168,8 @@ def _undecided_rounds(finished: "Finished") -> list[str]:
             decided[policy] += int(piece.figures["rounds_decided"] or 0)
     counts = "; ".join(f"{policy} {decided[policy]:,} of {count:,}" for policy, count in rounds.items())
     lines = [f"rounds decided: {counts}"] if rounds else []
-    if missed := rounds.total() - decided.total():
-        lines.append(
-            f"In {missed:,} the answer came late and greedy decided: raise market.proposal_ms, or free the machine."
-        )
+    if rounds.total() > decided.total():
+        lines.append("Where the answer came late and greedy decided, raise market.proposal_ms, or free the machine.")
     return lines
 
 
