@@ -175,8 +175,9 @@ async def test_the_sidecar_is_the_same_port_further_away(through: HttpFaults, pr
 async def test_a_board_without_a_panel_says_why() -> None:
     settings = BoardSettings(nodes=("http://127.0.0.1:8100",))
     app = build_board(settings, BoardNodes(settings))
-    with pytest.raises(Refused, match="does not allow faults"):
+    with pytest.raises(Refused, match="cannot inject faults") as refused:
         await HttpFaults(URL, httpx2.ASGITransport(app=app)).nodes()
+    assert "deploy/faults.env" in refused.value.fix
 
 
 async def test_the_sidecar_answers_under_its_own_name_only(pretended: Pretended) -> None:

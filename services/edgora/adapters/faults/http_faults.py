@@ -20,6 +20,10 @@ T = TypeVar("T")
 
 _TIMEOUT_S = 30.0
 """The request timeout. Killing or starting a container takes seconds on a busy machine."""
+_HOW_TO_BREAK = (
+    "under Compose, add `--env-file deploy/faults.env`; under `edgora up`, use `kill` or `edgora node lie`; "
+    "or start `edgora demo --serve`. Each needs faults.allowed = true in its scenario"
+)
 
 
 class HttpFaults:
@@ -58,5 +62,9 @@ class HttpFaults:
         except (msgspec.DecodeError, UnicodeDecodeError):
             raise Unavailable(f"{self._url} answers with HTTP {reply.status_code}, and not as a board does") from None
         if problem.code == "http_404":  # no such route: this board cannot cause faults
-            raise Refused("this platform's scenario does not allow faults", field="faults.allowed")
+            raise Refused(
+                f"the board at {shown_url(self._url.removesuffix('/faults'))} cannot inject faults",
+                field="board",
+                fix=_HOW_TO_BREAK,
+            )
         raise error_from_problem(problem)
