@@ -190,6 +190,22 @@ async def test_work_leaves_a_dead_source_though_the_budget_has_no_room_for_a_cop
     assert result.ticket.offer.deadline_ms - first.offer.deadline_ms < 120_000
 
 
+@pytest.mark.slow
+@both_ways
+async def test_work_whose_source_is_restarted_is_paid_once(platform, way: Way) -> None:
+    """The source is back in time to finish, and a second task elsewhere would have run by then."""
+    user = platform.user()
+    platform.runners[0].released.clear()
+    running = asyncio.create_task(way(user, needing(fuel_limit=20 * SPIN_SPEED)))
+    await platform.until(lambda: platform.runners[0].jobs)
+    hold(platform)
+    await platform.reboot(0, 10)
+    release(platform)
+    result = await running
+    amounts = [int((await user.finish(event.offer_id)).amount) for event in platform.events(TaskOpened)]
+    assert (result.stdout, amounts) == (b"done", [result.cost])
+
+
 @both_ways
 async def test_a_failed_server_gets_the_repeat_if_no_other_takes_the_price(platform, way: Way) -> None:
     platform.runners[0].failures = 1

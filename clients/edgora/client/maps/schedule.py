@@ -31,7 +31,7 @@ _COPIES = 3
 _SPARE_SHARE = 5
 """Copies of slow tasks add at most one part in so many to a map's fuel."""
 _STRANDED_MS = 15_000
-"""How long a task without a copy waits for a server that is gone. A node's restart takes less."""
+"""How long a task waits for a server that is gone. A node's restart takes less."""
 _SPLIT = 8
 """A pack that fails as a whole is cut into so many, so that few rounds find the unit at fault."""
 _LATE_MS = 5_000
@@ -95,6 +95,8 @@ class Attempt:
     is_wanted: bool = True
     stranded_ms: int | None = None
     """Since when every check has found it stranded."""
+    silent_ms: int | None = None
+    """When its server was last found to be silent."""
     is_given_up: bool = False
     """Whether it is cancelled in order to be repeated."""
     cause: str = ""
@@ -298,7 +300,9 @@ class Schedule:
         if attempt not in self._live or not attempt.is_wanted:
             return False
         span = attempt.span
-        if seen is None or span.copies >= self._copies or not self._needs_copy(attempt, seen):
+        if seen is not None and seen.is_silent:
+            attempt.silent_ms = now_ms
+        if seen is None or span.copies >= self._copies or not self._needs_copy(attempt, now_ms, seen):
             attempt.check_ms = now_ms
             self._give_up_if_stranded(attempt, now_ms, seen)
             return False
@@ -424,14 +428,19 @@ class Schedule:
             return None
         return max(attempt.accepted_ms + self._late_ms(), attempt.check_ms + _CHECK_MS)
 
-    def _needs_copy(self, attempt: Attempt, seen: Seen) -> bool:
-        """A task that is late because its units are dear would be no quicker elsewhere."""
+    def _needs_copy(self, attempt: Attempt, now_ms: int, seen: Seen) -> bool:
+        """A task that is late because its units are dear would be no quicker elsewhere.
+
+        Only the time since its server was last silent counts. One that restarts files its result, and would be paid
+        beside the copy. One that stays away gets its task cancelled first, which costs nothing.
+        """
+        running_ms = seen.running_ms if attempt.silent_ms is None else min(seen.running_ms, now_ms - attempt.silent_ms)
         usual_ms, usual_fuel = sum(ms for ms, _ in self._times), sum(fuel for _, fuel in self._times)
-        is_slow = _LATE_FACTOR * seen.fuel * usual_ms < usual_fuel * seen.running_ms
+        is_slow = _LATE_FACTOR * seen.fuel * usual_ms < usual_fuel * running_ms
         copied = {other.span: other.rung.fuel for other in self._live}
         spare = self._spare_fuel + attempt.rung.fuel + sum(span.copies * fuel for span, fuel in copied.items())
         is_affordable = _SPARE_SHARE * spare <= self._used_fuel + attempt.rung.fuel
-        return seen.is_silent or (is_slow and is_affordable and seen.running_ms >= self._late_ms())
+        return is_slow and is_affordable and running_ms >= self._late_ms()
 
     def _give_up_if_stranded(self, attempt: Attempt, now_ms: int, seen: Seen | None) -> None:
         """The ledger moves a task only if another server can fetch its input, and a dead source may come back."""

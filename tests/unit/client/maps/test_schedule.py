@@ -190,6 +190,18 @@ def test_a_straggler_is_started_elsewhere_and_its_cost_is_shown() -> None:
     assert world.now_ms < 15_000
 
 
+def test_a_server_that_was_away_is_no_straggler_for_that_time() -> None:
+    class Restarting(World):
+        def check(self, attempt: Attempt) -> None:
+            running_ms = self.now_ms - attempt.accepted_ms
+            is_away = running_ms < 12_000
+            seen = Seen(0, is_away, running_ms, fuel=max(0, running_ms - 13_000) * MS, is_stranded=is_away)
+            self.after(10, lambda: self.schedule.seen(attempt, self.now_ms, seen))
+
+    world = Restarting([500 * MS] * 40 + [18_000 * MS] + [500 * MS] * 40).run()
+    assert world.schedule.repeated == 0
+
+
 def test_a_task_that_is_late_because_its_item_is_dear_is_not_repeated() -> None:
     assert World([100 * MS] * 30 + [50_000 * MS]).run().schedule.repeated == 0
 
