@@ -59,6 +59,7 @@ from edgora.client.tasks import fee_bounds, flow
 from edgora.client.tasks.evidence import evidence
 from edgora.client.tasks.lies import look_for_lies
 from edgora.client.tasks.locks import unless_open
+from edgora.client.tasks.stored.database import DiskFull
 from edgora.decoding import prepared
 from edgora.outbound.clients import async_http_client
 from edgora.outbound.websocket import Socket
@@ -322,6 +323,9 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
                             await self._open_lock(step)
                     case _:
                         answer = self._perform_common(step)
+        except DiskFull:
+            self._leave_results()  # the program can hardly have saved them
+            raise
         finally:
             steps.close()
             if holds_mutex:

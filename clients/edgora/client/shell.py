@@ -43,6 +43,7 @@ from edgora.client.network.steps import (
     WriteJournal,
 )
 from edgora.client.tasks.journal import Journal, MemoryJournal
+from edgora.client.tasks.stored.database import writing
 from edgora.outbound.clients import ENDLESS
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.text import plain
@@ -204,6 +205,11 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         Once this client is closed, the next one with its `Journal` takes up its tasks and results, as after a kill.
         """
         self.session.is_detached = True
+        self._leave_results()
+
+    def _leave_results(self) -> None:
+        if self._handover is not None:
+            self._handover.leave()
 
     def _new_maps(self) -> OpenMaps:
         raise NotImplementedError  # each of the two clients has its own kind
@@ -219,9 +225,9 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         return self.session.known()[0]
 
     def _close_journal(self) -> None:
-        """From now on, an equal call does not take up the results that this client has got, unless it is detached."""
+        """From now on, an equal call does not take up the results that this client has got, unless it leaves them."""
         if self._handover is not None:
-            self._handover.close(leaves_results=self.session.is_detached)
+            self._handover.close()
         if self._own_journal is not None:
             self._own_journal.close()
 
@@ -239,8 +245,9 @@ class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
         """Perform a step that is the same in both clients, and return its answer."""
         if self._pins is not None and (trust := self.session.trust) is not None:
             pins, self._pins = self._pins, None
-            pins.pin(self._pinned_node, hex0x(trust.id))
-            pins.save_genesis(trust.genesis)
+            with writing("the consortium cannot be pinned", "EDGORA_HOME"):
+                pins.pin(self._pinned_node, hex0x(trust.id))
+                pins.save_genesis(trust.genesis)
         if self._member_pins is not None and self.session.members != self._saved_members:
             self._saved_members = self.session.members
             self._member_pins.save_members(self._pinned_node, self._saved_members)

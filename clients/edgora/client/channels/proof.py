@@ -13,6 +13,7 @@ from edgora.client.channels.audits import Filed
 from edgora.client.keys.trust import Trust, hex0x
 from edgora.client.maps.proof import Footer, Header, Part
 from edgora.client.proofs import document_of
+from edgora.client.tasks.stored.database import writing
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
 
@@ -37,7 +38,8 @@ class ChannelProof:
             output=zlib.compress(delivery.output, 1),
             answers=b"".join((pack.transcript.answer_digests[0], *(one.summary for one in answers[: output.received]))),
         )
-        self._parts.write(msgspec.json.encode(part) + b"\n")
+        with writing("the channel's proof cannot be kept", "proof"):
+            self._parts.write(msgspec.json.encode(part) + b"\n")
         self._trust, self._total = trust, self._total + part.count
 
     def save(self, path: Path) -> Path:
@@ -46,13 +48,11 @@ class ChannelProof:
             raise Refused("the channel has no certified answer", field="proof", fix="call it first")
         header = Header(form="channel", name=self._name, genesis=hex0x(encode(self._trust.genesis)))
         try:
-            with path.open("wb") as file:
+            with writing(path, "proof"), path.open("wb") as file:
                 file.write(msgspec.json.encode(header) + b"\n")
                 self._parts.seek(0)
                 shutil.copyfileobj(self._parts, file)
                 file.write(msgspec.json.encode(Footer(total=self._total, failed=[])) + b"\n")
-        except OSError as error:
-            raise Refused(f"{path}: {error.strerror}", field="proof") from None
         finally:
             self._parts.seek(0, os.SEEK_END)
         return path

@@ -16,6 +16,7 @@ from edgora.client.maps.stopping import CLOSE_S, warn_of_uncancelled
 from edgora.client.network.steps import Flow
 from edgora.client.raising import fix_shown
 from edgora.client.shell import loop_ms, now_ms
+from edgora.client.tasks.stored.database import DiskFull
 from edgora.client.tasks.transactions import post_cancel
 from edgora.wire.errors import EdgoraError, RuleRefused
 
@@ -71,7 +72,8 @@ class AsyncMaps:
 
     async def _cancel(self, flow: Flow[None]) -> None:
         try:
-            await self.run(flow)
+            with suppress(DiskFull):  # an equal map finds out what could not be noted
+                await self.run(flow)
         except asyncio.CancelledError:
             if not self._session.is_closing:  # `asyncio.run` is ending, and nobody has closed the client
                 await self._cancel_remaining()
@@ -210,7 +212,7 @@ async def _perform(maps: AsyncMaps, driver: Driver, items: Any) -> _Pairs:
         try:
             await _end(tasks)
         finally:
-            if rest := await maps.run(driver.begin_stop(releases=not isinstance(cause, GeneratorExit | None))):
+            if rest := await maps.run(driver.begin_stop(cause)):
                 await maps.cancel_beside(rest, waits=not isinstance(cause, asyncio.CancelledError | TimeoutError))
 
     reader = _Reader(items, lambda: posted.put_nowait(None)) if isinstance(items, AsyncIterator) else None

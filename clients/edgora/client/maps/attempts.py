@@ -53,6 +53,7 @@ from edgora.client.tasks.delivery import (
     CheckLate,
     Delivery,
     NoResult,
+    ResultExpired,
     compile_error,
     confirmed_most_cost,
     deliver_patiently,
@@ -436,8 +437,10 @@ class Attempts:
         except NoResult as error:
             ending = yield from self._without_result(attempt, ticket, error)
             return Ended(attempt, (yield Now()), ending, ticket)
-        except CheckLate as error:
-            return Ended(attempt, (yield Now()), Ending(failure=error, most=ticket.offer.max_cost + settling), ticket)
+        except (CheckLate, ResultExpired) as error:
+            is_repeated = isinstance(error, ResultExpired) and attempt.recalled is not None  # its owner has asked again
+            ending = Ending(failure=error, is_lost=is_repeated, most=ticket.offer.max_cost + settling)
+            return Ended(attempt, (yield Now()), ending, ticket)
         if not self.is_single:
             envelope = replace(delivery.sealed.envelope, ciphertext="")  # larger than the output, and of no further use
             delivery = replace(delivery, sealed=replace(delivery.sealed, envelope=envelope))

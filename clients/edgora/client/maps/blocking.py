@@ -23,6 +23,7 @@ from edgora.client.maps.stopping import CLOSE_S, warn_of_uncancelled
 from edgora.client.network.steps import Flow
 from edgora.client.raising import fix_shown
 from edgora.client.shell import now_ms
+from edgora.client.tasks.stored.database import DiskFull
 from edgora.wire.errors import EdgoraError
 
 __all__ = ["Map", "Maps", "Source", "pull_from"]
@@ -65,7 +66,7 @@ class Maps:
 
         def run() -> None:
             try:
-                with unbounded():
+                with unbounded(), suppress(DiskFull):  # an equal map finds out what could not be noted
                     self.run(flow)
             except Exception:
                 if not (self._was_closed or self._is_http_closed()):
@@ -209,7 +210,7 @@ def _perform(
 
         def begin() -> Flow[None]:
             nonlocal rest
-            rest = yield from driver.begin_stop(releases=not isinstance(cause, GeneratorExit | None))
+            rest = yield from driver.begin_stop(cause)
 
         if driver.is_single or cause is None:
             maps.run(begin())

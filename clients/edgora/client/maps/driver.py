@@ -5,7 +5,7 @@
 
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
@@ -31,6 +31,9 @@ from edgora.client.network.steps import Entropy, Flow, Now, Pause, ReadJournal, 
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.raising import add_note
 from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.records import RELEASE
+from edgora.client.tasks.releases import refuse_second_payment
+from edgora.client.tasks.stored.database import DiskFull
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.units import ceil_div
@@ -228,11 +231,14 @@ class Driver:
     def _is_running(self) -> bool:
         return self._attempts is None or not self._attempts.is_stopped
 
-    def begin_stop(self, *, releases: bool) -> Flow[Flow[None] | None]:
+    def begin_stop(self, cause: BaseException | None) -> Flow[Flow[None] | None]:
         """Do the part of `stop` that needs no network, and return the rest, if any, for the background.
 
-        releases: Whether to call `release` after both parts.
+        After an error, `release` follows both parts. If that is a full disk, the tasks go on for an equal map.
         """
+        releases = not isinstance(cause, GeneratorExit | None)
+        if isinstance(cause, DiskFull) and self._settings.resumes:  # what they have computed would be paid for nothing
+            self._settings = replace(self._settings, detach=True)
 
         def whole() -> Flow[None]:
             self._session.stopping_maps.append(self._key)
@@ -318,6 +324,8 @@ class Driver:
         if self._bill is not None:
             self._bill.costs |= {task: int(one["cost"]) for task, one in earlier.entries.items() if "cost" in one}
         settings = self._settings
+        if settings.resumes and self._bill is None and not earlier.entries:  # a bill has the same key in each release
+            yield from refuse_second_payment(session, work.name, key, may_share=self.sharing is not None)
         if tasks := [recalled.task for recalled in earlier.recalled]:
             yield Tell("resumed", f"going on with {_named(tasks)} of an interrupted run; nothing is paid twice")
         if self._proof is not None:
@@ -340,7 +348,7 @@ class Driver:
             session=session,
             work=work,
             map_id=earlier.id,
-            remark={**settings.remark, "map": earlier.id, "map_key": key},
+            remark={**settings.remark, **RELEASE, "map": earlier.id, "map_key": key},
             patience_ms=settings.patience_ms,
             budget=settings.budget,
             results=ResultFolder(self._journal, earlier.id) if self._journal and settings.resumes else None,
@@ -458,8 +466,7 @@ class Driver:
             case Checked(attempt, seen):
                 was_given_up = attempt.is_given_up
                 if schedule.seen(attempt, now_ms, seen) and seen is not None:
-                    how = "does not answer" if seen.is_silent else "is slow"
-                    sentence = f"server {seen.server} {how}; its task is started elsewhere too"
+                    sentence = f"server {seen.server} is slow; its task is started elsewhere too"
                     yield Perform(flow_of(Tell("repeated", sentence)))
                 elif attempt.is_given_up and not was_given_up and seen is not None:
                     sentence = f"{seen.cause}; the task is cancelled, to be run elsewhere"

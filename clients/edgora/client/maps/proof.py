@@ -21,6 +21,7 @@ from edgora.client.maps.sizing import Unit
 from edgora.client.maps.work import Form
 from edgora.client.proofs import Check, ProofDocument, check_document, document_of
 from edgora.client.tasks.delivery import Delivery
+from edgora.client.tasks.stored.database import writing
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tiles import TilePosition
 from edgora.decoding import prepared
@@ -79,10 +80,8 @@ class ProofWriter:
             raise Refused(f"{path} is a folder", field="proof", fix="name a file in it")
         self._path, self._unfinished = path, path.with_name(f"{path.name}.part")
         self._form, self._name, self._name_of = form, name, name_of
-        try:
+        with writing(path, "proof"):
             self._file = self._unfinished.open("wb")
-        except OSError as error:
-            raise Refused(f"{path}: {error.strerror}", field="proof") from None
         self.failed: set[int] = set()
 
     def begin(self, trust: Trust) -> None:
@@ -105,8 +104,9 @@ class ProofWriter:
 
     def finish(self, total: int) -> None:
         self._write(Footer(total=total, failed=sorted(self.failed)))
-        self._file.close()
-        self._unfinished.replace(self._path)
+        with writing(self._path, "proof"):
+            self._file.close()
+            self._unfinished.replace(self._path)
 
     def discard(self) -> None:
         with suppress(OSError):
@@ -114,7 +114,8 @@ class ProofWriter:
         self._unfinished.unlink(missing_ok=True)
 
     def _write(self, line: msgspec.Struct) -> None:
-        self._file.write(msgspec.json.encode(line) + b"\n")
+        with writing(self._path, "proof"):
+            self._file.write(msgspec.json.encode(line) + b"\n")
 
 
 def is_map_proof(beginning: bytes) -> bool:

@@ -3,6 +3,7 @@
 The journal entry of an attempt has these fields beside a ticket's:
 
     map, map_key   the id of the map, and a digest of its work and its first unit
+    edgora_release the version of the client that has signed it (`tasks.releases`)
     units          "START:COUNT:DIGEST" of the attempt's units; once it has ended, of those that it finished
     cost, most     once it has ended: its cost, and the most that this can come to
     raised         like `units`, for an attempt that has met a limit
@@ -34,7 +35,7 @@ from edgora.client.network.steps import Flow, ReadJournal, WriteJournal
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.records import Entries, Indexed, Record, all_with, newest_with, open_maps
-from edgora.client.tasks.stored.database import refusal_of
+from edgora.client.tasks.stored.database import writing
 from edgora.client.tasks.stored.handover import RESULTS_KEPT_MS, is_held, results_folder
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.decoding import prepared
@@ -163,19 +164,14 @@ class ResultFolder:
         self._journal, self._folder = journal, results_folder(journal, map_id)
 
     def keep(self, delivery: Delivery) -> None:
-        """Raises Refused if the disk is full."""
+        """Raises DiskFull."""
         path = self._folder / delivery.task.hex()
-        try:
+        with writing(f"a result cannot be kept in {self._folder}", "journal"):
             for folder in (self._folder.parent, self._folder):
                 folder.mkdir(mode=0o700, exist_ok=True)
             with open(path, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
                 file.write(msgspec.json.encode(replace(delivery, output=b"")) + b"\n")
                 file.write(delivery.output)
-        except OSError as error:
-            detail = f"a result cannot be kept in {self._folder}: {error.strerror}"
-            raise refusal_of(error)(
-                detail, field="journal", fix="free some space on its disk, and run the same again"
-            ) from None
 
     def read(self, ticket: Ticket) -> Delivery | None:
         """Return None for a result that is missing, or that a crash has left incomplete."""

@@ -27,8 +27,9 @@ from edgora.client.maps.sizing import PACK_BYTES, Declared, Place, Sizer, Unit
 from edgora.client.maps.work import Draft, Form
 from edgora.client.network.steps import Entropy, Flow, ReadJournal, WriteJournal
 from edgora.client.programs.ladder import AttemptLimits
-from edgora.client.tasks.delivery import Delivery, NoResult, Share
+from edgora.client.tasks.delivery import Delivery, NoResult, ResultExpired, Share
 from edgora.client.tasks.records import all_with
+from edgora.client.tasks.stored.database import DiskFull
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Refused, WireError
@@ -197,6 +198,11 @@ class SharedTask(Driver):
             for key in self._call_keys:
                 self._session.stopping_maps.remove(key)
 
+    def begin_stop(self, cause: BaseException | None) -> Flow[Flow[None] | None]:
+        if isinstance(cause, DiskFull):  # its task may be paid, and the calls must not go on to tasks of their own
+            self.failure = cause
+        return super().begin_stop(cause)
+
     def stop(self) -> Flow[None]:
         if self._attempts is not None and (self.is_unwanted or self.failure):
             self._attempts.is_stopped = True
@@ -242,7 +248,7 @@ class SharedTask(Driver):
             case Ended(attempt, _, ending, Ticket() as ticket, delivery):
                 self._last_task = ticket.task
                 self.parts = _parts(ticket, delivery, schedule.spending.cost, schedule.spending.committed)
-                if isinstance(ending.failure, NoResult) and ending.most and not ending.is_lost:
+                if isinstance(ending.failure, NoResult | ResultExpired) and ending.most and not ending.is_lost:
                     self.failure = ending.failure
                 elif self._earlier is None and attempt.is_wanted and _was_cancelled(delivery, ending.failure):
                     self.failure = Refused(f"the shared task 0x{ticket.task.hex()} was cancelled", field="task")

@@ -28,7 +28,14 @@ from edgora.client.files import download_result
 from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
 from edgora.client.network.link import LARGE_REPLY_BYTES
 from edgora.client.network.nearness import is_clearly_nearer
-from edgora.client.network.nodes import ask_several, decode_reply, demote_node, learn_epochs, weak_quorum_size
+from edgora.client.network.nodes import (
+    ask_several,
+    decode_reply,
+    demote_node,
+    enlist_standby,
+    learn_epochs,
+    weak_quorum_size,
+)
 from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, TimeOnline, UnixTime, WriteJournal
 from edgora.client.network.turns import Turns
 from edgora.client.tasks.agreement import validators_agree
@@ -63,6 +70,7 @@ __all__ = [
     "CheckLate",
     "Delivery",
     "NoResult",
+    "ResultExpired",
     "Share",
     "compile_error",
     "confirmed_most_cost",
@@ -163,6 +171,14 @@ class CheckLate(Refused):
         super().__init__(detail, field="deadline", fix=fix)
 
 
+class ResultExpired(Refused):
+    """A task is paid, and its servers have deleted its result, which nobody fetched in time."""
+
+    def __init__(self, task: bytes, keep_ms: int) -> None:
+        detail = f"task {hex0x(task)} is paid, but its result has expired: servers keep one for {keep_ms // 1000:,} s"
+        super().__init__(detail, field="task", fix="submit it again, and fetch its result sooner")
+
+
 class _ExecutorLied(Untrusted):
     """A certified result does not decrypt, or does not match its digest."""
 
@@ -179,8 +195,8 @@ def deliver(session: Session, ticket: Ticket, patience_ms: int = 600_000) -> Flo
     If a certified result does not decrypt or does not match its digest, the client disputes it. Unless its order has
     `verify=False`, a result is returned only once f + 1 servers have filed it.
 
-    Raises Refused with the reason if the task ends without a result, Untrusted if the nodes' answers fail verification,
-    and Unknown if there is no result after `patience_ms`.
+    Raises Refused with the reason if the task ends without a result or its result has expired, Untrusted if the nodes'
+    answers fail verification, and Unknown if there is no result after `patience_ms`.
     """
     return (yield from _await_delivery(session, ticket, patience_ms, follows=True))
 
@@ -224,7 +240,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
     if follows and not follows_later:  # follow the task's events first, to report them as progress
         last_why = (yield from watch(session, ticket.task, PAST_ASSIGNED, patience_ms)).why
     path = f"/v1/tasks/{hex0x(ticket.task)}"
-    end_reports, late_reports = EndReports(session), EndReports(session)
+    end_reports, late_reports, expiry_reports = EndReports(session), EndReports(session), EndReports(session)
     responders: set[str] = set()
     turns, nearest = Turns(session), session.first_node
     is_look = is_return = False  # a look at another node is not held, and a return to the nearest follows it
@@ -298,6 +314,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
             if late_reports.record_report(sender):
                 raise CheckLate(ticket.task)
         else:
+            yield from _raise_if_expired(session, ticket, state, expiry_reports, sender)
             end_reports.record_denial()
             forged_results = 0  # only all nodes in a row end the wait: one liar is asked many times during a long one
             if (yield TimeOnline()) - start_ms > patience_ms:
@@ -341,6 +358,21 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
     servers = " and by server ".join(map(str, (certified.executor, *delivery.confirmed_by)))
     yield Tell("verified", f"certified by a quorum at height {certified.height}, run by server {servers}")
     return delivery
+
+
+def _raise_if_expired(
+    session: Session, ticket: Ticket, state: rest.Task, reports: EndReports, sender: str
+) -> Flow[None]:
+    """Count a node that has no result for a paid task, once servers may have deleted it. It takes f + 1 of them."""
+    keep_ms = session.known()[0].genesis.market.keep_ms
+    if state.state != "SETTLED" or state.done_ms is None or (yield UnixTime()) <= state.done_ms + keep_ms:
+        return
+    have_all_said_so = reports.record_report(sender)
+    if reports.is_certain:
+        yield WriteJournal(ticket.task, "settled", {})  # or `resume` would return it for ever
+        raise ResultExpired(ticket.task, keep_ms)
+    if have_all_said_so:
+        yield from enlist_standby(session)
 
 
 def _time_for_check(session: Session, ticket: Ticket) -> Flow[int]:

@@ -41,6 +41,7 @@ from edgora.client.tasks.delivery import Delivery, deliver
 from edgora.client.tasks.locks import Unsigned, interrupted_lock, lock_funds
 from edgora.client.tasks.offers import SourceFailed, ensure_funds, prepare_offer
 from edgora.client.tasks.records import RETENTION_MS, unfinished
+from edgora.client.tasks.releases import give_up_leftovers
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.client.tasks.transactions import is_seq_conflict, next_seq, next_tx, post_cancel, with_mutex
 from edgora.client.tasks.watch import PAST_ASSIGNED, finish, watch
@@ -383,11 +384,17 @@ def resend(session: Session, task: bytes, body: bytes, patience_ms: int = 120_00
 def cancel(session: Session, task: bytes, lane: int = 1) -> Flow[rest.Task]:
     """Cancel a task, and return its new state. A waiting task costs nothing, and a running one what it has used.
 
-    Raises RuleRefused if the task has ended.
+    Raises RuleRefused if the task has ended, unless another release has left it unfinished. That work is then given up.
     """
     if session.trust is None:
         yield from connect(session)
-    state = yield from post_cancel(session, task, lane)
+    was_left = yield from give_up_leftovers(session, task)
+    try:
+        state = yield from post_cancel(session, task, lane)
+    except RuleRefused:
+        if not was_left:
+            raise
+        state = yield from task_state(session, task)
     if state.cancelling:
         with suppress(Unknown):  # the executor is silent; the charge is bounded by the time of the cancellation
             state = yield from watch(session, task, PAST_ASSIGNED, _STOP_WAIT_MS)

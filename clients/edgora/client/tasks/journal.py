@@ -20,6 +20,7 @@ from edgora.client.tasks.records import FINAL_STAGES, Entries, Indexed, Key, Rec
 from edgora.client.tasks.stored import table
 from edgora.client.tasks.stored.database import Database
 from edgora.client.tasks.stored.handover import UnsavedResults, orphans
+from edgora.client.tasks.stored.leftovers import Leftovers
 from edgora.client.tasks.stored.lines import Lines
 from edgora.client.tasks.stored.retention import forget_some
 
@@ -70,7 +71,7 @@ class Journal(MemoryJournal):
         self.path = Path(path)
         self._database = Database(Path(os.path.realpath(path)), table.prepare)
         self._forgets_ms = 0
-        self._lines = Lines(self._database)
+        self._lines, self._leftovers = Lines(self._database), Leftovers(self._database)
         self._up_to_date()
 
     def note(self, task: bytes, stage: str, fields: Mapping[str, Any]) -> None:
@@ -88,7 +89,7 @@ class Journal(MemoryJournal):
         return {task: dict(record) for task, record in table.select(self._up_to_date(), "ORDER BY number")}
 
     def entries(self) -> Entries:
-        return _Stored(self._up_to_date())
+        return _Stored(self._up_to_date(), self._leftovers)
 
     def handover(self) -> UnsavedResults:
         """Return the place where one more client notes which results it has handed to its program."""
@@ -103,8 +104,8 @@ class Journal(MemoryJournal):
 
 
 class _Stored(Indexed):
-    def __init__(self, database: Database) -> None:
-        self._database = database
+    def __init__(self, database: Database, leftovers: Leftovers) -> None:
+        self._database, self._leftovers = database, leftovers
 
     def __getitem__(self, task: bytes) -> Record:
         if (record := table.read(self._database, task)) is None:
@@ -135,6 +136,9 @@ class _Stored(Indexed):
 
     def orphans(self, key: str) -> Iterator[str]:
         return orphans(self._database, key, _unix_ms())
+
+    def leftovers(self, names: set[str]) -> list[tuple[bytes, Record]]:
+        return self._leftovers.named(names, _unix_ms())
 
 
 def _unix_ms() -> int:

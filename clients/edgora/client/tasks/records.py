@@ -7,11 +7,14 @@ from typing import Any, Literal, Required, TypeAlias, TypedDict, cast
 
 import msgspec
 
+from edgora import __version__
 from edgora.decoding import prepared
 
 __all__ = [
     "FINAL_STAGES",
+    "RELEASE",
     "RETENTION_MS",
+    "SHARED",
     "Entries",
     "Indexed",
     "Key",
@@ -19,17 +22,23 @@ __all__ = [
     "all_with",
     "holds_money",
     "is_under_way",
+    "kept_until_ms",
     "newest_with",
     "open_maps",
     "stage_after",
     "unfinished",
     "unfinished_until_ms",
+    "work_name",
 ]
 
 FINAL_STAGES = frozenset(("settled", "refunded", "refused"))
 """The stages after which nothing is left to do. "refused" means that the ledger refused the task permanently."""
 RETENTION_MS = 3_600_000
 """How long nodes keep ended tasks."""
+RELEASE: Mapping[str, str] = {"edgora_release": __version__}
+"""Marks a map as known to this release. It is a remark, since a new column would shut the release before out."""
+SHARED = ""
+"""The `work_name` of a shared task, which does not list the names of its calls."""
 _FOREVER = 2**63 - 1
 _SEARCHED_IN_MEMORY = 10_000
 """How far back `newest_with` looks where there is no index, so that a call does not get ever slower."""
@@ -112,6 +121,10 @@ class Indexed(Mapping[bytes, Mapping[str, Any]]):
     def orphans(self, key: str) -> Iterator[str]:
         """Yield the maps of this key that have ended, but whose client was killed before it closed. Oldest first."""
 
+    @abstractmethod
+    def leftovers(self, names: set[str]) -> list[tuple[bytes, Record]]:
+        """Return the tasks with such a `work_name` whose results can still be had, of open maps and orphans without `RELEASE`."""
+
 
 Entries: TypeAlias = Indexed | dict[bytes, Mapping[str, Any]]
 """The answer to `ReadJournal`."""
@@ -160,9 +173,19 @@ def _records(entries: dict[bytes, Mapping[str, Any]]) -> dict[bytes, Record]:
 
 def unfinished_until_ms(record: Record) -> int | None:
     """Return until when `unfinished` lists a task. None if it does not."""
-    if record["stage"] in FINAL_STAGES or (signed := _signed(record)) is None:
+    if record["stage"] in FINAL_STAGES or not (until_ms := kept_until_ms(record)):
         return None
-    return min(signed.offer.deadline_ms + RETENTION_MS, _FOREVER) if record["stage"] == "delivered" else _FOREVER
+    return until_ms if record["stage"] == "delivered" else _FOREVER
+
+
+def kept_until_ms(record: Record) -> int:
+    """Return until when nodes may have a task's result. 0 if it was never signed."""
+    return 0 if (signed := _signed(record)) is None else min(signed.offer.deadline_ms + RETENTION_MS, _FOREVER)
+
+
+def work_name(record: Mapping[str, Any]) -> str:
+    """Return the name of the function, program, model or kernel that a map's task runs."""
+    return SHARED if "shares" in record else str(record.get("name") or record.get("label"))
 
 
 def is_under_way(record: Record) -> bool:

@@ -19,6 +19,7 @@ import pytest
 
 from edgora import Journal, MemoryJournal, Refused
 from edgora.client.tasks.records import RETENTION_MS, Record, all_with, newest_with, unfinished
+from edgora.systems import lock_file
 
 TASK = bytes(range(32))
 BY_VOUCHER = {"submission": '{"offer": {"deadline_ms": 5}, "voucher": {}}'}
@@ -56,6 +57,29 @@ def test_the_first_note_of_a_task_is_flushed(path: Path, monkeypatch: pytest.Mon
     (journal := Journal(path)).note(TASK, "signed", {})
     assert opened[-1].execute("PRAGMA synchronous").fetchone() == (2,)  # FULL
     journal.close()
+
+
+def test_no_other_client_writes_until_a_commit_has_ended(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Old versions of SQLite fail at that too rarely to be seen, so the lock is tried at each commit."""
+    connect, was_free = sqlite3.connect, []
+
+    def try_lock(statement: str) -> None:
+        if statement == "COMMIT":
+            with path.open("rb") as file:
+                was_free.append(lock_file(file.fileno(), wait=False))
+
+    def traced(*args: Any, **how: Any) -> sqlite3.Connection:
+        connection: sqlite3.Connection = connect(*args, **how)
+        connection.set_trace_callback(try_lock)
+        return connection
+
+    monkeypatch.setattr(sqlite3, "connect", traced)
+    with closing(Journal(path)) as journal:
+        for stage in ("signed", "accepted"):
+            journal.note(TASK, stage, {})
+        assert set(was_free) == {False}
+        try_lock("COMMIT")
+        assert was_free[-1]
 
 
 def test_a_database_of_the_first_format_keeps_its_open_maps(path: Path) -> None:

@@ -14,7 +14,7 @@ from edgora.client.files.databases import sqlite_uri
 from edgora.systems import around_fork, is_on_network, lock_file
 from edgora.wire.errors import NoSpace, Refused
 
-__all__ = ["Database", "DiskFull", "locked", "refusal_of"]
+__all__ = ["Database", "DiskFull", "writing"]
 
 _BUSY_S = 60
 _FIXES = {
@@ -32,8 +32,15 @@ class DiskFull(Refused):
     code, status = NoSpace.code, NoSpace.status
 
 
-def refusal_of(error: OSError) -> type[Refused]:
-    return DiskFull if error.errno in {errno.ENOSPC, errno.EDQUOT} else Refused
+@contextmanager
+def writing(what: object, field: str) -> Iterator[None]:
+    """Raise an OSError as DiskFull if that is its cause, and else as Refused."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+            raise DiskFull(f"{what}: {error.strerror}", field=field, fix=_FIXES[sqlite3.SQLITE_FULL]) from None
+        raise Refused(f"{what}: {error.strerror}", field=field) from None
 
 
 class Database:
@@ -43,7 +50,7 @@ class Database:
         self.journal, self.path = journal, Path(f"{journal}.sqlite")
         self._prepare = prepare
         self._connection: sqlite3.Connection | None = None
-        self._has_log = False
+        self._has_log = self._is_locked = False
         self.mutex = threading.RLock()
         with _REGISTRY:
             _DATABASES.add(self)
@@ -56,7 +63,9 @@ class Database:
     @contextmanager
     def transaction(self, *, flush: bool = False) -> Iterator[None]:
         """Write all or nothing. It survives the process; with `flush`, a power cut too."""
-        with self.connected() as connection:
+        # Before 3.51.3, SQLite can lose commits if one connection writes while another moves the log into the file, which
+        # a commit does after it has dropped SQLite's own lock. Any client of this journal may have such a version.
+        with self.connected() as connection, self._locked():
             connection.rollback()  # Ctrl-C may have struck between the last one's statements
             connection.execute(f"PRAGMA synchronous = {'NORMAL' if self._has_log and not flush else 'FULL'}")
             with connection:
@@ -66,19 +75,35 @@ class Database:
     @contextmanager
     def connected(self) -> Iterator[sqlite3.Connection]:
         """Keep other threads out."""
-        with self.mutex:
+        with self.mutex, writing(f"journal {self.journal}", "journal"):
             try:
                 yield self._connection or self._connect()
             except sqlite3.DatabaseError as error:
                 code = getattr(error, "sqlite_errorcode", 0) & 0xFF
                 kind = DiskFull if code in {sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR} else Refused
                 raise kind(f"journal {self.path}: {error}", field="journal", fix=_FIXES.get(code)) from None
-            except OSError as error:
-                raise refusal_of(error)(f"journal {self.journal}: {error.strerror}", field="journal") from None
+
+    @contextmanager
+    def _locked(self) -> Iterator[bool]:
+        """Keep other clients' writes out, inside `connected`. Yield False on a drive that has no locks.
+
+        Released clients take this lock too. If it is held already, a second descriptor would wait for the first.
+        """
+        if self._is_locked:
+            yield True
+            return
+        descriptor = os.open(self.journal, os.O_RDWR | os.O_CREAT, 0o600)
+        try:
+            with suppress(OSError):
+                self._is_locked = lock_file(descriptor)
+            yield self._is_locked
+        finally:
+            self._is_locked = False
+            os.close(descriptor)
 
     def _connect(self) -> sqlite3.Connection:
         self.path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        with locked(self.journal) as has_locks:  # SQLite does not wait for others when it changes a file's mode
+        with self._locked() as has_locks:  # SQLite does not wait for others when it changes a file's mode
             # An existing file is not opened here: closing it would drop the locks of all this process's connections.
             with suppress(FileExistsError):
                 self.path.touch(0o600, exist_ok=False)
@@ -104,19 +129,6 @@ class Database:
             if self._connection is not None:
                 self._connection = None
                 self._disconnect()
-
-
-@contextmanager
-def locked(journal: Path) -> Iterator[bool]:
-    """Hold the lock that released clients take too. Yield False on a drive that has no locks."""
-    descriptor = os.open(journal, os.O_RDWR | os.O_CREAT, 0o600)
-    try:
-        has_locks = False
-        with suppress(OSError):
-            has_locks = lock_file(descriptor)
-        yield has_locks
-    finally:
-        os.close(descriptor)
 
 
 _DATABASES = weakref.WeakSet[Database]()

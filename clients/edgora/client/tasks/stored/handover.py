@@ -7,6 +7,7 @@ a kill only the claim. So a file without a claim is that of a killed client, who
 import os
 import secrets
 import shutil
+import threading
 import weakref
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -18,7 +19,15 @@ from edgora.client.tasks.records import RETENTION_MS
 from edgora.client.tasks.stored import table
 from edgora.client.tasks.stored.database import Database
 
-__all__ = ["RESULTS_KEPT_MS", "UnsavedResults", "forget_results", "is_held", "orphans", "results_folder"]
+__all__ = [
+    "RESULTS_KEPT_MS",
+    "UnsavedResults",
+    "forget_results",
+    "is_held",
+    "killed_clients",
+    "orphans",
+    "results_folder",
+]
 
 RESULTS_KEPT_MS = 7 * 86_400_000
 """Results that nobody has taken up for this long are removed."""
@@ -43,7 +52,7 @@ def is_held(journal: Path, map_id: str) -> bool:
 
 def orphans(database: Database, key: str, now_ms: int) -> Iterator[str]:
     """See `Indexed.orphans`."""
-    killed, after = _killed_clients(database, now_ms), 0
+    killed, after = killed_clients(database, now_ms), 0
     query = (
         "SELECT number, map FROM handed WHERE client = ? AND map_key = ? AND number > ? AND until_ms > ? "
         "ORDER BY number LIMIT 1"
@@ -53,7 +62,7 @@ def orphans(database: Database, key: str, now_ms: int) -> Iterator[str]:
         yield map_id
 
 
-def _killed_clients(database: Database, now_ms: int) -> list[str]:
+def killed_clients(database: Database, now_ms: int) -> list[str]:
     """Return those that have left results, and forget the others."""
     killed = []
     for marker in list(_markers(database.journal).glob("*")):
@@ -80,6 +89,7 @@ class UnsavedResults:
         self._held: dict[str, _Held] = {}
         self._name, self._pid = "", 0
         self._close: weakref.finalize[..., UnsavedResults] | None = None
+        self._is_left = threading.Event()
 
     def add(self, task: bytes) -> None:
         """Call this before the task's map is noted as closed."""
@@ -104,20 +114,22 @@ class UnsavedResults:
                 self._held[map_id] = _Held(size, now_ms)
                 self._make_room()
 
-    def close(self, *, leaves_results: bool = False) -> None:
-        """With `leaves_results`, it does only what a kill would do."""
+    def leave(self) -> None:
+        """Let closing do only what a kill would do, so that the next client can take the results up."""
+        self._is_left.set()
+
+    def close(self) -> None:
         self._pid = 0
-        if self._close is not None and not leaves_results:
+        if self._close is not None:
             self._close()
-        elif self._close is not None and self._close.detach():
-            for claim in (self._name, *map(_results_claim, self._held)):
-                claims_of(self._journal).discard(claim)
 
     def _mark_open(self) -> None:
         if self._pid != os.getpid():  # a forked child answers only for its own results
             self._name, self._pid, self._held = secrets.token_hex(12), os.getpid(), {}
             claims_of(self._journal).add(self._name)
-            self._close = weakref.finalize(self, _close, self._journal, self._name, self._pid, self._held)
+            self._close = weakref.finalize(
+                self, _close, self._journal, self._name, self._pid, self._held, self._is_left
+            )
         _markers(self._journal).mkdir(mode=0o700, exist_ok=True)
         (_markers(self._journal) / self._name).touch(0o600)
 
@@ -130,9 +142,14 @@ class UnsavedResults:
             _remove_results(self._journal, oldest)
 
 
-def _close(journal: Path, name: str, pid: int, held: dict[str, _Held]) -> None:
+def _close(journal: Path, name: str, pid: int, held: dict[str, _Held], is_left: threading.Event) -> None:
     """The garbage collector may call this inside a transaction, so it leaves the database alone."""
-    if pid == os.getpid():
+    if pid != os.getpid():
+        return
+    if is_left.is_set():
+        for claim in (name, *map(_results_claim, held)):
+            claims_of(journal).discard(claim)
+    else:
         with suppress(OSError):
             (_markers(journal) / name).unlink()
         claims_of(journal).discard(name)

@@ -11,7 +11,7 @@ from typing import Any, BinaryIO
 import msgspec
 
 from edgora.client.tasks.stored import table
-from edgora.client.tasks.stored.database import Database, locked
+from edgora.client.tasks.stored.database import Database
 from edgora.wire.errors import Refused
 
 __all__ = ["Lines"]
@@ -40,7 +40,7 @@ class Lines:
 
     def _read_some(self, now_ms: int) -> bool:
         database = self._database
-        with locked(self._path), self._path.open("rb") as file, database.transaction(flush=True):
+        with database.transaction(flush=True), self._path.open("rb") as file:
             ((position, count, digest),) = database.run("SELECT bytes, lines, digest FROM lines_read")
             if _digest_before(file, position) != digest:  # it was emptied or replaced
                 position = count = 0
