@@ -107,7 +107,8 @@ export class Trust {
     // The EIP-712 domain separators: `domain` for what the ledger checks, `market` for what the contract checks.
     this.domain = domainSeparator("EdgeLedger", genesis.consortiumId, this.digest);
     this.market = domainSeparator("EdgoraMarket", genesis.chainId, this.digest, this.contract);
-    const [marginMs, exitDelayS, gasPrice = 0] = genesis.market.slice(17); // the last fields of edgora.wire.market.gas.PricedParams
+    const [keepMs, , marginMs, exitDelayS, gasPrice = 0] = genesis.market.slice(15); // the last fields of edgora.wire.market.gas.PricedParams
+    this.keepMs = Number(keepMs); // how long servers keep a result after its task has ended
     this.marginMs = Number(marginMs); // safety margin for the difference between ledger time and chain time
     this.exitDelayS = Number(exitDelayS); // how long a user waits to withdraw a deposit
     this.gasPrice = Number(gasPrice); // gwei per million gas; 0 means that settling is free

@@ -14,7 +14,7 @@ import { dispute } from "./transactions.js";
 import { LARGE_REPLY_BYTES } from "../network/link.js";
 import { isClearlyNearer } from "../network/nearness.js";
 import { Turns } from "../network/turns.js";
-import { monotonicMs, pause } from "../network/waits.js";
+import { monotonicMs, onAbort, pause } from "../network/waits.js";
 import { newestEpoch, offerOf } from "../keys/trust.js";
 import { retryNotFound, PAST_ASSIGNED, hasEndedEmpty, isStalledPack, EndReports, timeoutError, watch, NO_RESULT_STATES } from "./watch.js";
 import { isUnnamedStranger } from "../account/readers.js";
@@ -29,9 +29,13 @@ const FIRST_POLL_MS = 600; // the first long-poll timeout if there are several n
 const FAR_ROUND_TRIPS = 4; // it lasts up to so many round trips longer if the next node is far, so that a look there seldom delays a result
 const MAX_POLL_MS = 10_000;
 const STANDBY_POLL_MS = 3_000; // a node that hangs is noticed only after its poll is due
+const MAX_LONG_POLLS = 3; // for each node. A browser opens six connections to it; events, uploads and probes need the others
 const QUIET_MS = 1_000; // how long `watch` waits for an event before it asks another node
 const CHECK_GRACE_MS = 1_000; // a result that comes just in time is paid, so its check gets this long after the deadline
 const STOPPED_CODES = ["SLOW", "CANCELLED"]; // of runs that have no output, and so none to verify
+
+/** @type {Map<string, number>} how many long polls each node holds. All clients of a page share its connections */
+const longPolls = new Map();
 
 /** A certified result fails to decrypt or to match its digest, which means that its executor lied. */
 class ExecutorLied extends EdgoraError {
@@ -62,7 +66,7 @@ class Unconfirmed extends EdgoraError {}
 export async function deliver(session, record, isOwnModule, wantsEvents, report, maxWaitMs, hasDeadline = false) {
   const { task } = record;
   const start = session.waitClockMs();
-  const [endReports, lateReports] = [new EndReports(session), new EndReports(session)];
+  const [endReports, lateReports, expiryReports] = [new EndReports(session), new EndReports(session), new EndReports(session)];
   const timeForCheck = async () => (hasDeadline ? JSON.parse(record.submission).offer.deadline_ms + CHECK_GRACE_MS - await session.nodeTimeMs() : Infinity);
   let mayDispute = Boolean(record.secret); // older records lack the result's secret, so we cannot tell who is at fault
   let lastWhy = wantsEvents ? (await watch(session, task, PAST_ASSIGNED, QUIET_MS, maxWaitMs, report)).why : "";
@@ -135,6 +139,7 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
         throw refused(`task ${task} has run, but its deadline passed before other servers had checked the result`, { field: "deadline", fix: "it is paid if they confirm it; next time, allow more time" });
       }
     } else {
+      throwIfExpired(session, task, state, expiryReports, sender);
       endReports.recordDenial();
       failures = 0; // only all nodes in a row end the wait: one liar is asked many times during a long one
       if (session.waitClockMs() - start > maxWaitMs) throw timeoutError(state, maxWaitMs);
@@ -144,6 +149,20 @@ export async function deliver(session, record, isOwnModule, wantsEvents, report,
       else isWaiting = true;
     }
   }
+}
+
+/**
+ * Count a node that has no result for a paid task, once servers may have deleted it. It takes f + 1 of them.
+ * @param {Session} session @param {string} task @param {any} state @param {EndReports} reports @param {string} sender
+ */
+function throwIfExpired(session, task, state, reports, sender) {
+  if (state.state !== "SETTLED" || !state.done_ms || Date.now() <= state.done_ms + session.trust.keepMs) return;
+  const haveAllSaidSo = reports.recordReport(sender);
+  if (reports.isCertain) {
+    const detail = `task ${task} is paid, but its result has expired: servers keep one for ${Math.floor(session.trust.keepMs / 1000).toLocaleString("en")} s`;
+    throw refused(detail, { field: "task", fix: "submit it again, and fetch its result sooner" });
+  }
+  if (haveAllSaidSo) session.enlistStandby();
 }
 
 /**
@@ -170,8 +189,40 @@ async function pollDelivery(session, task, polls, mostMs) {
   const firstMs = (session.responsive.has(session.firstNode) ? FIRST_POLL_MS : FIRST_POLL_MS / 2) + extraMs;
   const aloneMs = session.standby.length ? STANDBY_POLL_MS : MAX_POLL_MS;
   const longPollMs = Math.min(mostMs, session.nodes.length > 1 ? Math.min(firstMs * 2 ** polls, MAX_POLL_MS) : aloneMs);
+  const node = session.firstNode;
+  if (longPollMs === 1) return askDelivery(session, task, 1); // a look is not held
+  if ((longPolls.get(node) ?? 0) >= MAX_LONG_POLLS) return awaitEvent(session, task, longPollMs);
+  const count = (/** @type {number} */ change) => longPolls.set(node, (longPolls.get(node) ?? 0) + change);
+  count(1);
+  return askDelivery(session, task, longPollMs).finally(() => count(-1));
+}
+
+/** @param {Session} session @param {string} task @param {number} longPollMs */
+async function askDelivery(session, task, longPollMs) {
   const [[, answer]] = await session.askSeveral("GET", `/v1/tasks/${task}/delivery?attested=true&timeout_ms=${longPollMs}`, JSON.parse, { longPollMs });
   return answer;
+}
+
+/**
+ * Like a long poll, but wait on the stream of events, which all tasks share.
+ * @param {Session} session @param {string} task @param {number} waitMs
+ */
+async function awaitEvent(session, task, waitMs) {
+  const look = async () => {
+    const answer = await askDelivery(session, task, 1);
+    // No event says that a filed result is certified, which takes a moment.
+    return answer.result || !PAST_ASSIGNED.includes(answer.task.state) ? answer : askDelivery(session, task, Math.min(waitMs, FIRST_POLL_MS));
+  };
+  const news = new AbortController();
+  const subscriptions = [session.feed.listen(task, () => news.abort()), onAbort(session.link.closing.signal, () => news.abort())];
+  try {
+    const answer = await look();
+    if (answer.result || hasEndedEmpty(answer.task)) return answer;
+    await pause(waitMs, news.signal);
+    return news.signal.aborted ? await look() : answer;
+  } finally {
+    for (const unsubscribe of subscriptions) unsubscribe();
+  }
 }
 
 /**

@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { afterEach, beforeEach, mock, test } from "node:test";
 
 import { connect } from "../../../../clients/edgora/js/index.js";
+import { deliver } from "../../../../clients/edgora/js/tasks/delivery.js";
 
 const { key, genesis } = JSON.parse(readFileSync(process.env.VECTORS, "utf8"));
 const NODES = ["http://a", "http://b", "http://c"];
@@ -120,4 +121,48 @@ test("a timeout and an abort end a ticket while offline", async () => {
   assert.deepEqual([(await outcome(aborted.result())).name, clock], ["AbortError", 30_000]);
   await Promise.all([timed.ended, aborted.ended]);
   assert.deepEqual([await ue.resume(), await ue.close()], [[], []]);
+});
+
+const awaited = (task, maxWaitMs) => deliver(ue.session, { task, submission: "{}" }, false, false, () => {}, maxWaitMs);
+const delivery = (state) => Response.json({ task: { why: "", offer: {}, ...state }, proofs: { items: [] }, result: null });
+
+test("twelve long tasks hold three of a node's connections, and each hears of its end at once", async () => {
+  const [endMs, held, streams] = [60_000, new Map(NODES.map((node) => [node, 0])), []];
+  const tasks = Array.from({ length: 12 }, (_, number) => `0x${number}`);
+  const events = tasks.map((task) => `data: ${JSON.stringify({ type: "TaskEnded", task })}\n\n`).join("");
+  let mostHeld = 0;
+  answer = async (url) => {
+    const { origin, pathname, searchParams } = new URL(url);
+    if (pathname === "/v1/events") return new Response(new ReadableStream({ start: (stream) => void streams.push(stream) }));
+    const holdMs = Math.min(Number(searchParams.get("timeout_ms")), endMs - clock);
+    if (pathname.endsWith("/delivery") && holdMs > 1) {
+      mostHeld = Math.max(mostHeld, held.set(origin, held.get(origin) + 1).get(origin));
+      await sleep(holdMs);
+      held.set(origin, held.get(origin) - 1);
+    }
+    return delivery(clock < endMs ? { state: "ASSIGNED" } : { state: "REFUNDED", why: "over" });
+  };
+  setTimeout(() => streams.at(-1)?.enqueue(new TextEncoder().encode(events)), endMs);
+  const ends = await outcome(Promise.all(tasks.map((task) => awaited(task, 600_000))));
+  assert.deepEqual([ends.map(({ why }) => why), mostHeld, demoted()], [tasks.map(() => "over"), 3, []]);
+  assert.ok(clock <= endMs + 5 * STEP_MS, `${clock} ms`);
+});
+
+for (const [name, ageMs, reporters, code] of [
+  ["has expired if two nodes of four lack it after its time", 3_700_000, NODES.slice(0, 2), "bad_request"],
+  ["is awaited if only one node says so", 3_700_000, NODES.slice(0, 1), "unknown"],
+  ["is awaited within its time", 3_500_000, NODES, "unknown"],
+]) {
+  test(`a paid result ${name}`, async () => {
+    answer = (url) => delivery({ state: "SETTLED", result: { cipher_digest: "0x1" }, done_ms: Date.now() - (reporters.includes(new URL(url).origin) ? ageMs : 0) });
+    const error = await outcome(awaited("0x1", 30_000));
+    assert.deepEqual([error.code, /its result has expired/.test(error.detail)], [code, code === "bad_request"]);
+  });
+}
+
+test("a client with one node asks the other validators whether a result has expired", async () => {
+  Object.assign(ue.session, { nodes: NODES.slice(0, 1) }).learnMembers(NODES);
+  answer = () => delivery({ state: "SETTLED", result: { cipher_digest: "0x1" }, done_ms: 1 });
+  assert.match((await outcome(awaited("0x1", 30_000))).detail, /its result has expired/);
+  assert.ok(requests.some((url) => !url.startsWith(NODES[0]) && url.includes("/delivery")));
 });
