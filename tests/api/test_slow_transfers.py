@@ -110,5 +110,5 @@ async def test_a_quick_start_saves_a_download_no_time_for_trickling_later():
 async def test_a_validator_that_trickles_its_status_does_not_hold_the_count_up():
     async with Platform() as platform:
         await asyncio.sleep(15)
-        send_replies_at(platform, 1, "/v1/status", 2_048, after_s=1.4)
+        send_replies_at(platform, 1, "/v1/status", 8_192, after_s=1)
         assert (await platform.clients[FIRST].get("/v1/tolerance")).json()["unconfirmed"] == [1]

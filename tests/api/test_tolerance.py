@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from typer.testing import CliRunner
 
 from edgora.cli import app
+from edgora.deploy.operate.ledger_verdict import judge_ledger
 from edgora.node.view.follower import Follower
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
@@ -277,3 +278,16 @@ def test_tools_take_no_nodes_word_for_a_block(platform: Virtual, monkeypatch: py
     monkeypatch.setattr(Follower, "certified_state", redated)
     platform.simulated.nodes[0].follower.header_time_ms = platform.simulated.clock.now_ms()
     assert tools_that_say_it_runs(platform, with_blocks=False) == ["node"]
+
+
+@pytest.mark.parametrize(("is_ours", "ledger"), [(True, "RUNS"), (False, "UNKNOWN")])
+def test_only_our_validators_certificate_counts(platform: Virtual, monkeypatch, is_ours: bool, ledger: str) -> None:
+    status = statuses_with(platform, {})[0]
+    if not is_ours:
+        strangers = [dataclasses.replace(voter, address=f"0x{voter.index:040x}") for voter in status.voters]
+        status = dataclasses.replace(status, voters=strangers)
+    delay_statuses(platform, 1, 2, 3)
+    platform.run(platform.simulated.nodes[0].follower.ask_for_block())
+    clock = mock.Mock(time=lambda: platform.simulated.clock.now_ms() / 1000)
+    monkeypatch.setattr("edgora.deploy.operate.ledger_verdict.time", clock)
+    assert platform.run(judge_ledger(platform.simulated.clients[0], {platform.urls[0]: status})).ledger == ledger
