@@ -49,3 +49,14 @@ async def test_when_all_are_full_the_refusal_does_not_blame_the_call():
         await fill(platform, 0, 1, 2, 3)
         with pytest.raises(NoServers, match="no server takes tasks now"):
             await (await platform.funded_user()).run(Program(MODULE, fuel_limit=10**9))
+
+
+async def test_a_client_that_remembers_the_asks_of_full_servers_turns_to_the_others():
+    async with with_asks(0.03, 0.01, 0.03, 0.01) as platform:
+        user = await platform.funded_user()
+        assert not (await platform.call(user)).error
+        for node in (1, 3):
+            platform.nodes[node]._data.storage._free_bytes = lambda: 200 * 2**20
+        await platform.until(lambda: platform.withdrawn() == [1, 3], 10)
+        [result] = [each async for each in user.map(Program(MODULE, fuel_limit=6 * 10**9), [b"1"])]
+        assert set(result.servers) == {0, 2}

@@ -248,7 +248,7 @@ class Attempts:
 
     def _submit(self, attempt: Attempt) -> Flow[tuple[Ticket, Quote]]:
         """Submit a task. Where money is short, lower its limits to fit the unreserved balance."""
-        allowance, shortage = attempt.allowance, None
+        allowance, shortage, has_requoted = attempt.allowance, None, False
         while True:
             try:
                 with suppress(_NowhereElse):
@@ -262,6 +262,11 @@ class Attempts:
                 if shortage is not None and not (self.is_native and (has_waited or free < (allowance or 0))):
                     raise  # otherwise another call has taken the money first
                 allowance, shortage = free if attempt.allowance is None else min(free, attempt.allowance), error
+            except RuleRefused as error:
+                if has_requoted or error.rule not in {"PRICE_TOO_LOW", "FINE_PRICE_TOO_LOW"}:
+                    raise
+                has_requoted = True  # the cheap servers have stopped selling since we fetched their adverts
+                self.session.clear_cache()
             except OverBudget as error:
                 raise (error if shortage is None or allowance == attempt.allowance else shortage) from None
 
