@@ -1,10 +1,17 @@
 """Users' data leaves the ledger its part of a node's disk."""
 
+import asyncio
 import errno
+import io
+import random
+import re
+from types import SimpleNamespace
 
 import pytest
 
-from edgora.node.data.storage import DISK_RESERVE
+from edgora.lab.chaos.programs import copy_program
+from edgora.node.api.middleware.traffic import BodyRule, TrafficLimits
+from edgora.node.data.storage import DISK_RESERVE, LEDGER_RESERVE
 from edgora.ports.blobs import StorageArea
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import NoSpace
@@ -83,3 +90,38 @@ def test_only_a_write_that_lacks_room_is_answered_with_507(monkeypatch, number, 
         monkeypatch.setattr(platform.simulated.nodes[0]._data.storage.blobs, "put", fail)
         answer = platform.run(platform.simulated.clients[0].put(f"/v1/modules/0x{keccak(wasm).hex()}", content=wasm))
         assert answer.status_code == status, answer.text
+
+
+@pytest.mark.slow
+def test_a_full_node_keeps_a_paid_result_that_travels_as_a_file(monkeypatch, tmp_path):
+    free = [2**40]
+    monkeypatch.setattr("edgora.adapters.disk.chunk_files.ChunkFiles.free_bytes", lambda _: free[0])
+    (file := tmp_path / "data").write_bytes(random.Random(0).randbytes(3 * 2**20))
+    with Virtual() as platform, platform.client(platform.funded(10**17)) as edge:
+        result = edge.run(copy_program(file, output_bytes=3 * 2**20 + 8)).check()
+        edge.finish(result.task)
+        free[0] = DISK_RESERVE - 20 * 2**20
+        platform.sleep(400)
+        assert edge.deliver(result.ticket).output == result.delivery.output
+
+
+@pytest.mark.parametrize("free_bytes", [LEDGER_RESERVE + 2**20, 2**40])
+def test_a_large_upload_on_its_way_leaves_the_ledger_its_reserve(monkeypatch, tmp_path, free_bytes):
+    class Full(io.BytesIO):
+        def write(self, _):
+            assert free_bytes == 2**40, "the declared size does not fit"
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+    async def receive():
+        return {"type": "http.request", "body": bytes(2**21)}
+
+    async def upload():
+        limits = TrafficLimits([BodyRule(re.compile("/up"), 2**22, 1)], 2**10, 2**30, tmp_path)
+        scope = {"path": "/up", "headers": [(b"content-length", b"%d" % 2**21)]}
+        async with limits.read_body(scope, receive, SimpleNamespace(account=None, owner="me", address="me")):
+            pass
+
+    monkeypatch.setattr("edgora.node.api.middleware.traffic.TemporaryFile", lambda **_: Full())
+    monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=free_bytes))
+    with pytest.raises(NoSpace):
+        asyncio.run(upload())

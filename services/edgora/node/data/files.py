@@ -8,6 +8,7 @@ Rule 4: the ledger's tasks come before uploads, which are free. Else a user coul
         and have the audit of a task fail, so that nobody is paid for it.
 Rule 5: the result of a channel's pack may exceed the quota, because its user has had the answers already. Else a user
         could fill the quota, and get answers that cannot be filed. Meanwhile no further call is answered.
+Rule 6: a result is paid for, so a full disk does not shorten its time.
 """
 
 import asyncio
@@ -349,7 +350,7 @@ class Files:
                     if over_quota > overdraft
                     else _over_disk(charge - over_disk, charge)
                 )
-            if over_disk > 0 or victim.manifest.id in quota:
+            if (over_disk > 0 and not victim.is_result) or (over_quota > 0 and victim.manifest.id in quota):
                 victims.append(victim)
                 over_quota -= quota.size_of(victim.manifest.id)
                 over_disk -= self._disk_bytes(victim)
@@ -381,7 +382,10 @@ class Files:
     def _victims_for_disk(self, charge: int, owner: Owner) -> list[KeptFile]:
         """Return the files that must go because the disk is smaller than the quota. Raises NoSpace."""
         free = self._free_bytes()
-        victims, candidates = [], self._idle_files(self._quota_of(owner), owner)
+        victims, candidates = (
+            [],
+            (file for file in self._idle_files(self._quota_of(owner), owner) if not file.is_result),
+        )
         while free < charge:
             victim = next(candidates, None)
             if victim is None:
@@ -420,15 +424,16 @@ class Files:
     def sweep(self, keep_results_ms: int) -> int:
         """Delete the files whose time is over, and return their number. Being needed at a sweep counts as a use.
 
-        The ledger and the inputs share the disk. If they have grown into the reserve, files go before their time.
+        The ledger and the inputs share the disk. If they have grown into the reserve, other files than results go early.
         """
         now_ms, deleted = self._clock.now_ms(), 0
         short_bytes = DISK_RESERVE - self.disk.free_bytes()
         self._forget_finished()
         for file_id, file in list(self._kept.items()):
+            keep_ms = keep_results_ms if file.is_result else KEEP_MS
             if self._is_needed(file_id):
                 self._touch(file)
-            elif short_bytes > 0 or file.used_ms + (keep_results_ms if file.is_result else KEEP_MS) < now_ms:
+            elif (short_bytes > 0 and not file.is_result) or file.used_ms + keep_ms < now_ms:
                 self._delete(file)
                 short_bytes -= file.have_bytes
                 deleted += 1

@@ -29,7 +29,7 @@ from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.transactions import TaskState
 from edgora.wire.troubles import Trouble
 
-__all__ = ["DISK_RESERVE", "EARLY_BYTES", "EARLY_MS", "Storage", "grant_key", "task_of"]
+__all__ = ["DISK_RESERVE", "EARLY_BYTES", "EARLY_MS", "LEDGER_RESERVE", "Storage", "disk_full", "grant_key", "task_of"]
 
 STRANGER_DIVISOR = 16
 """All strangers together get 1/STRANGER_DIVISOR of each quota."""
@@ -41,7 +41,7 @@ EARLY_BYTES, EARLY_MS = 2**17, 300_000
 """The largest result that may come before its task, and the longest that it may then have to wait (`early_results`)."""
 DISK_RESERVE = 256 * 2**20
 """Uploads and files leave this much of the disk free, because a node stops if it cannot write the ledger's log."""
-_LEDGER_RESERVE = DISK_RESERVE // 2
+LEDGER_RESERVE = DISK_RESERVE // 2
 """What even duties leave free. A checkpoint needs half of it for a new log."""
 _TEST_KEY, _TEST_BLOB = bytes(32), bytes(4096)
 _WRITE_MS, _BYTES_PER_MS = 50, 5_000
@@ -53,7 +53,7 @@ def task_of(key: bytes) -> bytes:
     return key[:32]
 
 
-def _disk_full() -> NoSpace:
+def disk_full() -> NoSpace:
     return NoSpace("this server's disk is full", fix="use another node, or try again once its operator has freed space")
 
 
@@ -119,15 +119,15 @@ class Storage:
         """
         if not self._fits(len(data), DISK_RESERVE):
             await self._delete_unowed()
-            if not self._fits(len(data), DISK_RESERVE if is_upload else _LEDGER_RESERVE):
-                raise _disk_full()
+            if not self._fits(len(data), DISK_RESERVE if is_upload else LEDGER_RESERVE):
+                raise disk_full()
         self._charge(area, key, len(data), self._payer(key) if owner is None else owner)
         self._queued_bytes += len(data)
         try:
             await shielded(self._write_queued(area, key, data, durable))
         except OSError as error:  # a duty lets it through, because it makes the server examine its disk
             if is_upload and error.errno in {errno.ENOSPC, errno.EDQUOT}:
-                raise _disk_full() from None
+                raise disk_full() from None
             raise
 
     async def _write_queued(self, area: StorageArea, key: bytes, data: bytes, durable: bool) -> None:

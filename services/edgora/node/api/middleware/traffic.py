@@ -6,7 +6,9 @@ is whoever uploads without the signature of an account that the ledger knows.
 """
 
 import asyncio
+import errno
 import re
+import shutil
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass
@@ -20,6 +22,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from edgora.node.api.middleware.problems import problem, problem_response
 from edgora.node.api.middleware.uploaders import Uploader
+from edgora.node.data.storage import LEDGER_RESERVE, disk_full
 from edgora.node.limits.fair_share import FairShare
 from edgora.node.limits.threads import MAX_INLINE_OCTETS
 from edgora.timeouts import MIN_BYTES_PER_S, postpone
@@ -68,6 +71,7 @@ class _UploadLimits:
 
 @dataclass(slots=True, eq=False)
 class _Progress:
+    declared: int
     received: int = 0
     moved_s: float = 0
 
@@ -98,8 +102,8 @@ class TrafficLimits:
         return None if latest is None else latest.received
 
     @contextmanager
-    def _progress_of(self, scope: Scope) -> Iterator[_Progress]:
-        path, progress = scope["path"], _Progress()
+    def _progress_of(self, scope: Scope, declared: int) -> Iterator[_Progress]:
+        path, progress = scope["path"], _Progress(declared)
         self._uploads.setdefault(path, set()).add(progress)
         try:
             yield progress
@@ -120,11 +124,25 @@ class TrafficLimits:
         with self._large_bodies.hold(client, octets * is_large), self._small_requests.hold(client, octets):
             yield
 
+    @contextmanager
+    def _buffer_on_disk(self, octets: int) -> Iterator[IO[bytes]]:
+        """Raises NoSpace unless all uploads under way leave the ledger its reserve."""
+        expected = sum(one.declared - one.received for uploads in self._uploads.values() for one in uploads)
+        if self._folder is not None and shutil.disk_usage(self._folder).free - expected - octets < LEDGER_RESERVE:
+            raise disk_full()
+        try:
+            with TemporaryFile(dir=self._folder) as file:
+                yield file
+        except OSError as error:
+            if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+                raise disk_full() from None
+            raise
+
     @asynccontextmanager
     async def read_body(self, scope: Scope, receive: Receive, uploader: Uploader) -> AsyncIterator[bytes]:
         """Yield the whole request body, and charge its size to the client until the context exits.
 
-        Raises TooLarge, TooMany, SlowBody or Refused.
+        Raises TooLarge, TooMany, NoSpace, SlowBody or Refused.
         """
         rule = next((rule for rule in self._rules if rule.path.fullmatch(scope["path"])), self._default_rule)
         # A body without a Content-Length is charged as the largest that the rule allows.
@@ -137,8 +155,8 @@ class TrafficLimits:
         # A large upload is charged to the account that signed it, if any; everything else to the network address.
         with (
             uploads.in_flight.hold(uploader.owner, octets) if on_disk else self._in_memory(uploader.address, octets),
-            TemporaryFile(dir=self._folder) if on_disk else BytesIO() as file,
-            self._progress_of(scope) as progress,
+            self._buffer_on_disk(octets) if on_disk else BytesIO() as file,
+            self._progress_of(scope, octets) as progress,
         ):
             try:
                 async with asyncio.timeout(BASE_TIMEOUT_S) as timeout:
