@@ -14,7 +14,6 @@ import pytest
 from edgora.adapters.net.web_server import WebServer
 from edgora.gateway.jobs import JobPlan
 
-pytestmark = pytest.mark.slow
 PLACES, LARGE = 32, bytes(100)
 
 
@@ -22,7 +21,7 @@ class Work:
     """A job with a large body takes `places`, and any other one."""
 
     def __init__(self):
-        self.seconds, self.places, self.inputs = 0.5, 4, weakref.WeakSet()
+        self.seconds, self.cancel_s, self.places, self.inputs = 0.5, 0, 4, weakref.WeakSet()
         self.may_end = asyncio.Event()
         self.may_end.set()
 
@@ -34,7 +33,11 @@ class Work:
         async def run(_jobs, output):
             self.inputs.add(_decoded := Work())
             await self.may_end.wait()
-            await asyncio.sleep(self.seconds)
+            try:
+                await asyncio.sleep(self.seconds)
+            except asyncio.CancelledError:
+                await asyncio.sleep(self.cancel_s)
+                raise
             output.content = output.folder.write(b"done")
 
         return JobPlan(run, 0, places=self.places if parts[0].path.stat().st_size == len(LARGE) else 1)
@@ -46,13 +49,14 @@ class Callers:
     def __init__(self, app):
         self.app, self.work = app, Work()
 
-    async def ask(self, path="/v1/run/matmul", *, body=LARGE, patience_s=3, method="POST", **headers):
+    async def ask(self, path="/v1/run/matmul", *, body=LARGE, patience_s=3, method="POST", upload_s=0, **headers):
         """Return the status, or None if the caller has left."""
         clock, sent, unread = asyncio.get_running_loop().time, [], [{"type": "http.request", "body": body}]
         began = clock()
 
         async def receive():
             if unread:
+                await asyncio.sleep(upload_s)
                 return unread.pop()
             await asyncio.sleep(began + patience_s - clock())
             return {"type": "http.disconnect"}
@@ -87,6 +91,7 @@ def callers(platform):
             yield callers
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("load", [2, 5])
 @pytest.mark.parametrize(("seconds", "places", "patience_s"), [(0.5, 4, 3), (2, 8, 6), (30, 8, 70)])
 def test_overload_does_not_lower_goodput(platform, callers, load, seconds, places, patience_s):
@@ -97,23 +102,48 @@ def test_overload_does_not_lower_goodput(platform, callers, load, seconds, place
     assert set(statuses[len(statuses) // 2 :]) == {200, 429}
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("seconds", "cancel_s", "patience_s"), [(0.5, 2.5, 3), (1, 0, 1.2)])
+def test_callers_who_give_up_bring_no_second_flood(platform, callers, seconds, cancel_s, patience_s):
+    work = callers.work
+    work.seconds, work.cancel_s = seconds, cancel_s
+    statuses = platform.run(callers.offer(5 * work.capacity, 12, patience_s=patience_s))
+    assert None in statuses
+    assert set(statuses[len(statuses) // 2 :]) == {200, 429}
+
+
+@pytest.mark.slow
+def test_an_outage_ends_an_overload(platform, callers):
+    async def scene():
+        assert 429 in await callers.offer(60, 4, patience_s=60)
+        callers.work.may_end.clear()
+        asyncio.get_running_loop().call_later(30, callers.work.may_end.set)
+        return await callers.offer(4, 25, patience_s=600)
+
+    assert set(platform.run(scene())[50:]) == {200}
+
+
+@pytest.mark.slow
 def test_bursts_that_end_soon_are_not_refused(platform, callers):
     for _ in range(2):
         assert set(platform.run(callers.offer(50, 1.8, patience_s=60))) == {200}
 
 
-def test_callers_of_long_jobs_may_wait_longer(platform, callers):
+@pytest.mark.slow
+@pytest.mark.parametrize(("seconds", "threads"), [(20, 20), (1, 40)])
+def test_callers_who_do_not_give_up_may_wait_longer(platform, callers, seconds, threads):
     async def call_in_a_row(number):
-        await asyncio.sleep(number)
+        await asyncio.sleep(number * seconds / 20)
         return [await callers.ask(patience_s=600) for _ in range(4)]
 
     async def scene():
-        return await asyncio.gather(*map(call_in_a_row, range(12)))
+        return await asyncio.gather(*map(call_in_a_row, range(threads)))
 
-    callers.work.seconds = 20
-    assert platform.run(scene()) == [[200] * 4] * 12
+    callers.work.seconds = seconds
+    assert platform.run(scene()) == [[200] * 4] * threads
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("was_busy", [False, True])
 def test_a_start_or_an_outage_is_no_overload(platform, callers, was_busy):
     async def scene():
@@ -128,6 +158,7 @@ def test_a_start_or_an_outage_is_no_overload(platform, callers, was_busy):
     assert set(platform.run(scene())) == {200}
 
 
+@pytest.mark.slow
 def test_only_requests_that_would_join_the_queue_are_refused(platform, callers):
     async def scene():
         assert await callers.ask(idempotency_key="known") == 200
@@ -149,6 +180,7 @@ def test_only_requests_that_would_join_the_queue_are_refused(platform, callers):
     assert platform.run(scene()) == [429, 200, 200, 202, 202, 404, 200]
 
 
+@pytest.mark.slow
 def test_background_jobs_end_during_an_overload(platform, callers):
     async def scene():
         flood = asyncio.create_task(callers.offer(40, 6))
@@ -159,6 +191,16 @@ def test_background_jobs_end_during_an_overload(platform, callers):
         return status, 429 in await flood
 
     assert platform.run(scene()) == (200, True)
+
+
+@pytest.mark.slow
+def test_slow_uploads_take_no_places(platform, callers):
+    async def scene():
+        slow = asyncio.gather(*(callers.ask(upload_s=20, patience_s=600) for _ in range(100)))
+        quick = await callers.offer(1, 15, body=b"tiny")
+        return {*quick, *await slow}
+
+    assert platform.run(scene()) == {200}
 
 
 def test_a_job_whose_caller_has_left_keeps_nothing_of_its_input(platform, callers):

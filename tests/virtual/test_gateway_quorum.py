@@ -7,6 +7,7 @@ import pytest
 
 from edgora import NoResult
 from edgora.client.maps.attempts import deliver_patiently
+from edgora.client.network.steps import Pause
 from edgora.wire.errors import NotFound
 from support.plugins.sizes import sampled
 from virtual.test_gateway_jobs import MATMUL, keyed, product, tasks
@@ -114,3 +115,17 @@ def test_a_full_backlog_leaves_places_for_a_caller_who_waits(platform, monkeypat
             for node in (2, 3):
                 platform.start_node(node)
         assert http.get(f"{backlog[39].headers['Location']}/result").json()["c"] == [[117.0]]
+
+
+def test_a_gateway_that_gets_results_is_ready_although_statuses_come_late(platform, monkeypatch):
+    def ask_slowly(_session):
+        yield Pause(60_000)
+
+    monkeypatch.setattr("edgora.gateway.jobs.quorum.require_quorum", ask_slowly)
+    with platform.gateway() as http:
+        assert http.get("/readyz").status_code == 503
+        platform.sleep(3)
+        http.post(MATMUL, content=product(2)).raise_for_status()
+        assert http.get("/readyz").status_code == 200
+        platform.sleep(20)
+        assert http.get("/readyz").status_code == 503

@@ -1,6 +1,7 @@
 """A gateway's limit covers all its starts, and a full disk loses nothing that was paid."""
 
 import errno
+import os
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -54,11 +55,11 @@ def test_a_nearly_full_disk_refuses_before_anything_is_paid(platform, tmp_path, 
 
 
 @contextmanager
-def results_do_not_fit():
+def results_do_not_fit(code=errno.ENOSPC):
     def write_unless_result(path, content):
         if "spool" in path.parts:
             write(path, content[:1])
-            raise OSError(errno.ENOSPC, "No space left on device")
+            raise OSError(code, os.strerror(code))
         return write(path, content)
 
     write = Path.write_bytes
@@ -76,12 +77,19 @@ def test_the_same_key_gets_a_paid_result_that_did_not_fit(platform, tmp_path):
         assert len(tasks(platform, http)) == 1
 
 
-def test_the_next_gateway_has_a_paid_result_that_did_not_fit(platform, tmp_path):
+def test_the_next_gateway_has_a_paid_result_that_did_not_fit(platform, tmp_path, monkeypatch):
     with results_do_not_fit(), platform.gateway(is_play=True, folder=tmp_path) as http:
         assert http.post(MATMUL, content=product(3), headers=keyed("a")).status_code == 507
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=2**20))  # too little for a new job
     with platform.gateway(is_play=True, folder=tmp_path) as http:
         assert http.post(MATMUL, content=product(3), headers=keyed("a")).json()["c"] == [[9.0]]
         assert len(tasks(platform, http)) == 1
+
+
+def test_a_disk_that_is_broken_and_not_full_is_not_awaited(platform, tmp_path):
+    with platform.gateway(is_play=True, folder=tmp_path) as http, results_do_not_fit(errno.EROFS):
+        answer = http.post(MATMUL, content=product(3), headers=keyed("a"))
+        assert (answer.status_code, "Read-only" in answer.text) == (410, True)
 
 
 def test_a_caller_without_a_key_who_has_paid_waits_for_space(platform, tmp_path):

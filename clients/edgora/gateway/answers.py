@@ -180,6 +180,8 @@ async def _await_answer(
     try:
         ends: list[asyncio.Future[Any]] = [begun, hung_up, lost]
         await asyncio.wait(ends, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
+        if hung_up.done() and not job.has_answer:
+            jobs.note_giving_up()
         return lost.result() if lost.done() else begun.result() if begun.done() else None
     finally:
         job.callers -= 1

@@ -24,14 +24,15 @@ from starlette.requests import ClientDisconnect, Request
 
 from edgora.client.tools import DiskFull, format_bytes
 from edgora.timeouts import within
-from edgora.wire.errors import NoSpace, Refused, TooLarge, Unavailable
+from edgora.wire.errors import EdgoraError, NoSpace, Refused, TooLarge, Unavailable
 from edgora.wire.market.transactions import MAX_FILES
 
 if TYPE_CHECKING:
     from _hashlib import HASH
 
-__all__ = ["MAX_JSON_BYTES", "MAX_READ_WHOLE", "Folder", "Part", "Spool", "disk_full"]
+__all__ = ["FULL_DISK", "MAX_JSON_BYTES", "MAX_READ_WHOLE", "Folder", "Part", "Spool", "disk_full"]
 
+FULL_DISK = frozenset((errno.ENOSPC, errno.EDQUOT))
 MAX_READ_WHOLE = 2**28
 """The largest body that has to be in memory at once. A program's files are sent on chunk by chunk."""
 MAX_JSON_BYTES = 2**25
@@ -178,14 +179,17 @@ class Folder:
         return path
 
     def flush(self) -> None:
-        """Write the files that did not fit. Raises DiskFull."""
+        """Write the files that did not fit. Raises DiskFull, or EdgoraError if the disk has another fault."""
         for path, write in list(self.unwritten.items()):
-            with _disk_errors():
-                try:
-                    write(path)
-                except OSError:
-                    path.unlink(missing_ok=True)  # the databases need the space that its beginning has taken
-                    raise
+            try:
+                self.path.mkdir(mode=0o700, parents=True, exist_ok=True)  # systems clean their temporary folder
+                write(path)
+            except OSError as error:
+                with suppress(OSError):
+                    path.unlink()  # the databases need the space that its beginning has taken
+                if error.errno in FULL_DISK:
+                    raise disk_full(error) from None
+                raise EdgoraError(disk_full(error).detail) from None
             self.unwritten.pop(path, None)
 
     def append(self, name: str, content: bytes) -> Path:

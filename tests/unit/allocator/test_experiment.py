@@ -230,7 +230,7 @@ def test_sweep_returns_no_means_of_the_seeds_that_survived(tmp_path, monkeypatch
     monkeypatch.setattr(ProblemWork, "run", fail_once)
     with pytest.raises(Refused, match=r"1 of 3 pieces failed.*seed 1: ZeroDivisionError"):
         sweep("mta", {"n": 2, "m": 3, "solver": "greedy"}, {}, range(3), tmp_path)
-    assert "1 of 3 runs have failed" in (tmp_path / "results.md").read_text()
+    assert "1 of 3 runs have failed" in (tmp_path / "results.tex").read_text()
 
 
 @pytest.mark.parametrize(

@@ -209,7 +209,7 @@ class GatewayJob:
         record.request, record.output, record.may_have_paid = None, self.output, self.may_have_paid
         record.may_have_called = record.may_have_called and record.may_have_paid
         record.may_run_again &= state == "failed"
-        if self.output.folder.unwritten:  # it was cancelled while it waited for space
+        if self.output.folder.unwritten:  # it was cancelled while it waited for space, or the disk has failed
             self.output.folder.unwritten.clear()
             self.output.proof = None
             self._withdraw_output()

@@ -23,8 +23,12 @@ class QuorumWatch:
     def __init__(self, client: AsyncClient) -> None:
         self._client = client
         self._checking: asyncio.Task[Unavailable | None] | None = None
-        self._checked_s = -math.inf
+        self._checked_s = self._result_s = -math.inf
         self._is_lost = False
+
+    def note_result(self) -> None:
+        """A job has its result, which shows that the platform runs even if the nodes give their status late."""
+        self._result_s = asyncio.get_running_loop().time()
 
     async def trouble(self) -> Unavailable | None:
         """Return why no task can be ordered now, or None."""
@@ -61,6 +65,8 @@ class QuorumWatch:
         except NoQuorum as error:
             return error
         except (EdgoraError, TimeoutError):  # their details have the nodes' URLs, and anybody may ask /readyz
+            if asyncio.get_running_loop().time() - self._result_s < _TIMEOUT_S + _FRESH_S:
+                return None
             return NoAnswer("no node gives the gateway a usable answer")
         finally:
             self._checked_s = asyncio.get_running_loop().time()

@@ -1,7 +1,6 @@
 """Runs the gateway's jobs with the owner's client: accepts, resumes, cancels and ends them."""
 
 import asyncio
-import errno
 import gc
 import logging
 import re
@@ -34,7 +33,7 @@ from edgora.gateway.problems import (
     problem_of,
 )
 from edgora.gateway.settings import GatewaySettings
-from edgora.gateway.spool import Folder, disk_full
+from edgora.gateway.spool import FULL_DISK, Folder, disk_full
 from edgora.systems import trim_heap
 from edgora.timeouts import within
 from edgora.wire.errors import EdgoraError, NoAnswer, NoQuorum, OldRules, TooMany, Unavailable
@@ -48,6 +47,8 @@ _MOST_IN_BACKGROUND, _MOST_UNFINISHED = 256, 512
 """Callers who wait have the difference to themselves."""
 _RESULTS_KEPT_MS = 3_600_000
 """Servers drop a result after this time. A job that is resumed later cannot tell what it has paid for."""
+_ARRIVAL_S = 1
+"""For so long, a request that is being read counts as a job. A slow upload takes no place."""
 _CANCEL_POLL_S = 0.25
 _LAST_ANSWERS_S = 3
 """How long a gateway that ends waits for answers in channels, which the next one could not get."""
@@ -109,8 +110,8 @@ class Jobs:
         self._turns, self._overload = Turns(), Overload()
         self._used_memory = 0
         """By the estimates of the jobs that have run since memory was last given back."""
-        self._arriving = 0
-        """The admitted callers who will wait, and have no job yet."""
+        self._arriving: list[float] = []
+        """When each caller was admitted who will wait, and has no job yet."""
         self._is_lasting = settings.folder is not None
         self._is_closed = self._is_connected = False
         self._handed_on: set[GatewayJob] = set()
@@ -126,20 +127,32 @@ class Jobs:
         if not self.table.has_key(key):
             self._check_room(is_awaited=is_awaited)
             self.spool.require_room(0)  # jobs that wait for space may hold all places
-        self._arriving += is_awaited
+        if not is_awaited:
+            yield
+            return
+        self._arriving.append(now := asyncio.get_running_loop().time())
         try:
             yield
         finally:
-            self._arriving -= is_awaited
+            self._arriving.remove(now)
 
     def check_wait(self, body_bytes: float) -> None:
         """Raise TooMany if a further caller would find no free place, and wait too long for one."""
-        awaited = [job.record for job in self.table.active() if job.callers]
+        awaited = [job.record for job in self.table.active() if job.callers or not job.record.is_detached]
         queued = [record.request.body.size for record in awaited if record.state == "queued" and record.request]
-        # Its size is unknown yet. It is taken to need as much as a waiting job, unless its body is much smaller.
-        if not (self._turns.has_free_place and all(2 * body_bytes < size for size in queued)):
-            now = asyncio.get_running_loop().time()
-            self._overload.check(now, waiting=len(queued) + self._arriving, running=len(awaited) - len(queued))
+        now = asyncio.get_running_loop().time()
+        arriving = sum(now - since < _ARRIVAL_S for since in self._arriving)
+        free = self._turns.free_places - arriving
+        if self._turns.do_callers_wait:  # it is taken to need as much as their jobs, unless its body is much smaller
+            has_place = free > 0 and all(2 * body_bytes < size for size in queued)
+        else:  # the queued jobs are about to begin
+            has_place = free > len(queued)
+        if not has_place:
+            self._overload.check(now, waiting=len(queued) + arriving, running=len(awaited) - len(queued))
+
+    def note_giving_up(self) -> None:
+        """A caller has hung up before its answer."""
+        self._overload.note_giving_up(asyncio.get_running_loop().time())
 
     def _check_room(self, *, is_awaited: bool) -> None:
         """A request whose caller waits needs none for its result."""
@@ -275,9 +288,9 @@ class Jobs:
                     await _require_intact(request.upload.folder, f"upload {request.name}")
                 plan = await self.planners[request.route](request)
             async with self._turn(job, plan):
-                self.spool.require_room(request.body.size)
-                self.table.begin(job)
-                await self._through_outages(job, self._connect)
+                if not job.may_have_paid:
+                    self.spool.require_room(request.body.size)
+                await self._through_outages(job, partial(self._begin, job))
                 await _require_intact(request.body, "body")
                 if (
                     job.is_resumed
@@ -290,6 +303,7 @@ class Jobs:
                 except Exception:  # a program that has failed has left files too
                     await _await_space(job)
                     raise
+                self.quorum.note_result()
                 await _await_space(job)
         except Exception as error:
             if not job.bill.may_sign and isinstance(error, BudgetSpent | OverLimit):
@@ -308,13 +322,17 @@ class Jobs:
             self._overload.note_start(began := clock(), was_idle=was_idle)
             yield
             if job.callers:
-                self._overload.note_answer(clock() - began)
+                self._overload.note_answer(clock(), clock() - began)
+
+    async def _begin(self, job: GatewayJob) -> None:
+        self.table.begin(job)
+        await self._connect()
 
     async def _through_outages(self, job: GatewayJob, work: Callable[[], Awaitable[None]]) -> None:
         """Repeat work that finds no node before it has paid. The SDK's calls wait by themselves, but its queries fail.
 
         Work that finds no quorum is repeated in any case: the journal gives it the tasks that it has signed. So is
-        resumed work that finds old rules, which pass once the nodes are upgraded, and paid work that finds the disk full.
+        resumed work that finds old rules, which pass once the nodes are upgraded. Paid work waits for space without a limit.
         """
         clock = asyncio.get_running_loop().time
         until_s, earlier_tasks = clock() + _MAX_OFFLINE_S, set(job.bill.costs)
@@ -325,7 +343,7 @@ class Jobs:
                 with _as_disk_full():
                     return await work()
             except DiskFull as error:
-                if not job.may_have_paid or job.output.in_channel.has_begun or clock() >= until_s:
+                if not job.may_have_paid or job.output.in_channel.has_begun:
                     raise
                 job.meet_full_disk(DiskFull(self.problem_of(error).detail))
             except OldRules as error:
@@ -439,7 +457,7 @@ def _as_disk_full() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+        if error.errno not in FULL_DISK:
             raise
         raise disk_full(error) from None
 

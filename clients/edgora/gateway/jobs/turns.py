@@ -51,8 +51,12 @@ class Turns:
         return not self._used
 
     @property
-    def has_free_place(self) -> bool:
-        return self._used + _LEAST_MEMORY <= _MEMORY
+    def do_callers_wait(self) -> bool:
+        return any(claim.is_awaited() for claim in self._queue)
+
+    @property
+    def free_places(self) -> int:
+        return (_MEMORY - self._used) // _LEAST_MEMORY
 
     @asynccontextmanager
     async def taken(self, estimate: int, is_awaited: Callable[[], bool], places: int = 1) -> AsyncIterator[None]:
@@ -72,7 +76,7 @@ class Turns:
 
     def _start_jobs(self) -> None:
         self._start_in_order()
-        if self.has_free_place:
+        if self.free_places:
             for claim in [claim for claim in self._queue if claim.is_awaited()]:
                 if claim.size <= min(_MEMORY - self._used, _MEMORY - _BACKGROUND_MEMORY - self._used_in_passing):
                     claim.in_background, claim.has_passed = False, True

@@ -23,6 +23,7 @@ from edgora.lab.cheats.scenes import GRACE_S, VALIDATORS
 from edgora.lab.cheats.script import Actor, Step, Turn, Way
 from edgora.lab.platform_sim.client import SimulatedClient
 from edgora.lab.platform_sim.seeds import known_sealing_key
+from edgora.node.data.peers import SILENCE_S
 from edgora.ports.runner import Job
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError
@@ -41,8 +42,8 @@ Answering = Turn[peer.Request, peer.Answer]
 Running = Turn[Job, RunResult]
 
 _DRIP_S = 4
-"""Just less than a call between servers may take."""
-_CHUNK_DRIP_S = 30
+"""Just less than the shortest limit of a call between servers."""
+_CHUNK_DRIP_S = SILENCE_S - 2
 """The same for a chunk of a file."""
 _AWAY_S = GRACE_S - 20
 """A long outage that is still within the grace."""
