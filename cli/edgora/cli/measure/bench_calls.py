@@ -244,7 +244,7 @@ def _rest(release: Path | None, *, quick: bool) -> CommandResult:
 def _overload(*, quick: bool) -> CommandResult:
     from edgora.lab.benchmarks.work.overload import OverloadSizes, bench_overload
 
-    small = OverloadSizes(multiples=(2,), patiences=0.5, photo_side=64, has_allocators=False)
+    small = OverloadSizes(multiples=(2,), patiences=0.5, rest_s=0, photo_side=64, has_allocators=False)
     rows = bench_overload(small if quick else OverloadSizes(), progress)
     cells = [[f"{cell:,.2f}" if isinstance(cell, float) else cell for cell in astuple(row)] for row in rows]
     heads = "task | capacity, a second | patience, s | load | sent | answered | refused | goodput | gateway, MiB"

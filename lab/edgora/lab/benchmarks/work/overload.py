@@ -34,8 +34,6 @@ _Ask = Callable[[float], Awaitable[int | None]]
 _LEAST_PATIENCE_S, _PATIENCE_ANSWERS = 3, 12
 """A caller waits this long, or as long as the platform needs for so many answers."""
 _LONG_S = 300
-_REST_S = 3
-"""After each load, in which the platform ends what its callers have left."""
 
 
 class OverloadSizes(NamedTuple):
@@ -44,6 +42,8 @@ class OverloadSizes(NamedTuple):
     multiples: tuple[float, ...] = (0.5, 1, 2, 5)
     patiences: float = 8
     """The length of each load, in multiples of a caller's patience."""
+    rest_s: float = 12
+    """After each load. The gateway then counts its overload as ended, so each load pays for its own beginning."""
     photo_side: int = 1_100
     has_allocators: bool = True
 
@@ -103,7 +103,7 @@ async def _measure(port: int, gateway: psutil.Process, sizes: OverloadSizes, pro
             statuses = await _open_loop(ask, load * capacity, sizes.patiences * patience_s, patience_s)
             answered, refused = statuses.count(HTTPStatus.OK), statuses.count(HTTPStatus.TOO_MANY_REQUESTS)
             goodput = answered / (time.perf_counter() - began) / capacity
-            await asyncio.sleep(_REST_S)
+            await asyncio.sleep(sizes.rest_s)
             counts = len(statuses), answered, refused
             rows.append(
                 OverloadRow(task, capacity, patience_s, load, *counts, goodput, gateway.memory_info().rss >> 20)
