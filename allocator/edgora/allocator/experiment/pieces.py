@@ -5,8 +5,8 @@ A piece is one combination of settings (a point) with one seed.
 Each piece is appended to `pieces.jsonl` as soon as it finishes, so Ctrl-C or a crash loses only the pieces in progress.
 A stored piece is keyed by everything that determines its result: the release, the settings, the seed, and the contents
 of every file that a setting names, including a scenario, a user's policy and the modules of the user's own that this
-imports. If any of these changes, the piece is run again. A user's code may also read what no setting names, such as a
-file of weights, so its pieces are reused only on request.
+imports. If any of these changes, the piece is run again. A piece that also depends on something unknown, such as a
+running platform or whatever a user's code reads, is reused only on request.
 """
 
 import hashlib
@@ -36,7 +36,9 @@ from edgora.wire.errors import EdgoraError, Refused
 
 __all__ = [
     "MAX_PIECES",
+    "UNKNOWN",
     "Cell",
+    "Columns",
     "Detailed",
     "Piece",
     "SettingValue",
@@ -47,6 +49,7 @@ __all__ = [
     "Work",
     "git_commit",
     "input_digest",
+    "is_known",
     "run_pieces",
 ]
 
@@ -94,15 +97,21 @@ class SweepGrid:
 
 Cell = bool | str | int | float | None
 """One result value of a piece."""
+Columns = Mapping[str, Sequence[Cell]]
+"""A table, as columns of equal length by name."""
 PIECES_FILE = "pieces.jsonl"
+UNKNOWN = "<unknown>"
+"""Stands anywhere in `Work.checked_inputs` for an input that cannot be known, such as a running platform's state."""
 
 
 class Detailed(NamedTuple):
     """A piece's result values, with a row for each of its tasks."""
 
     figures: Mapping[str, Cell]
-    tasks: Mapping[str, Sequence[Cell]]
-    """The rows, as columns by name."""
+    """A text under `remark` is a sentence that every file of results repeats."""
+    tasks: Columns
+    tables: Mapping[str, Columns] = {}
+    """Further tables by name. Each is written as NAME.csv, and plotted if `table_plots` has an entry for it."""
 
 
 class Work(Protocol):
@@ -137,8 +146,9 @@ class Piece(msgspec.Struct, frozen=True, kw_only=True):
     commit: str | None
     """The git commit of the code that ran the piece, or null outside a checkout."""
     machine: str
-    tasks: Mapping[str, Sequence[Cell]] = {}
+    tasks: Columns = {}
     """As `Detailed.tasks`; empty if the work kept none."""
+    tables: Mapping[str, Columns] = {}
 
 
 class SweepProgress(NamedTuple):
@@ -185,7 +195,7 @@ def run_pieces(
 
     All settings run with the first seed, then all with the second, and so on. So an interrupted run covers the settings
     evenly. The result does not depend on which workers ran the pieces, or in which order. Raises Refused before the
-    first piece if any setting is invalid. Stored pieces that ran a user's own code count only with `resume`.
+    first piece if any setting is invalid. Stored pieces whose inputs are not all known count only with `resume`.
     """
     points = grid.points()
     inputs = [work.checked_inputs(point) for point in points]
@@ -195,7 +205,7 @@ def run_pieces(
     completed = {  # a stored piece may spell equivalent settings differently, so it takes this run's spelling
         (index, seed): msgspec.structs.replace(stored, settings=points[index])
         for index, key in enumerate(keys)
-        if resume or not _runs_own_code(inputs[index])
+        if resume or is_known(inputs[index])
         for seed in grid.seeds
         if (stored := store.pieces.get(f"{key}-{seed}")) is not None
     }
@@ -245,7 +255,7 @@ def _run_piece(work: Work, pending: _PendingPiece) -> tuple[Piece | str, float]:
             _verified_keys.add(pending.key)
             began = time.perf_counter()  # the check does not count as the piece's time
         result = work.run(pending.settings, pending.seed)
-        figures, tasks = result if isinstance(result, Detailed) else (result, {})
+        figures, tasks, tables = result if isinstance(result, Detailed) else Detailed(result, {})
     except Exception as error:  # one failed piece must not end the whole sweep
         message = error.detail if isinstance(error, EdgoraError) else f"{type(error).__name__}: {error}"
         return message, time.perf_counter() - began
@@ -255,6 +265,7 @@ def _run_piece(work: Work, pending: _PendingPiece) -> tuple[Piece | str, float]:
         seed=pending.seed,
         figures=dict(figures),
         tasks=tasks,
+        tables=tables,
         took_s=round(time.perf_counter() - began, 3),
         ended=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
         version=versions(())["edgora"],
@@ -296,31 +307,39 @@ class _PieceStore:
 def input_digest(inputs: object) -> str:
     """Return a digest of a piece's settings, the contents of the files that they name, and the release."""
     plain = msgspec.to_builtins(inputs)
-    files = [hashlib.sha256(file.read_bytes()).hexdigest() for file in _named_files(plain)]
+    files = [hashlib.sha256(file.read_bytes()).hexdigest() for file in _dependencies(plain) if file]
     return hashlib.sha256(json.dumps([versions(()), plain, files], sort_keys=True).encode()).hexdigest()[:32]
 
 
-def _runs_own_code(inputs: object) -> bool:
-    plain = msgspec.to_builtins(inputs)
-    return "__main__:" in json.dumps(plain) or any(file.suffix == ".py" for file in _named_files(plain))
+def is_known(inputs: object) -> bool:
+    """Whether `input_digest` covers all that a result depends on, so that a stored one may be reused unasked."""
+    return None not in _dependencies(msgspec.to_builtins(inputs))
 
 
-def _named_files(value: object) -> Iterator[Path]:
-    """Yield the files that the strings in a JSON value refer to, either as a path or as `module:object`."""
+def _dependencies(value: object) -> Iterator[Path | None]:
+    """Yield the files that the strings in a JSON value refer to, either as a path or as `module:object`.
+
+    None stands for something unknown: `UNKNOWN` itself, or what a user's code may read, such as a file of weights.
+    """
     if isinstance(value, Mapping):
         value = list(value.values())
     if isinstance(value, list | tuple):
         for part in value:
-            yield from _named_files(part)
+            yield from _dependencies(part)
     elif isinstance(value, str):
+        if value == UNKNOWN or "__main__:" in value:
+            yield None
         with suppress(OSError, ValueError, ImportError):
             if Path(value).is_file():
                 yield Path(value)
+                if value.endswith(".py"):
+                    yield None
             for module in value.split(":")[:-1]:  # a prefix may come first, as in `baas:module:object`
                 spec = importlib.util.find_spec(module)
                 if spec is not None and spec.origin is not None and Path(spec.origin).is_file():
                     yield Path(spec.origin)
                     yield from imported_files(Path(spec.origin), _own_folders())
+                    yield None
 
 
 def _own_folders() -> list[Path]:

@@ -1,5 +1,6 @@
 """The plot of an experiment: a panel for each figure, with its means and their intervals."""
 
+import textwrap
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -7,12 +8,12 @@ from typing import Any, NamedTuple
 from edgora.allocator.experiment.tables import label_of, printable
 from edgora.allocator.reproduce import item
 
-__all__ = ["Point", "draw", "save"]
+__all__ = ["Point", "add_legend", "add_title", "draw", "escape", "look", "save"]
 
 _PANELS_IN_A_ROW = 3
 _COLOURS, _DASHES, _MARKERS = 10, ("-", "--", ":", "-."), ".xs^+vd"
 """Matplotlib has ten colours. Each further ten curves get other dashes and markers."""
-_LEGEND_ROW_INCHES, _LEGEND_LETTER_INCHES = 0.16, 0.06
+_LEGEND_ROW_INCHES, _LEGEND_LETTER_INCHES, _TITLE_LETTER_INCHES = 0.16, 0.06, 0.075
 
 
 class Point(NamedTuple):
@@ -39,15 +40,27 @@ def draw(
             handles |= _draw_curves(axis, points, curves)
         else:
             _draw_categories(axis, points)
-        axis.set(xlabel=_escape(label_of(x_name)), ylabel=_escape(label_of(name)))
+        axis.set(xlabel=escape(label_of(x_name)), ylabel=escape(label_of(name)))
         if min(point.low for point in points) >= 0 > axis.get_ylim()[0]:
             axis.set_ylim(bottom=0)
     if is_numeric and curves != [""]:
-        _add_legend(drawing, [handles[curve] for curve in curves], list(map(_escape, curves)))
-    lines = f"{title}: means and 95 % intervals over seeds", *remarks
-    drawing.set_figheight(drawing.get_figheight() + _LEGEND_ROW_INCHES * len(remarks))
-    drawing.suptitle("\n".join(map(_escape, lines)), fontsize=9)
+        add_legend(drawing, [handles[curve] for curve in curves], list(map(escape, curves)))
+    add_title(drawing, f"{title}: means and 95 % intervals over seeds", remarks)
     return drawing
+
+
+def add_title(drawing: Any, title: str, remarks: Sequence[str]) -> None:
+    """Put the title and the remarks above the panels, wrapped to the drawing's width, and make room for them."""
+    letters = int(drawing.get_figwidth() / _TITLE_LETTER_INCHES)
+    lines = [line for text in (title, *remarks) for line in textwrap.wrap(text, letters)]
+    drawing.set_figheight(drawing.get_figheight() + _LEGEND_ROW_INCHES * (len(lines) - 1))
+    drawing.suptitle("\n".join(map(escape, lines)), fontsize=9)
+
+
+def look(number: int, curve: str = "") -> dict[str, str]:
+    """Return the colour and dashes of a plot's curve with this number and name."""
+    tens, colour = divmod(number, _COLOURS)
+    return {"color": item.COLORS.get(curve, f"C{colour}"), "linestyle": _DASHES[tens % len(_DASHES)]}
 
 
 def _draw_curves(axis: Any, points: Sequence[Point], curves: Sequence[str]) -> dict[str, Any]:
@@ -55,21 +68,19 @@ def _draw_curves(axis: Any, points: Sequence[Point], curves: Sequence[str]) -> d
     handles = {}
     for number, curve in enumerate(curves):
         if own := sorted((point for point in points if point.curve == curve), key=lambda point: point.x):
-            tens, colour = divmod(number, _COLOURS)
             handles[curve] = axis.errorbar(
                 [point.x for point in own],
                 *_bars(own),
                 capsize=2,
                 lw=1,
-                color=item.COLORS.get(curve, f"C{colour}"),
-                linestyle=_DASHES[tens % len(_DASHES)],
-                marker=_MARKERS[tens % len(_MARKERS)],
-                label=_escape(curve),
+                **look(number, curve),
+                marker=_MARKERS[number // _COLOURS % len(_MARKERS)],
+                label=escape(curve),
             )
     return handles
 
 
-def _add_legend(drawing: Any, handles: Sequence[Any], labels: Sequence[str]) -> None:
+def add_legend(drawing: Any, handles: Sequence[Any], labels: Sequence[str]) -> None:
     """Put it below the panels, and enlarge the drawing so that they keep their size."""
     width, height = drawing.get_size_inches()
     column_inches = 0.6 + _LEGEND_LETTER_INCHES * max(map(len, labels))
@@ -80,7 +91,7 @@ def _add_legend(drawing: Any, handles: Sequence[Any], labels: Sequence[str]) -> 
 
 def _draw_categories(axis: Any, points: Sequence[Point]) -> None:
     axis.errorbar(range(len(points)), *_bars(points), linestyle="none", marker="o", capsize=4, clip_on=False)
-    names = [_escape(point.x) for point in points]
+    names = [escape(point.x) for point in points]
     slanted = {"rotation": 25, "ha": "right"} if len(names) * max(map(len, names)) > 36 else {}
     axis.set_xticks(range(len(points)), names, **slanted)
     axis.set_xlim(-0.5, len(points) - 0.5)
@@ -101,7 +112,7 @@ def save(out: Path, name: str, drawing: Any) -> list[str]:
     return [*files, f"{name}.pdf"]
 
 
-def _escape(text: str) -> str:
+def escape(text: str) -> str:
     """Escape text for matplotlib, which treats `$` as math and hides legend labels that start with `_`."""
     escaped = printable(text).replace("$", r"\$")
     return f" {escaped}" if escaped.startswith("_") else escaped

@@ -18,7 +18,8 @@ from typing import Any, TypeGuard
 import msgspec
 
 from edgora.allocator.experiment import plots
-from edgora.allocator.experiment.pieces import Piece, SettingValue, SweepGrid
+from edgora.allocator.experiment.pieces import Columns, Piece, SettingValue, SweepGrid
+from edgora.allocator.experiment.table_plots import TABLE_PLOTS
 from edgora.allocator.experiment.tables import TextTable, label_of, latex, markdown, with_interval
 from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.formats.files import atomic_file, write_atomically
@@ -119,7 +120,10 @@ class Results:
         """Return a sentence for each reason why figures are not, or not wholly, those of the method that is named."""
         rounds, by_greedy, replaced = Counter[str](), Counter[str](), 0
         runs, stopped = Counter[str](), Counter[tuple[str, str]]()
+        said: dict[str, Counter[str]] = {}
         for piece in self._pieces:
+            if remark := piece.figures.get("remark"):
+                said.setdefault(str(remark), Counter())[self._label(piece)] += 1
             figures, solver = piece.figures, _text(piece.settings.get("solver"))
             if figures.get("rounds_undecided") is not None:
                 rounds[str(figures["policy"])] += (count := int(figures["rounds"] or 0))
@@ -130,6 +134,7 @@ class Results:
                 stopped[solver, how] += 1
         missing = len(self._grid) - len(self._pieces)
         return [
+            *(f"{remark} That holds for {_runs(counts)}." for remark, counts in said.items()),
             *(
                 f"Greedy decided {n:,} of {rounds[name]:,} rounds in place of {name}."
                 for name, n in by_greedy.items()
@@ -245,17 +250,29 @@ class Results:
 
     def write_tasks(self, out: Path, metadata: Mapping[str, object] | None) -> list[str]:
         """Write a row for each task as `tasks.csv`, and with `metadata` as `tasks.parquet` too. Return the names."""
-        columns: dict[str, list[object]] = {}
-        for piece in self._pieces:
-            count = len(next(iter(piece.tasks.values()), ()))
-            run = {name: [value] * count for name, value in {**piece.settings, "seed": piece.seed}.items()}
-            for name, values in {**run, **piece.tasks}.items():
-                columns.setdefault(name, []).extend(values)
+        columns = _joined([(piece, piece.tasks) for piece in self._pieces])
         _write_csv(out / "tasks.csv", columns)
         if metadata is None:
             return ["tasks.csv"]
         _write_parquet(out / "tasks.parquet", columns, metadata)
         return ["tasks.parquet", "tasks.csv"]
+
+    def save_further_tables(self, out: Path, name: str) -> list[str]:
+        """Write each further table of the pieces, such as `stages`, as CSV and as its plot. Return the file names."""
+        files = []
+        for table in dict.fromkeys(table for piece in self._pieces for table in piece.tables):
+            parts = [(piece, piece.tables[table]) for piece in self._pieces if table in piece.tables]
+            _write_csv(out / f"{table}.csv", _joined(parts))
+            files.append(f"{table}.csv")
+            if draw := TABLE_PLOTS.get(table):
+                by_label: dict[str, list[Columns]] = {}
+                for piece, columns in parts:
+                    by_label.setdefault(self._label(piece) or name, []).append(columns)
+                files += plots.save(out, table, draw(name, self.remarks(), by_label))
+        return files
+
+    def _label(self, piece: Piece) -> str:
+        return ", ".join(f"{name}={_text(piece.settings[name])}" for name in self._grid.swept)
 
     def save_plot(self, out: Path, name: str, lines: Sequence[FigureMean]) -> list[str]:
         """Write the plot as PNG, SVG and PDF and return the file names. Nothing is written if `lines` is empty."""
@@ -290,6 +307,23 @@ class Results:
             if len(values) > 1 and all(map(_is_number, values)):
                 return name
         return None
+
+
+def _runs(counts: Mapping[str, int]) -> str:
+    return "; ".join(
+        f"{count:,} run{'s' * (count > 1)}" + (f" with {label}" if label else "") for label, count in counts.items()
+    )
+
+
+def _joined(parts: Sequence[tuple[Piece, Columns]]) -> dict[str, list[object]]:
+    """Return the rows of all parts, after their pieces' settings and seeds. A column that a part lacks is empty there."""
+    names = dict.fromkeys(name for piece, part in parts for name in (*piece.settings, "seed", *part))
+    columns: dict[str, list[object]] = {name: [] for name in names}
+    for piece, part in parts:
+        count, run = len(next(iter(part.values()), ())), {**piece.settings, "seed": piece.seed}
+        for name, column in columns.items():
+            column.extend(part[name] if name in part else [run.get(name)] * count)
+    return columns
 
 
 def _is_number(value: object) -> TypeGuard[int | float]:

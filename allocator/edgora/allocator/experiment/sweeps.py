@@ -60,8 +60,12 @@ class Experiment:
         time: str | None = None,
         *,
         tasks: bool = False,
+        work: Work | None = None,
     ) -> None:
-        """`time` is a `Time`, several with commas, or `all`. Several are swept, as the setting `time`."""
+        """`time` is a `Time`, several with commas, or `all`. Several are swept, as the setting `time`.
+
+        `work` runs the pieces, in place of the one that `name` and `time` would select.
+        """
         times = list(get_args(Time)) if time == "all" else [] if time is None else time.split(",")
         if not set(times) <= set(get_args(Time)):
             raise Refused(
@@ -71,7 +75,7 @@ class Experiment:
             grid, time = SweepGrid(grid.fixed, {**grid.swept, "time": times}, grid.seeds), times[0]
         self._name, self.grid, self._out, self._tasks = name, grid, out, tasks
         is_problem = time is None and name in papers.names()
-        self._work = self._problem_work(places) if is_problem else self._scenario_work(time)
+        self._work = work or (self._problem_work(places) if is_problem else self._scenario_work(time))
 
     def _problem_work(self, places: TracePositions | None) -> Work:
         if self._tasks:
@@ -134,6 +138,7 @@ class Experiment:
         shown = show or [figure for figure in self._work.default_figures if figure in results.numeric_figures()]
         files += results.save_tables(out, self._name, shown)
         files += results.save_plot(out, self._name, results.lines(shown))
+        files += results.save_further_tables(out, self._name)
         return Finished(outcome, results, shown, metadata, files)
 
 

@@ -17,9 +17,10 @@ from rich.console import Console
 
 from edgora.allocator import papers
 from edgora.allocator.experiment.pieces import Cell, Detailed, Settings
+from edgora.allocator.experiment.runs import detailed
 from edgora.allocator.experiment.sweeps import Time
 from edgora.allocator.fleet.plan_messages import split_policies
-from edgora.allocator.outcomes import RunOutcome, TaskOutcome
+from edgora.allocator.outcomes import RunOutcome
 from edgora.allocator.policies import policy_runner
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.reports.run import Report
@@ -103,13 +104,10 @@ class ScenarioWork:
             more["plans_failed"] = self._count_failed(plans)
         if outcome is None:
             return more
-        own = {"policy": outcome.policy, "time": time, **outcome.figures(), "missed_why": outcome.why}
         if scenario.workloads:  # else the report's count stands, which includes those that were meant to be refunded
             more.pop("tasks", None)
-        figures = {**own, **more}
         keeps_tasks = self._tasks or time == "real"  # a live run is small, and cannot be repeated exactly
-        columns = (*TaskOutcome.__struct_fields__, "missed") if keeps_tasks else ()
-        return Detailed(figures, {name: [getattr(task, name) for task in outcome.tasks] for name in columns})
+        return detailed(outcome, time, more, tasks=keeps_tasks)
 
     def _count_failed(self, plans: Sequence[tuple[str, str]]) -> int:
         """Say why a fallback has replaced plans. Raises Refused if it has replaced all of a policy."""
