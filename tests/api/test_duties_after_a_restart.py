@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from api.devices import sealing_key
 from api.world import PARAMS, Platform
 from edgora.adapters.disk.archive_db import ArchiveDb
+from edgora.adapters.disk.sqlite_store import SqliteStore
 from edgora.client import Trust
 from edgora.ledger.effects import SnapshotImage
 from edgora.node.view.follower import COMPARE_EVERY, Follower
@@ -34,6 +35,7 @@ async def test_a_node_that_starts_again_goes_on_where_it_was() -> None:
         await platform.until(lambda: platform.state(other, (executor + 1) % 4) == "SETTLED")
         state = platform.ledger.executor.freeze()
         platform.ledger.store.image = SnapshotImage(platform.ledger.head, state.root, state.merged())
+        await platform.nodes[(executor + 1) % 4].follower.wait_certified(platform.ledger.head.height)
         node = await platform.add_node(executor)
         assert node.follower.height >= platform.ledger.store.image.height
         await platform.until(lambda: bool(platform.runners[executor].jobs))
@@ -142,3 +144,25 @@ async def test_a_state_transfer_wakes_who_waits_for_the_follower(tmp_path: Path)
     await asyncio.sleep(0)
     assert waiting.done()
     follower.archive.close()
+
+
+@pytest.mark.parametrize("snapshots", [1, 2])
+async def test_a_ledger_that_has_stopped_at_a_snapshot_still_has_a_certified_state(tmp_path, snapshots) -> None:
+    images = []
+    async with Platform() as platform:
+        for _ in range(snapshots):
+            await platform.funded_ue()
+            state = platform.ledger.executor.freeze()
+            images.append(SnapshotImage(platform.ledger.head, state.root, state.merged()))
+    with SqliteStore(tmp_path / "blocks.sqlite", platform.genesis.id) as store:
+        for height in range(1, images[-1].height + 1):
+            changes = platform.ledger.store.changes(height)
+            store.append(platform.ledger.store.block(height), changes.events, changes.writes)
+        for image in images:
+            store.save_snapshot(image)
+        follower = Follower(platform.genesis, store, ArchiveDb(tmp_path / "archive.sqlite"))
+        assert follower.height == (images[0].height if snapshots == 2 else 0)
+        follower.catch_up()
+        assert follower.height == images[-1].height
+        assert follower.certified_state().height == images[-1].header.exec_height
+        follower.archive.close()

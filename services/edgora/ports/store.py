@@ -126,8 +126,8 @@ class BlockReader(Protocol):
         """The block's events and writes; None if they are not kept. The reader must then execute the block itself."""
         ...
 
-    def newest_snapshot(self) -> SnapshotImage | None:
-        """The snapshot from which a replica boots. The API process also starts from it, and applies the later blocks."""
+    def newest_snapshot(self, at_most: int | None = None) -> SnapshotImage | None:
+        """The snapshot from which a replica boots, or the newest one up to a height."""
         ...
 
 

@@ -82,8 +82,8 @@ class MemoryStore:
     def changes(self, height: int) -> Changes | None:
         return self.changed.get(height)
 
-    def newest_snapshot(self) -> SnapshotImage | None:
-        return self.image
+    def newest_snapshot(self, at_most: int | None = None) -> SnapshotImage | None:
+        return self.image if at_most is None or (self.image and self.image.height <= at_most) else None
 
     def append(self, stored: StoredBlock, events: Sequence[bytes], writes: Writes | None = None) -> None:
         header = stored.block.header

@@ -193,9 +193,10 @@ class SqliteReader:
         )
         return Changes([data for (data,) in event_rows], _writes_decoder.decode(row[0]))
 
-    def newest_snapshot(self) -> SnapshotImage | None:
-        """Return the newest snapshot, or None. Raises Broken if the snapshot is damaged."""
-        row = self._fetch_one("SELECT image FROM snapshots ORDER BY height DESC LIMIT 1")
+    def newest_snapshot(self, at_most: int | None = None) -> SnapshotImage | None:
+        """Raises Broken if the snapshot is damaged."""
+        query = "SELECT image FROM snapshots WHERE height <= coalesce(?, height) ORDER BY height DESC LIMIT 1"
+        row = self._fetch_one(query, at_most)
         try:
             return None if row is None else decode_snapshot(row[0])
         except Broken as error:

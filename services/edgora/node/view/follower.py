@@ -8,7 +8,7 @@ Rule 2: listeners are called once per block, after the block is applied. They mu
 Rule 3: a block is applied without yielding to the event loop, so readers need no lock.
 Rule 4: a header commits to the execution results of an earlier block, the one at its `exec_height`.
 
-A follower starts from the newest snapshot. The archive, which keeps the records of tasks, rounds and batches, covers
+A follower starts from a recent snapshot. The archive, which keeps the records of tasks, rounds and batches, covers
 the history before the snapshot; events that it lacks are read from the block store. After a state transfer, the
 follower restarts from the newest snapshot, and the duty `history` fetches the skipped blocks later.
 """
@@ -22,6 +22,7 @@ from itertools import chain, groupby
 from typing import NamedTuple, cast
 
 from edgora.ledger.config import params_of
+from edgora.ledger.effects import SnapshotImage
 from edgora.ledger.execution.mirror import MirrorExecutor
 from edgora.ledger.execution.state_tree import FrozenState
 from edgora.market.machine import Market
@@ -105,7 +106,8 @@ class Follower:
         """Makes the ledger produce a block, and waits for one."""
         self._news_height = 0
         """The last block with more than NOOPs. A reader gets no block for a later one, or each would lead to the next."""
-        self._restore_snapshot()
+        if (snapshot := self._starting_snapshot()) is not None:
+            self._restore_snapshot(snapshot)
 
     @property
     def height(self) -> int:
@@ -171,10 +173,23 @@ class Follower:
 
     # ---- following
 
-    def _restore_snapshot(self) -> None:
-        """Restore the state from the newest snapshot, and bring the archive up to the snapshot's height."""
-        if (snapshot := self.store.newest_snapshot()) is None:
-            return
+    def _starting_snapshot(self) -> SnapshotImage | None:
+        """Return the newest snapshot, or the one before it if the newest certified state lies between the two.
+
+        Only a later block certifies a snapshot's state, and a ledger that has lost its quorum makes none.
+        """
+        if (newest := self.store.newest_snapshot()) is None:
+            return None
+        headers = self.store.headers(newest.height, newest.height + KEPT_STATES)
+        certified = [header.exec_height for header in headers if self.store.certificate_from(header.height)]
+        if not certified or certified[-1] >= newest.height:
+            return newest
+        older = self.store.newest_snapshot(certified[-1])
+        is_near = newest.height - (older.height if older else 0) <= self._params.checkpoint_interval
+        return older if is_near else newest
+
+    def _restore_snapshot(self, snapshot: SnapshotImage) -> None:
+        """Restore the state from a snapshot, and bring the archive up to its height."""
         height = snapshot.header.height
         self.market = Market.from_genesis(self._genesis)
         self.executor = MirrorExecutor(self.market, self._genesis.addresses, self._params, self._genesis.version)
@@ -219,7 +234,7 @@ class Follower:
                 if snapshot is None or snapshot.header.height <= self.height:
                     break
                 self.restored += 1
-                self._restore_snapshot()
+                self._restore_snapshot(snapshot)
                 continue
             self._apply(stored)
             applied += 1

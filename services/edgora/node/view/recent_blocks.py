@@ -69,5 +69,5 @@ class RecentBlocks:
     def changes(self, height: int) -> Changes | None:
         return self._store.changes(height)
 
-    def newest_snapshot(self) -> SnapshotImage | None:
-        return self._store.newest_snapshot()
+    def newest_snapshot(self, at_most: int | None = None) -> SnapshotImage | None:
+        return self._store.newest_snapshot(at_most)
