@@ -15,7 +15,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AsyncExitStack, ExitStack
+from contextlib import AsyncExitStack, ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -89,6 +89,7 @@ __all__ = [
     "start_services",
 ]
 
+_LAST_NODES_S = 30.0
 _POLL_S = 0.25
 """The interval for polling whether the chain or the bus has exited, and whether the nodes are ready."""
 _ANVIL_PORT = 8545
@@ -457,7 +458,7 @@ def run_platform(
 
         async def announce_when_ready(gateway_url: str) -> None:
             """Users submit work as soon as they see the URLs."""
-            await _await_quorum(node_urls)
+            await _await_nodes(node_urls)
             if setup.genesis.version < WORKING_VERSION:
                 await await_passage(node_urls, report)
             await await_environments(node_urls)
@@ -486,17 +487,23 @@ def run_platform(
         return asyncio.run(run()) or 0  # `run` returns None after a signal
 
 
-async def _await_quorum(nodes: Sequence[str]) -> None:
+async def _await_nodes(nodes: Sequence[str]) -> None:
+    """Wait until a quorum is ready, and the others answer at their URLs too. A broken one is awaited only for a while."""
     async with async_http_client(timeout=5) as http:
 
-        async def is_ready(url: str) -> bool:
+        async def answers(url: str) -> bool:
             try:
-                return (await http.get(f"{url}/readyz")).is_success
+                return (await http.get(url)).is_success
             except httpx2.HTTPError:
                 return False
 
-        while sum(await asyncio.gather(*map(is_ready, nodes))) < quorum(len(nodes)):  # noqa: ASYNC110 - other processes
-            await asyncio.sleep(_POLL_S)
+        async def until(path: str, count: int) -> None:
+            while sum(await asyncio.gather(*(answers(url + path) for url in nodes))) < count:  # noqa: ASYNC110 - other processes
+                await asyncio.sleep(_POLL_S)
+
+        await until("/readyz", quorum(len(nodes)))
+        with suppress(TimeoutError):
+            await asyncio.wait_for(until("/healthz", len(nodes)), _LAST_NODES_S)
 
 
 def _chain_program(scenario: Scenario) -> str:
