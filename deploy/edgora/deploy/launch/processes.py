@@ -74,6 +74,7 @@ from edgora.deploy.setup.run_folder import (
 from edgora.deploy.setup.runtimes import runtimes_offered
 from edgora.outbound.clients import async_http_client
 from edgora.own_hosts import ORIGINS_VARIABLE, stated_origins
+from edgora.timeouts import within
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.ledger.blocks import quorum
 from edgora.wire.urls import shown_url
@@ -503,7 +504,7 @@ async def _await_nodes(nodes: Sequence[str]) -> None:
 
         await until("/readyz", quorum(len(nodes)))
         with suppress(TimeoutError):
-            await asyncio.wait_for(until("/healthz", len(nodes)), _LAST_NODES_S)
+            await within(until("/healthz", len(nodes)), _LAST_NODES_S)
 
 
 def _chain_program(scenario: Scenario) -> str:
