@@ -28,6 +28,7 @@ from edgora.deploy.scenario import load
 from edgora.deploy.setup.founding import read_member
 from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.lab.benchmarks.transactions import NO_RATE_LIMITS
+from edgora.lab.experiments.node_costs import read_costs
 from support.platforms import web
 from support.platforms.waiting import until_served
 
@@ -91,6 +92,28 @@ async def test_tasks_are_measured_from_the_picture_to_the_result(bench: Callable
     assert 0 < spine["p50_ms"] <= spine["p99_ms"]
     assert all(spine["cpu_ms"][part] > 0 for part in ("consensus", "api", "client"))
     assert spine["checks"] > 4
+
+
+async def test_the_metrics_of_each_node_add_up_to_what_the_system_says(nodes: NodeProcesses) -> None:
+    urls = list(nodes.urls.values())
+    async with AsyncClient(urls) as ue:
+        await ue.fund(10**15)
+        await ue.compute(order_for_kernel("hashpuzzle", b"", {}))
+    before_ms = nodes.cpu_ms()
+    readings = []
+    for url in urls:
+        while (costs := (await read_costs([url]))[0]) is None:  # a busy machine may miss the two seconds
+            continue
+        readings.append(costs.values)
+    after_ms = nodes.cpu_ms()
+    for labels, kinds in ((["consensus"], ["consensus"]), (["api", "workers"], ["api", "sandbox"])):
+        told_ms = 1000 * sum(values["cpu_s", label] for values in readings for label in labels)
+        # A millisecond is for the rounding of floats.
+        assert sum(before_ms[kind] for kind in kinds) - 1 <= told_ms <= sum(after_ms[kind] for kind in kinds) + 1
+    for values in readings:
+        assert ("cpu_s", "launcher") not in values
+        assert min(values["memory_bytes", "api"], values["memory_bytes", "consensus"]) > 2**20
+        assert min(values["sent_bytes", "consensus"], values["received_bytes", "consensus"]) > 65 * 3  # signatures
 
 
 # ---- a server whose disk is gone -----------------------------------------------------------------------------------------------

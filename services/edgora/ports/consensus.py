@@ -20,6 +20,7 @@ __all__ = [
     "Admission",
     "CheckpointView",
     "Consensus",
+    "ConsensusCosts",
     "ConsensusStatus",
     "EvidenceView",
     "PeerHandler",
@@ -114,6 +115,17 @@ class EvidenceView(msgspec.Struct, frozen=True):
     """The accused validator's server id; None if it is the index."""
 
 
+class ConsensusCosts(msgspec.Struct, frozen=True):
+    """What the consensus process has sent and received since its start."""
+
+    pid: int = 0
+    """Its process id, by which the API process reads its processor time and memory; 0 if it is simulated."""
+    sent_bytes: int = 0
+    received_bytes: int = 0
+    messages: dict[str, int] = {}
+    """The messages that the replica has sent, by the name of their class. A broadcast counts once for each peer."""
+
+
 class ConsensusStatus(msgspec.Struct, frozen=True):
     """The state of this replica, including what it waits for. The REST API and the CLI turn it into sentences."""
 
@@ -169,6 +181,7 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     """`alarm` as cause and fix."""
     used_tickets: tuple[Ticket, ...] = ()
     """The tickets of the restarts that a quorum has certified."""
+    costs: ConsensusCosts = msgspec.field(default_factory=ConsensusCosts)
 
 
 PeerHandler = Callable[[int, bytes], Awaitable[bytes]]

@@ -70,6 +70,9 @@ class NotThere(Unavailable):
 
 
 class PeerApi(Protocol):
+    received_bytes: int
+    """The size of all bodies that `get` has read."""
+
     async def get(
         self, base_url: str, path: str, limit: int, timeout_s: float, headers: Mapping[str, str] | None = None
     ) -> bytes:

@@ -33,6 +33,9 @@ class LinkView(NamedTuple):
     """The reason why either side refused the latest connection attempt; empty if it was not refused."""
     dropped_frames: int
     """The number of frames to this peer that the egress queue has dropped since the transport started."""
+    sent_bytes: int = 0
+    """The bytes of all frames to this peer since then, without handshakes and the overhead of TLS."""
+    received_bytes: int = 0
 
 
 class Registration(NamedTuple):

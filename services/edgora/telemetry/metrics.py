@@ -15,6 +15,7 @@ from prometheus_client.exposition import generate_latest
 
 from edgora.ports.consensus import ConsensusStatus
 from edgora.ports.store import StoredBlock
+from edgora.telemetry.costs import CostCollector
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market import events as market_events
 from edgora.wire.market.transactions import ResultCode, TaskState, code_name
@@ -45,6 +46,8 @@ class NodeMetrics:
     def __init__(self) -> None:
         self.registry = CollectorRegistry()
         registry = self.registry
+        self.costs = CostCollector()
+        registry.register(self.costs)
         self._events = Counter("edgora_events", "Ledger events by type", ["type"], registry=registry)
         self._receipts = Counter("edgora_receipts", "Receipts by kind and code", ["kind", "code"], registry=registry)
         self._blocks = Counter("edgora_blocks", "Blocks applied by the API process", registry=registry)
@@ -189,6 +192,7 @@ class NodeMetrics:
 
         `running` is the number of tasks that this node is running, and `streams` that of its open event streams.
         """
+        self.costs.consensus = status.costs
         for reason in _WAIT_REASONS:
             self._waiting.labels(reason).set(reason == status.waiting)
         copied_fields = ("validators", "quorum", "committed_height", "view", "view_changes", "pool_txs")
@@ -204,11 +208,11 @@ class NodeMetrics:
             }
         )
 
-    def exposition(self) -> bytes:
-        """Return all metrics in the Prometheus text format 0.0.4."""
+    def exposition(self, names: Sequence[str] = ()) -> bytes:
+        """Return the series with these `names`, by default all, in the Prometheus text format 0.0.4."""
         for (counter, labels), count in self._pending_counts.items():
             (counter.labels(*labels) if labels else counter).inc(count)
         self._pending_counts.clear()
         self._gauges["height"].set(self._height)
-        text: bytes = generate_latest(self.registry)
+        text: bytes = generate_latest(self.registry.restricted_registry(names) if names else self.registry)
         return text

@@ -45,6 +45,7 @@ class Peer:
         """The validator's server id, its Ethereum address, and its public TLS key."""
         self.queue = EgressQueue()
         self.connections: dict[TrafficClass, Connection] = {}
+        self.sent_bytes = self.received_bytes = 0
         self.boot_nonce = 0
         """The random number that the peer drew at its start. It exposes a second node that runs with the same key."""
         self.heard_at: float | None = None

@@ -227,6 +227,8 @@ class Links:
                 heard_ms_ago=None if peer.heard_at is None else int((now - peer.heard_at) * 1000),
                 refused=peer.failure_reason,
                 dropped_frames=peer.queue.dropped,
+                sent_bytes=peer.sent_bytes,
+                received_bytes=peer.received_bytes,
             )
             for peer in self._peers.values()
         ]
@@ -269,6 +271,7 @@ class Links:
                 await asyncio.sleep(allowance.write(len(batch)))
             connection.sent_at = self._now()
             connection.stream.write(batch)
+            peer.sent_bytes += len(batch)
             connection.is_writing = True
             await connection.stream.drain()
             connection.is_writing = False
@@ -299,6 +302,7 @@ class Links:
                 connection.heard_at = self._now()
             content, connection.is_reading = b"".join(pieces), False
             connection.heard_at = peer.heard_at = self._now()
+            peer.received_bytes += HEADER.size + length
             if kind == traffic and not is_ignored:  # a data frame: its kind is the number of its traffic class
                 # Suspend the silence timeout: no frames are read while the receiver is busy.
                 connection.heard_at = math.inf

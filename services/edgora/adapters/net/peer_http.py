@@ -28,6 +28,7 @@ class PeerHttp:
     """A `ports.files.PeerApi`."""
 
     def __init__(self, transport: httpx2.AsyncBaseTransport | None = None) -> None:
+        self.received_bytes = 0
         timeout = httpx2.Timeout(None, connect=_CONNECT_S)
         # `_read_body` counts each reply against the limit of its request.
         self._http = async_http_client(
@@ -39,12 +40,17 @@ class PeerHttp:
     ) -> bytes:
         if not url_origin(base_url) or any(mark in base_url for mark in "?#@"):  # they would cut our path off
             raise Unavailable("its key document has no usable URL")
+
+        def on_bytes(count: int) -> None:
+            self.received_bytes += count
+            postpone(timeout, count, timeout_s)
+
         try:
             async with asyncio.timeout(timeout_s) as timeout:
                 for _ in range(_BUSY_TRIES):
                     async with self._http.stream("GET", base_url.rstrip("/") + path, headers=headers) as response:
                         if response.status_code != HTTPStatus.TOO_MANY_REQUESTS:
-                            return await _read_body(response, limit, lambda count: postpone(timeout, count, timeout_s))
+                            return await _read_body(response, limit, on_bytes)
                     await asyncio.sleep(_BUSY_PAUSE_S)
         except TimeoutError:
             raise Unavailable(f"its answer stands still for {timeout_s:.0f} s, or only trickles") from None

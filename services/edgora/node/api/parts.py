@@ -49,7 +49,7 @@ def create_app(
     services: Services,
     rate_limits: RateLimits,
     skipped: Mapping[int, Sequence[Skipped]],
-    metrics_text: Callable[[], Awaitable[bytes]],
+    metrics_text: Callable[[Sequence[str]], Awaitable[bytes]],
     false_outputs: MutableMapping[bytes, bytes] | None = None,
 ) -> FastAPI:
     """`false_outputs` takes the lies that are asked for; None if the scenario allows no faults."""

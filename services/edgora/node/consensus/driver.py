@@ -15,7 +15,7 @@ Rule 4: after a failed write or fsync, the driver produces no more output. The p
 
 import asyncio
 import logging
-from collections import deque
+from collections import Counter, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import NamedTuple, Protocol
@@ -138,6 +138,8 @@ class Driver:
         self.alarm: str | None = None
         """Why the replica has stopped voting for good, or None."""
         self.view_changes = 0
+        self.sent_messages = Counter[str]()
+        """By the name of their class, once for each receiver."""
         self.steps: deque[ViewStep] = deque(maxlen=_KEPT_VIEW_STEPS)
         """The last views that the replica left and entered."""
         self.checkpoints: deque[CheckpointView] = deque(maxlen=_KEPT_CHECKPOINTS)
@@ -478,11 +480,10 @@ class Driver:
         for send in sends:
             data = encode_message(send.message)
             traffic = traffic_class(send.message)
-            if send.dest == ALL:
-                for peer in self._transport.peers:
-                    self._transport.send(peer, traffic, data)
-            else:
-                self._transport.send(send.dest, traffic, data)
+            peers = self._transport.peers if send.dest == ALL else (send.dest,)
+            self.sent_messages[type(send.message).__name__] += len(peers)
+            for peer in peers:
+                self._transport.send(peer, traffic, data)
 
     def _on_stored(self, jobs: Sequence[StoreJob]) -> None:
         """Send the messages that waited for these jobs (rule 3), and wake the readers of `heights`."""

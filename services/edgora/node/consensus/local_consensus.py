@@ -1,11 +1,20 @@
 """Implements `ports.consensus.Consensus` for a replica in the same process and event loop."""
 
+import os
 from collections.abc import AsyncIterator, Sequence
 from functools import partial
 
 from edgora.node.consensus.driver import Driver
 from edgora.node.consensus.relay import Relay
-from edgora.ports.consensus import Admission, ConsensusStatus, EvidenceView, PeerHandler, PhaseMark, VoterView
+from edgora.ports.consensus import (
+    Admission,
+    ConsensusCosts,
+    ConsensusStatus,
+    EvidenceView,
+    PeerHandler,
+    PhaseMark,
+    VoterView,
+)
 from edgora.ports.store import PastBlock
 from edgora.ports.transport import Transport
 from edgora.wire.consortium.key_document import ServerMetadata
@@ -115,6 +124,12 @@ class LocalConsensus:
             last_batch=replica.last_batch,
             halt_trouble=replica.halt_trouble,
             used_tickets=replica.used_tickets,
+            costs=ConsensusCosts(
+                pid=os.getpid(),
+                sent_bytes=sum(link.sent_bytes for link in all_links),
+                received_bytes=sum(link.received_bytes for link in all_links),
+                messages=dict(driver.sent_messages),
+            ),
         )
 
     async def restart(self, ticket: Ticket) -> str:

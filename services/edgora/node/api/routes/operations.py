@@ -20,6 +20,9 @@ __all__ = ["lie_router", "router", "tolerance_router"]
 _METRICS_MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 _OrderId = Annotated[str, Query(max_length=64, description="Any random text. An order with the same id is paid once.")]
+_SeriesNames = Annotated[
+    tuple[str, ...], Query(alias="name[]", max_length=64, description="Only the series with these names.")
+]
 _Voting = Annotated[
     bool, Query(description="Count the node as ready only while it votes, as a disruption budget must.")
 ]
@@ -27,7 +30,7 @@ _Voting = Annotated[
 
 def router(
     check_readiness: Callable[[], Awaitable[rest.Health]],
-    render_metrics: Callable[[], Awaitable[bytes]],
+    render_metrics: Callable[[Sequence[str]], Awaitable[bytes]],
     faucet: Faucet | None,
     installers: Sequence[Callable[[str], rest.Installation | None]] = (),
     *,
@@ -59,9 +62,9 @@ def router(
         responses={200: {"content": {"text/plain": {"schema": {"type": "string"}}}}},
         name="metrics",
     )
-    async def get_metrics() -> Response:
+    async def get_metrics(names: _SeriesNames = ()) -> Response:
         """This node's metrics in the Prometheus text format."""
-        return Response(await render_metrics(), headers={"Content-Type": _METRICS_MEDIA_TYPE})
+        return Response(await render_metrics(names), headers={"Content-Type": _METRICS_MEDIA_TYPE})
 
     # A fleet is a set of simulated UEs. They "follow" a research paper if they use its method.
     @routes.get("/v1/positions")
