@@ -490,6 +490,23 @@ async def test_openapi_names_every_route(platform: Platform) -> None:
         assert name in document["components"]["schemas"]
 
 
+async def test_openapi_explains_the_fields_that_run_a_task(platform: Platform) -> None:
+    schemas = (await platform.clients[0].get("/openapi.json")).json()["components"]["schemas"]
+    walkthrough = (
+        "Info MarketParams FaucetOrder Account Lane ServerList Server Advert KeyDocument InputUpload OfferBody "
+        "LongOfferPart OfferFile JweEnvelope JweRecipient JweRecipientHeader StoredInput TaskSubmission VoucherBody "
+        "TaskAccepted TaskDelivery Task Result TaskProofs Proof SealedResult"
+    )
+    fields = {f"{name}.{key}": one for name in walkthrough.split() for key, one in schemas[name]["properties"].items()}
+    assert [name for name, one in fields.items() if not one.get("description")] == []
+    amounts = [
+        name for name, one in fields.items() if schemas["VoucherBody"]["properties"]["cap"]["pattern"] in str(one)
+    ]
+    assert [name for name in amounts if "wei" not in fields[name]["description"].lower()] == []
+    assert "gwei per million fuel" in fields["OfferBody.price"]["description"]
+    assert "Unix milliseconds" in fields["OfferBody.deadline_ms"]["description"]
+
+
 async def test_the_contract_does_not_change_silently(platform: Platform) -> None:
     """The served document equals the stored one; EDGORA_REWRITE=1 stores the new one, to be reviewed as a diff."""
     served = (await platform.clients[0].get("/openapi.json")).json()

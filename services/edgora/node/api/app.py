@@ -13,6 +13,7 @@ from fastapi.openapi.utils import get_openapi
 from pydantic import TypeAdapter
 
 from edgora.api_pages import api_pages
+from edgora.node.api.field_docs import describe_fields
 from edgora.node.api.middleware.compression import CompressionMiddleware
 from edgora.node.api.middleware.cors import CorsMiddleware
 from edgora.node.api.middleware.http_methods import HttpMethodsMiddleware
@@ -135,6 +136,7 @@ def _openapi(app: FastAPI, routers: Sequence[APIRouter]) -> dict[str, Any]:
                 _correct_statuses(method, operation)
         for unused in ("HTTPValidationError", "ValidationError"):
             document["components"]["schemas"].pop(unused, None)
+        describe_fields(document["components"]["schemas"])
         app.openapi_schema = document
     return app.openapi_schema
 

@@ -80,7 +80,9 @@ class PositionList:
 class FaucetOrder:
     __pydantic_config__ = STRICT
     address: Hex20
-    wei: Wei = "1000000000000000000"  # 1 ether
+    """The account whose deposit gets the money."""
+    wei: Wei = "1000000000000000000"
+    """The amount in wei; one ether by default."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,7 +90,9 @@ class FaucetReceipt:
     """A deposit that was mined on the chain. The ledger counts it once a quorum of validators has attested it."""
 
     address: Hex20
+    """The account whose deposit got the money."""
     wei: Wei
+    """The amount in wei."""
     chain_tx: Hex32
     """All zeros if an earlier attempt with the same `id` turns out to have paid."""
 

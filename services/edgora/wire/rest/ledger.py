@@ -447,11 +447,18 @@ class Proof:
     """
 
     name: Literal["TASK", "RESULT_HASH", "SETTLEMENT", "TX", "RECEIPT"]
+    """The kind of the transaction, or TX or RECEIPT outside a task's proofs."""
     tx_hash: Hex32
+    """The EIP-712 digest of the transaction."""
     kind: Literal["receipt", "tx"]
+    """Whether it proves the transaction's content, or the ledger's receipt for it."""
     height: int
+    """The height of the block that holds the transaction."""
     certified_height: int
     """The height of the header that the proof's certificate signs."""
     epoch: int
+    """The epoch whose validators have signed the certificate."""
     proof: Hex
+    """The proof in canonical MessagePack."""
     receipt: Receipt | None
+    """The proven receipt in JSON, if `kind` is receipt."""

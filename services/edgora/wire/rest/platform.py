@@ -64,6 +64,7 @@ class MarketParams:
     margin_ms: int
     exit_delay_s: int
     gas_price: int = 0
+    """Gwei that users pay per million units of gas. 0 makes settling free."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -227,35 +228,49 @@ class Info:
     """What a client needs before its first offer. Compute deadlines from `time_ms`, not from your own clock."""
 
     version: str
+    """The release of this node."""
     time_ms: int
-    """The current time by this node's clock."""
+    """The current time by this node's clock, in Unix milliseconds."""
     height: int
+    """The ledger height that this response reflects."""
     header_time_ms: int
-    """Ledger time, which is the header time of block `height`."""
+    """Ledger time, which is the header time of block `height`, in Unix milliseconds."""
     epoch: int
     """The number of the current epoch, a period with one set of validators."""
     server: int
     """The number of the answering server."""
     consortium_id: int
+    """The chain id in the ledger's EIP-712 domain."""
     genesis_id: Hex32
+    """The hash that names the consortium. It is the salt of both EIP-712 domains."""
     genesis: Hex
     """The genesis document in canonical MessagePack. Its keccak hash is `genesis_id`."""
     chain_id: int
+    """The id of the chain that pays, which is part of the market's EIP-712 domain."""
     market_address: Hex20
+    """The address of the payment contract."""
     validators: list[Hex20]
+    """The addresses of the current validators, by index."""
     quorum: int
+    """The number of validators whose signatures certify a block."""
     chain_seen: bool
     """Whether the validators saw the chain recently enough to admit tasks paid by voucher (contracts.md 9)."""
     development: bool
     """Whether POST /v1/dev/faucet is available."""
     params: MarketParams
+    """The parameters of the market."""
     consensus: ConsensusParams
+    """The parameters of the ledger."""
     limits: Limits
+    """The largest tasks and requests that are taken."""
     rules: Rules
+    """The version of the rules."""
     membership: Membership
+    """The validators, and changes to them."""
     chain_lag_s: int = 0
     """How long a deposit or a lock must be on the chain until it has enough confirmations to count."""
     runtimes: list[Runtime] = field(default_factory=list)
+    """The runtimes that an offer can name."""
     max_credit: int | None
     """The most to which a quorum can raise `params.credit0` with the servers' stakes. It may be null under old rules."""
     credit_votes: dict[str, int] = field(default_factory=dict)
@@ -275,11 +290,15 @@ class KeyDocument:
     """A server's metadata. `document` is its canonical encoding, whose keccak hash is the certified `meta_hash`."""
 
     document: Hex
+    """The document in canonical MessagePack. Take keys from it, after checking its hash."""
     meta_hash: Hex32
+    """The keccak hash of `document`."""
     signer: Hex20
+    """The address with which the server signs."""
     rsa_spki: Hex
     """The RSA public key that inputs are sealed to, as SubjectPublicKeyInfo DER."""
     link_key: Hex
+    """The public key of its links to other nodes, as SubjectPublicKeyInfo DER."""
     public_url: str
     """The server's REST address for clients."""
     network_url: str
@@ -312,12 +331,13 @@ class Advert:
     slots: int
     """The number of tasks that the server runs in parallel."""
     ask: int
-    """The lowest price that the server accepts, in gwei per Mfuel, rounded up."""
+    """The lowest price that the server accepts, in gwei per million fuel, rounded up."""
     uplink: int
     """Bytes per second."""
     forward: Wei
     """Wei per KiB of input that the server forwards to the server that computes the task."""
     until_ms: int
+    """When the advert expires, in Unix milliseconds."""
     terms: Terms | None = None
     """Null for a paced server that has only the classic runtime, with the engine of the genesis document."""
 
@@ -339,12 +359,17 @@ class Reputation:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Server:
     id: int
+    """The server's number, as an offer's `source` names it."""
     signer: Hex20
+    """The address with which the server signs."""
     meta_hash: Hex32
+    """The keccak hash of its key document."""
     live: bool
+    """Whether it sells now."""
     bonded: bool
     """Registered on the contract and not unbonding."""
     advert: Advert | None
+    """What it sells, and at which price. Null if it has no advert."""
     credit: int
     """The fuel that the server may hold at once."""
     used: int
@@ -352,8 +377,9 @@ class Server:
     tasks: int
     """The number of tasks that are assigned to the server now."""
     earned: Wei
-    """The server's earnings from the settled tasks that this node has seen."""
+    """The server's earnings from the settled tasks that this node has seen, in wei."""
     reputation: Reputation
+    """How its tasks have ended."""
     keys: KeyDocument | None
     """Null until this node has obtained a document that matches `meta_hash`."""
     position_m: list[float] | None
@@ -379,51 +405,61 @@ class Server:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerList:
     items: list[Server]
+    """The servers, by id."""
     height: int
+    """The ledger height that this response reflects."""
     time_ms: int
+    """The time that this response reflects, in Unix milliseconds."""
     proof: Hex | None = None
     """For certified reads, the proofs of all servers' records and terms, as `wire.ledger.state_proof.StateProofs`."""
     cursor: str | None = None
+    """Pass it as `cursor` to get the next page. Null on the last page."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Lane:
     lane: int
+    """The number of the lane."""
     next_seq: int
+    """The `seq` of its next transaction."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Voucher:
     cap: Wei
-    """The user lets the contract pay its tasks from the deposit until `Account.spent` reaches this total."""
+    """The user lets the contract pay its tasks from the deposit until `Account.spent` reaches this total, in wei."""
     valid_until_s: int
+    """When the voucher expires, in Unix seconds of the chain."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Account:
-    """The ledger's record of an address.
-
-    `known` is false if the address has no deposit, lock or server. Its transactions then fail with UNKNOWN_SENDER.
-    """
+    """The ledger's record of an address."""
 
     address: Hex20
+    """The account's address."""
     known: bool
+    """False if the address has no deposit, lock or server. Its transactions then fail with UNKNOWN_SENDER."""
     balance: Wei
+    """What is left of the deposit, in wei."""
     spent: Wei
-    """The total ever paid from the deposit."""
+    """The total ever paid from the deposit, in wei."""
     reserved: Wei
-    """The maximum cost of the unfinished tasks that are paid by voucher."""
+    """The maximum cost of the unfinished tasks that are paid by voucher, in wei."""
     free: Wei
-    """`balance - reserved`. The maximum cost of the next task paid by voucher must not exceed this amount."""
+    """`balance - reserved`, in wei. The maximum cost of the next task paid by voucher must not exceed this amount."""
     voucher: Voucher | None
+    """The voucher that the ledger holds for the account, if any."""
     exit_at_ms: int | None
-    """The time from which a requested exit, the withdrawal of the deposit, can be paid. Null if no exit is pending."""
+    """When a requested withdrawal of the deposit can be paid, in Unix milliseconds. Null if none is pending."""
     unfinished: int
     """The number of unfinished tasks that are paid by voucher."""
     lanes: list[Lane]
     """The account's independent sequences of transactions, each with its next number."""
     height: int
+    """The ledger height that this response reflects."""
     time_ms: int
+    """The time that this response reflects, in Unix milliseconds."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

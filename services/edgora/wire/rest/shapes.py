@@ -119,12 +119,14 @@ STRICT = {"extra": "forbid"}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Problem:
-    """An error response (RFC 9457). `detail` says what was wrong, and with which value. `fix` says what to do."""
+    """An error response (RFC 9457)."""
 
     type: str
     """urn:edgora:problem:<code>"""
     title: str
+    """A short name of the error."""
     status: int
+    """The HTTP status."""
     code: str
     """The `code` of a class in `wire.errors`.
 
@@ -132,12 +134,15 @@ class Problem:
     rule_refused, unavailable, unknown, broken and internal.
     """
     detail: str
+    """What was wrong, and with which value."""
     field: str | None = None
     """Path of the input at fault, e.g. offer.fuel_limit or query.limit."""
     fix: str | None = None
+    """What to do about it."""
     rule: str | None = None
     """The name of the receipt's code, if the ledger or the market refused the transaction."""
     retry_after_s: int | None = None
+    """Seconds to wait before sending the request again."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -154,14 +159,18 @@ class ReasonBody:
 class JweRecipientHeader:
     __pydantic_config__ = STRICT
     alg: Literal["RSA-OAEP-256"]
+    """RSA-OAEP with SHA-256, also in MGF1."""
     kid: Text
+    """The keccak hash of the recipient's RSA key in DER, in 0x-hex."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JweRecipient:
     __pydantic_config__ = STRICT
     header: JweRecipientHeader
+    """The algorithm, and the key that it uses."""
     encrypted_key: B64
+    """The content key of 32 bytes, encrypted to the recipient, in base64url."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -170,20 +179,28 @@ class JweEnvelope:
 
     __pydantic_config__ = STRICT
     protected: B64
+    """The header {"enc":"A256GCM"} in base64url."""
     aad: B64
+    """Five words of 32 bytes in base64url: chain id, genesis id, and the offer's `ue`, `nonce` and `module_digest`."""
     iv: B64
+    """The 12 bytes of AES-GCM's nonce, in base64url."""
     ciphertext: B64
+    """The encrypted bytes without the tag, in base64url."""
     tag: B64
+    """The 16 bytes of AES-GCM's tag, in base64url."""
     recipients: list[JweRecipient]
+    """Who can open it. An input is sealed to its source."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OfferFile:
-    """A file that a task reads. `size` is that of its plaintext, in bytes."""
+    """A file that a task reads."""
 
     __pydantic_config__ = STRICT
     id: Hex32
+    """The id under which the file was uploaded."""
     size: U64
+    """The size of its plaintext, in bytes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -194,12 +211,15 @@ class LongOfferPart:
     fine_price: U32
     """Wei per fuel. The offer's `price` is this in gwei per Mfuel, rounded up."""
     run_ms: U32
-    """The most processor time of a run."""
+    """The most processor time of a run, in milliseconds."""
     runs: U8
     """How many runs the reserve covers."""
     module_bytes: U32
+    """The size of the module, in bytes."""
     runtime: Annotated[str, Shape(max_length=256)]
+    """The name of one of `Info.runtimes`. The empty name is the classic runtime, which runs WASI commands."""
     files: list[OfferFile]
+    """The uploaded files that the task reads."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -208,20 +228,34 @@ class OfferBody:
 
     __pydantic_config__ = STRICT
     ue: Hex20
+    """The address of the account that signs and pays."""
     nonce: U64
+    """A random number that makes the offer unique. Keep it below 2^53, which JavaScript can read."""
     module_digest: Hex32
+    """The keccak hash of the module."""
     input_digest: Hex32
+    """The keccak hash of the sealed input's iv, ciphertext and tag."""
     input_octets: U32
+    """The size of the input's plaintext, in bytes."""
     output_octets: U32
+    """The most bytes that the task may write."""
     memory_pages: U16
+    """The most memory that the task may use, in pages of 65,536 bytes."""
     fuel_limit: U48
+    """The most fuel that a run may use. One unit is about one instruction of WebAssembly."""
     price: U32
+    """The price of computing, in gwei per million fuel. Servers that ask more do not get the task."""
     desired_ms: U32
+    """How many milliseconds the task should take. The executor's reputation is measured against it."""
     deadline_ms: U48
+    """When the task must be done, in Unix milliseconds. Compute it from `Info.time_ms`."""
     result_key: Hex32
+    """The keccak hash of the RSA key that the result is sealed to, in DER."""
     key_commit: Hex32
+    """HMAC-SHA256 of "edgora key" under the input's content key."""
     source: U16
     flags: U8
+    """A sum of bits. With 1 auditors may see the task, with 2 a lock pays for it, and with 4 it is always verified."""
     long: LongOfferPart | None = None
     """Null for the short offer, which every version of the rules takes."""
 
@@ -230,5 +264,8 @@ class OfferBody:
 class VoucherBody:
     __pydantic_config__ = STRICT
     cap: Wei
+    """The total, in wei, that the contract may ever have taken from the deposit: spent, reserved, and this task."""
     valid_until_s: U40
+    """When the voucher expires, in Unix seconds of the chain."""
     signature: Hex65
+    """The account's signature over Voucher(cap, validUntil) in the market domain."""

@@ -54,9 +54,11 @@ class InputUpload:
 
     __pydantic_config__ = STRICT
     offer: OfferBody
+    """The task that the input belongs to."""
     envelope: JweEnvelope
+    """The sealed MessagePack array of the arguments and the standard input."""
     result_key: Hex
-    """SPKI DER of the RSA key whose hash the offer names."""
+    """The RSA-3072 public key that the result is sealed to, as SubjectPublicKeyInfo DER."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,9 +69,13 @@ class StoredInput:
     """
 
     task: Hex32
+    """The task's id, which is the EIP-712 digest of its offer."""
     server: int
+    """The source's id."""
     stored: Hex65
+    """The source's signature, which the submission must carry."""
     keep_until_ms: int
+    """Until when the source keeps the input, in Unix milliseconds."""
     account: Account
     """The server's current view of the device's account, for building the next voucher and transaction."""
     keeps_snippets: bool = False
@@ -84,14 +90,21 @@ class TaskSubmission:
 
     __pydantic_config__ = STRICT
     offer: OfferBody
-    stored: Hex65  # the source's signature, from `StoredInput`
+    """The same offer as in the upload of the input."""
+    stored: Hex65
+    """The source's signature, from `StoredInput`."""
     voucher: VoucherBody | None = None
+    """The permission to pay from the deposit. Null if a lock pays."""
     lane: U32
+    """The number of one of the account's independent sequences of transactions, such as 0."""
     seq: U64
+    """The transaction's number in its lane, from 0. `Account.lanes` has the next."""
     valid_until_height: U64
+    """The height of the last block that may hold the transaction."""
     signature: Hex65
     """The device's signature over Tx(2, ue, lane, seq, validUntil, payload) in the ledger domain."""
-    result_key: Hex  # as in `InputUpload`
+    result_key: Hex
+    """The RSA-3072 public key that the result is sealed to, as SubjectPublicKeyInfo DER."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,9 +139,13 @@ class Result:
     """The result that the executor filed. `cipher_digest` is null if the result code leaves nothing to fetch."""
 
     code: str
+    """How the run ended: OK, or a failure such as TRAP or OUT_OF_FUEL."""
     result_digest: Hex32
+    """The keccak hash of the salt, the code and the output."""
     cipher_digest: Hex32 | None
+    """The keccak hash of the sealed result's iv, ciphertext and tag."""
     fuel_used: int
+    """The fuel that the run has used."""
     holders: list[int]
     """The servers that store the sealed result."""
 
@@ -136,37 +153,48 @@ class Result:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Task:
     id: Hex32
+    """The task's id, which is the EIP-712 digest of its offer."""
     offer: OfferBody
+    """The offer, as it was signed."""
     state: TaskStateName
+    """A paid task goes through OPEN, ASSIGNED, DONE, FINAL, CERTIFIED and SETTLED. In other states it is not paid."""
     executor: int | None
-    round: int | None  # the allocation round that assigned the task
+    """The id of the server that computes the task. Null until it is assigned."""
+    round: int | None
+    """The allocation round that assigned the task."""
     opened_ms: int
+    """When the ledger took the task, in Unix milliseconds."""
     assigned_ms: int | None
+    """When the task was assigned, in Unix milliseconds."""
     done_ms: int | None
+    """When its result was filed, in Unix milliseconds."""
     reopened: int
     """How often the task went back to OPEN after it was assigned."""
     maximum: Wei
-    """The amount reserved: fuel limit x price for each run, plus the largest settlement fee if users pay for gas."""
+    """The wei reserved: fuel limit x price for each run, plus the largest settlement fee if users pay for gas."""
     amount: Wei
-    """The cost of the task: fuel charged x price, plus the pay of auditors that the device's run or request needed.
+    """The cost of the task in wei: fuel charged x price, plus the pay of auditors that the device's run or request needed.
 
     It is 0 until the task is FINAL, and for tasks that end without pay.
     """
     settling: Wei = "0"
-    """The task's share of the settlement gas, on top of `amount`. It is 0 until SETTLED, and if gas is free."""
+    """The task's share of the settlement gas in wei, on top of `amount`. It is 0 until SETTLED, and if gas is free."""
     result: Result | None
-    batch: int | None  # the settlement batch that pays for the task
+    """Null until the executor has filed one."""
+    batch: int | None
+    """The settlement batch that pays for the task."""
     reason: ReasonBody | None
     """Why the task ended in this state."""
     why: str
     """One sentence that says what the task is waiting for, or how it ended."""
     tx_hash: Hex32 | None
+    """The EIP-712 digest of the transaction that submitted the task."""
     trace_id: str
     """The W3C trace id, which is the first 16 bytes of the task's id."""
     height: int
     """The ledger height that this response reflects."""
     cost: Wei | None = None
-    """While the task is DONE, the least that it will cost. Afterwards `amount`. Null before there is a result."""
+    """While the task is DONE, the least wei that it will cost. Afterwards `amount`. Null before there is a result."""
     cancelling: bool = False
     """Whether the device has cancelled the running task, and its executor has yet to file how far it got."""
     confirmed_by: list[int] = field(default_factory=list)
@@ -180,8 +208,11 @@ class TaskAccepted:
     """The ledger accepted the task with receipt code 0. Sending the same request again gives the same response."""
 
     task: Task
+    """The task as the ledger has it now."""
     tx_hash: Hex32
+    """The EIP-712 digest of the transaction."""
     height: int
+    """The height of the block that holds the transaction."""
     location: str
     """/v1/tasks/{id}"""
 
@@ -234,12 +265,19 @@ class TaskProgress:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SealedResult:
     task: Hex32
+    """The task's id, which is the EIP-712 digest of its offer."""
     code: str
+    """How the run ended: OK, or a failure such as TRAP or OUT_OF_FUEL."""
     result_digest: Hex32
+    """The keccak hash of the salt, the code and the output."""
     cipher_digest: Hex32
+    """The keccak hash of the sealed result's iv, ciphertext and tag."""
     fuel_used: int
+    """The fuel that the run has used."""
     envelope: JweEnvelope
+    """The sealed output. Its key follows from the input's content key."""
     holders: list[int]
+    """The ids of the servers that store the sealed result."""
     server: int
     """The server that supplied this copy of the result."""
     log: JweEnvelope | None = None
@@ -256,9 +294,11 @@ class TaskProofs:
     """
 
     task: Hex32
+    """The task's id, which is the EIP-712 digest of its offer."""
     validators: list[Hex20]
     """The validators of the last proof's epoch, by index."""
     items: list[Proof]
+    """The proofs of the task's own transactions."""
     confirmations: list[Proof] = field(default_factory=list)
     """If the offer asks for a verified result: both proofs of each auditor's RESULT_HASH that confirms it."""
 
@@ -268,7 +308,9 @@ class TaskDelivery:
     """Everything that a device needs from a finished task, in one response."""
 
     task: Task
+    """The task as the ledger has it now."""
     proofs: TaskProofs
+    """What a quorum has signed about the task."""
     result: SealedResult | None
     """Null unless `proofs` show that the result was filed, and confirmed if the offer asks for that."""
 
@@ -276,6 +318,10 @@ class TaskDelivery:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Module:
     digest: Hex32
+    """The keccak hash of the module."""
     octets: int
+    """Its size in bytes."""
     imports: list[str]
+    """The names that it imports."""
     exports: list[str]
+    """The names that it exports."""
