@@ -10,6 +10,7 @@ certified      valid headers, receipts and certificates, built without a ledger
 testbed        a deployed contract with registered servers and a fixed clock
 measure        the gas of each contract call: the committed gas table
 rows           what each row of that table means
+batches        the sizes of a sweep, and its CSV file
 functions      which functions that table leaves out
 call_file      the file in which a user adds calls
 own_calls      the gas of those calls

@@ -16,12 +16,14 @@ The chain must mine each transaction at once. Its state is restored afterwards.
 import asyncio
 import json
 from collections.abc import Mapping, Sequence
+from itertools import groupby, starmap
 from typing import NamedTuple
 
 from edgora.adapters.chain.anvil_chain import start_anvil
 from edgora.adapters.chain.chain_region import ensure_region
 from edgora.adapters.chain.contract_abi import interface
 from edgora.crypto.sign import SigningKey
+from edgora.gas.batches import PAID_SERVERS, BatchSize
 from edgora.gas.limits import BUDGETS
 from edgora.gas.stakes import measure_stakes
 from edgora.gas.testbed import (
@@ -53,7 +55,7 @@ from edgora.wire.chain.settlement import (
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Phase, Vote
 
-__all__ = ["BUDGETS", "gas_json", "measure_gas", "measure_on_fresh_anvil"]
+__all__ = ["BUDGETS", "gas_json", "measure_batches", "measure_gas", "measure_on_fresh_anvil"]
 
 _VALID_UNTIL_S = START_TIME_S + 86_400
 """The expiry of vouchers, locks and signed exits: a day after the start, later than any measurement."""
@@ -93,15 +95,15 @@ class _Case(NamedTuple):
     """The wei left in each lock after its task is paid."""
 
 
-_SINGLE_TASK = _Case("settle_1", tasks=1, ues=1)
+def _by_voucher(tasks: int, ues: int) -> _Case:
+    """The name seeds the inputs, so a sweep has the figures of the table wherever both have a batch."""
+    return _Case("settle_1" if tasks == 1 else f"settle_{tasks}x{ues}", tasks, ues)
+
+
+_SINGLE_TASK = _by_voucher(1, 1)
 _CASES = (
     _SINGLE_TASK,
-    _Case("settle_5x5", tasks=5, ues=5),
-    _Case("settle_10x10", tasks=10, ues=10),
-    _Case("settle_100x100", tasks=100, ues=100),
-    _Case("settle_100x10", tasks=100, ues=10),
-    _Case("settle_1000x10", tasks=1_000, ues=10),
-    _Case("settle_2000x100", tasks=2_000, ues=100),
+    *starmap(_by_voucher, ((5, 5), (10, 10), (100, 100), (100, 10), (1_000, 10), (2_000, 100))),
     _Case("settle_1_lock", locks=1),
     _Case("settle_5_locks", locks=5),
     _Case("settle_10_locks", locks=10),
@@ -128,11 +130,11 @@ def _section(testbed: Testbed, key: SigningKey, lines: Sequence[Line]) -> Sectio
 async def _case_payload(testbed: Testbed, case: _Case) -> Payload:
     """Make the deposits and open the locks that `case` needs, and return the payload of its batch."""
     rng = _SeededRandom(case.name)
-    servers = 1 if case.tasks + case.locks == 1 else 4
+    servers = 1 if case.tasks + case.locks == 1 else PAID_SERVERS
     sections = []
-    for number in range(case.ues):
+    for number, tasks in enumerate(BatchSize(case.tasks, case.ues).tasks_by_user):
         key = await _funded_ue(testbed, number)
-        sections.append(_section(testbed, key, [rng.line(servers) for _ in range(case.tasks // case.ues)]))
+        sections.append(_section(testbed, key, [rng.line(servers) for _ in range(tasks)]))
     locks = []
     for number in range(case.locks):
         ue = SigningKey.derived("gas lock ue")
@@ -146,11 +148,16 @@ async def _case_payload(testbed: Testbed, case: _Case) -> Payload:
     return Payload(rng.rows(servers), tuple(sections), tuple(locks))
 
 
+async def _measure_case(testbed: Testbed, case: _Case, name: str) -> int:
+    """Settle the batch of `case` and undo that. Record its gas under `name`, and return it."""
+    async with testbed.revert_afterwards():
+        await testbed.record_gas(name, await testbed.settle(await _case_payload(testbed, case)))
+    return testbed.table[name]
+
+
 async def _measure_settles(testbed: Testbed) -> None:
     for case in _CASES:
-        async with testbed.revert_afterwards():
-            payload = await _case_payload(testbed, case)
-            await testbed.record_gas(case.name, await testbed.settle(payload))
+        await _measure_case(testbed, case, case.name)
     async with testbed.revert_afterwards():
         payload = await _case_payload(testbed, _SINGLE_TASK)
         # A link is a further block header in the settlement's proof.
@@ -231,9 +238,7 @@ async def _measure_region(testbed: Testbed) -> None:
     testbed.table["begin"] = testbed.deploy_gas
     for case in _CASES:
         if case.name in {"settle_1", "settle_1000x10"}:
-            async with testbed.revert_afterwards():
-                settled = await testbed.settle(await _case_payload(testbed, case))
-                await testbed.record_gas(f"region_{case.name}", settled)
+            await _measure_case(testbed, case, f"region_{case.name}")
     async with testbed.revert_afterwards():
         shared_contract = market_address(SigningKey.derived("gas deployer 4").address)  # see `open_testbed`
         neighbour = await ensure_region(
@@ -314,6 +319,17 @@ async def measure_gas(anvil_url: str, profile: dict[str, dict[str, int]] | None 
         table["check_13"] = await _measure_check(testbed)
         await _measure_epoch(testbed, "advance_epoch_13")
     return table
+
+
+async def measure_batches(url: str, sizes: Sequence[BatchSize]) -> dict[BatchSize, int]:
+    """Return the gas of settling each batch, as the first of its contract. None of them may be impossible."""
+    await check_usable(url)
+    gas = {}
+    for validators, group in groupby(sizes, lambda size: size.validators):
+        async with open_testbed(url, validators) as testbed:
+            for size in group:
+                gas[size] = await _measure_case(testbed, _by_voucher(size.tasks, size.users), str(size))
+    return gas
 
 
 def measure_on_fresh_anvil(profile: dict[str, dict[str, int]] | None = None) -> dict[str, int]:

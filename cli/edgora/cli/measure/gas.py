@@ -1,6 +1,7 @@
 """`edgora gas`: what the contract's functions cost on a chain."""
 
 import asyncio
+import math
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated
@@ -46,6 +47,24 @@ def gas(
     calls: Annotated[
         Path | None, typer.Option("--calls", metavar="FILE", help="Also measure the calls in this TOML file.")
     ] = None,
+    sweep: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--sweep",
+            metavar="KEY=A,B,..",
+            help="Measure batches with these numbers of tasks, users or validators. Repeat to try all combinations.",
+        ),
+    ] = None,
+    out: Annotated[
+        Path | None, typer.Option("--out", metavar="DIR", help="Folder for a sweep's gas.csv and its plot.")
+    ] = None,
+    check: Annotated[
+        Path | None,
+        typer.Option("--check", metavar="FILE", help="Measure the rows of this gas.csv, and fail if one has grown."),
+    ] = None,
+    tolerance: Annotated[
+        float, typer.Option("--tolerance", metavar="PERCENT", help="How much a row may grow under --check.")
+    ] = 0,
     as_json: Json = False,
 ) -> CommandResult:
     """Measure the contract's gas on a temporary chain.
@@ -53,6 +72,13 @@ def gas(
     In a checkout, this first compiles the Solidity that has changed, and shows each figure before and after.
     Functions that no row measures are named below the table.
     """
+    if (sweep or check) and (compare or profile or least_task or save or calls or node is not None):
+        fix = "combine them only with --out, --tolerance and --rpc"
+        raise Refused("--sweep and --check make a table of their own", field="--sweep" if sweep else "--check", fix=fix)
+    if out and not (sweep or check):
+        raise Refused("--out takes the files of a sweep", field="--out", fix="add --sweep tasks=1,8,64")
+    if tolerance and not (check and 0 < tolerance < math.inf):
+        raise Refused("--tolerance is a percentage for --check", field="--tolerance", fix="give both, and 0 or more")
     if calls and (compare or least_task or save or node is not None):
         detail = "--calls adds rows only to the plain table and to --profile, and they are not saved"
         raise Refused(detail, field="--calls", fix="leave out --compare, --least-task, --save and --node")
@@ -84,9 +110,13 @@ def gas(
     if stale := stale_contracts():
         progress.out(f"compiling what has changed: {', '.join(stale)}", highlight=False)
         rebuild(stale)
+    url = with_scheme(rpc) if rpc else ""
+    if sweep or check:
+        from edgora.cli.measure.gas_sweep import gas_sweep
+
+        return gas_sweep(sweep, out, check, tolerance, url)
     own = read_calls(calls) if calls else None
     signatures = {name: call.signature for name, call in own.rows.items()} if own else {}
-    url = with_scheme(rpc) if rpc else ""
     gas_by_cause: dict[str, dict[str, int]] | None = {} if profile else None  # the measurement fills it in
     with progress.status(f"measuring on {shown_url(url) if url else 'anvil'}"):
         own_gas = measure_calls(own, url, gas_by_cause) if own else {}  # first, because one of them may be refused
