@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import get_args
 
 import psutil
@@ -82,7 +83,8 @@ class CostCollector:
             yield "consensus", psutil.Process(self.consensus.pid)
         with suppress(psutil.Error):
             launcher = api.parent()
-            if launcher and "node" in launcher.cmdline()[1:4]:  # `edgora node run`; `edgora up` serves all nodes
+            # The parent under `edgora up` serves all nodes, and counts for none.
+            if launcher and {("node", "run"), ("node", "join")} & set(pairwise(launcher.cmdline())):
                 yield "launcher", launcher
 
     def collect(self) -> Sequence[Metric]:

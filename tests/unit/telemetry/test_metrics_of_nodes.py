@@ -1,5 +1,7 @@
 """What alerts are made of: where consensus waits, and the ages that a node knows."""
 
+import subprocess
+import sys
 from types import SimpleNamespace
 from typing import Any
 
@@ -67,6 +69,26 @@ def test_figures_are_gauges_by_name() -> None:
     assert (lines(metrics)["edgora_round_age_seconds"], lines(metrics)["edgora_disk_free_octets"]) == (1.5, 7)
     with pytest.raises(KeyError):
         metrics.set_gauges({"nothing_of_the_kind": 1})
+
+
+def test_a_worker_counts_while_it_lives_and_its_time_after_its_end() -> None:
+    metrics = NodeMetrics()
+
+    def workers() -> tuple[float, float]:
+        metrics.costs.read_processes()
+        seen = lines(metrics)
+        return seen['process_cpu_seconds_total{process="workers"}'], seen[
+            'process_resident_memory_bytes{process="workers"}'
+        ]
+
+    burn = "import time\nwhile time.process_time() < 0.2: pass\nprint(flush=True)\ninput()"
+    before_s, _ = workers()
+    with subprocess.Popen([sys.executable, "-c", burn], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as worker:
+        worker.stdout.readline()
+        living_s, memory = workers()
+        worker.communicate(b"\n")
+    assert memory > 2**20
+    assert workers()[0] >= living_s > before_s + 0.1
 
 
 def health(now_ms: int, **market: Any) -> Health:
