@@ -28,13 +28,20 @@ class Arrivals(Protocol):
 
 
 class Poisson(StrictStruct, frozen=True):
-    rate_per_s: Positive = 2.0
-    """Of all the workload's phones together."""
+    rate_per_s: Positive | None = None
+    """Of all the workload's phones together: by default 2."""
+    per_s: Positive | None = None
+    """Of one phone."""
+
+    def __post_init__(self) -> None:
+        if self.rate_per_s and self.per_s:
+            raise ValueError("give rate_per_s for all phones together or per_s for each, not both")
 
     def times(self, seconds: float, ues: int, rng: np.random.Generator) -> Iterator[tuple[float, int]]:
+        rate_per_s = self.per_s * ues if self.per_s else self.rate_per_s or 2.0
         moments = np.zeros(1)
         while moments[-1] < seconds:
-            moments = moments[-1] + rng.exponential(1.0 / self.rate_per_s, _DRAWN_AT_ONCE).cumsum()
+            moments = moments[-1] + rng.exponential(1.0 / rate_per_s, _DRAWN_AT_ONCE).cumsum()
             senders = rng.integers(ues, size=_DRAWN_AT_ONCE)[moments < seconds]
             yield from zip(moments.tolist(), senders.tolist(), strict=False)
 
@@ -85,7 +92,7 @@ class OnOff(StrictStruct, frozen=True):
     def times(self, seconds: float, ues: int, rng: np.random.Generator) -> Iterator[tuple[float, int]]:
         period_s = self.on_s + self.off_s
         phases = rng.uniform(0, period_s, ues).tolist()
-        always = Poisson(self.per_s * ues).times(seconds, ues, rng)
+        always = Poisson(per_s=self.per_s).times(seconds, ues, rng)
         return ((at_s, ue) for at_s, ue in always if (at_s + phases[ue]) % period_s < self.on_s)
 
 

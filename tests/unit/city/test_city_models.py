@@ -124,6 +124,16 @@ def test_workloads_have_their_own_arrivals_phones_and_terms(tmp_path: Path) -> N
     assert [job[1:] for job in alone] == [job[1:] for job in poisson]
 
 
+def test_a_poisson_rate_for_each_phone_grows_with_the_fleet() -> None:
+    def jobs(ues: int, **arrivals: float) -> list[Any]:
+        return list(city_of(ues, workloads=[{"arrivals": arrivals}]).jobs)
+
+    assert jobs(4, per_s=0.5) == jobs(4, rate_per_s=2) == jobs(4)
+    assert jobs(16, per_s=0.5) == jobs(16, rate_per_s=8) != jobs(16)
+    with pytest.raises(Refused, match="not both"):
+        jobs(4, per_s=1, rate_per_s=1)
+
+
 OWN_MODELS = """
 import numpy as np
 class East:
