@@ -18,13 +18,16 @@ import pytest
 from pyarrow import parquet
 from typer.testing import CliRunner
 
+from edgora.allocator.outcomes import STAGES
 from edgora.cli import app
 from edgora.deploy.reports.money import Money
 from edgora.deploy.reports.rounds import RoundLine
 from edgora.deploy.reports.run import Latency, Report
 from edgora.kernels import names
 from edgora.lab.demo.loop_lag import mean_lag_ms
+from edgora.lab.experiments.sweep import report_metrics
 from edgora.ue.miner import MinedSlot
+from support.checks.columns import unexplained
 from support.checks.first_curl import OWN_PAGE, assert_allocator_solves, assert_own_page_is_admitted, printed_urls
 from support.platforms import web
 from support.platforms.waiting import until
@@ -86,12 +89,21 @@ def check_money(report: dict[str, Any]) -> None:
 
 
 def check_latencies(report: dict[str, Any], tasks: int) -> None:
-    for name in ("admit", "order", "allocate", "run", "deliver", "certify", "settle", "total"):
+    for name in ("admit", "open", "allocate", "execute", "deliver", "receipt", "settle", "total"):
         row = stage(report, name)
         assert 0 <= row["p50"] <= row["p99"], row
         assert row["what"]
         assert 0 < row["tasks"] <= tasks
     assert stage(report, "total")["p99"] > stage(report, "deliver")["p50"]
+
+
+def check_columns(report: Report) -> None:
+    """The reference explains the columns of a live experiment, and none of its spans has the name of a stage."""
+    assert report.outcome is not None
+    figures = report.outcome.figures()
+    assert unexplained([*figures, *report_metrics(report)], "Figures") == []
+    assert {f"{span.stage}_ms" for span in report.latency_ms}.isdisjoint(figures)
+    assert sum(figures[stage] for stage in STAGES) == pytest.approx(figures["latency_mean_ms"])
 
 
 def check_privacy(report: dict[str, Any]) -> None:
@@ -150,6 +162,7 @@ def test_all_papers_run_at_once_and_every_balance_adds_up() -> None:
     check_latencies(report, 7 + sum(slot["sent"] for slot in report["mined"]))
     check_rounds(report)
     check_papers(report)
+    check_columns(msgspec.convert(report, Report))
     assert report["gas"]["per_settled_task"] > 5_000
     assert report["gas"]["settled_batches"] == report["gas"]["batches"] >= 1
     assert report["gas"]["settle_total"] == pytest.approx(
@@ -220,7 +233,7 @@ def a_report(**changes: Any) -> Report:
         "refunds_planned": 0,
         "verified": 1,
         "kernels": {"spin": 1},
-        "latency_ms": [Latency(stage="run", tasks=1, p50=1.0, p99=1.0, what="")],
+        "latency_ms": [Latency(stage="execute", tasks=1, p50=1.0, p99=1.0, what="")],
         "gas": {"settled_batches": 1.0},
         "rounds": [
             RoundLine(
@@ -352,7 +365,7 @@ def test_an_experiment_runs_the_platform_with_each_setting_and_keeps_the_reports
     shares = [line["value"]["mean"] for line in told["lines"] if line["figure"] == "utility_share"]
     assert shares == [0.5, 0.75]
     rows = parquet.read_table(tmp_path / "results.parquet").to_pylist()
-    assert [(row["fleet.ues"], row["seed"], row["problems"], row["run_p50_ms"]) for row in rows] == [
+    assert [(row["fleet.ues"], row["seed"], row["problems"], row["execute_p50_ms"]) for row in rows] == [
         (2, 0, 0, 1.0),
         (2, 1, 1, 1.0),
         (3, 0, 0, 1.0),

@@ -70,7 +70,7 @@ def test_one_policy_on_slow_servers() -> None:
     assert report.outcome.rounds_decided == report.outcome.rounds > 0
     assert (cheap.executor, cheap.missed) == (None, True), "three servers were idle, and the policy said no"
     assert (dear.executor, dear.missed, dear.value_gwei) == (3, False, pytest.approx(0.15 * (60 - 20), abs=0.001))
-    [running] = [stage.p50 for stage in report.latency_ms if stage.stage == "run"]
+    [running] = [stage.p50 for stage in report.latency_ms if stage.stage == "execute"]
     assert running >= 1_500 + 1_400 + 200  # forwarding, most of the fuel, and asking for the input
     assert dear.energy_j == pytest.approx(1.5 * 20, rel=0.1)  # seconds in a slot, and watts of one
     assert [miner.reputation < 0.7 for miner in report.miners] == [False, False, False, True]

@@ -1,5 +1,6 @@
 """`edgora experiment`: every combination once, nothing twice, whatever cuts it off; and a table that says where it is from."""
 
+import csv
 import json
 import time
 from collections.abc import Mapping, Sequence
@@ -286,6 +287,11 @@ def test_learners_are_trained_with_each_seed_and_play_unseen_layouts(tmp_path: P
     assert [(row["algo"], row["seed"]) for row in rows] == [(a, s) for a in ("pair-q", "qlearning") for s in (1, 2)]
     assert all(Path(row["policy"]).is_file() and row["score"] is not None for row in rows)
     assert len({Path(row["policy"]).read_bytes() for row in rows}) == 4
+    logs = [Path(row["policy"]).with_name("log.jsonl").read_text().splitlines() for row in rows]
+    with (tmp_path / "convergence.csv").open() as file:
+        rewards = [float(row["reward"]) for row in csv.DictReader(file)]
+    assert rewards == [json.loads(line)["reward"] for log in logs for line in log] != []
+    assert "algo=qlearning" in (tmp_path / "convergence.svg").read_text()
 
 
 @pytest.mark.parametrize(

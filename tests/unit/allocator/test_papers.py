@@ -11,6 +11,7 @@ import pytest
 
 from edgora.allocator import papers, registry
 from edgora.allocator.allocd.engine import WARM_UP_ROUND
+from edgora.allocator.experiment import Results, sweep
 from edgora.allocator.experiment.pieces import input_digest
 from edgora.allocator.experiment.problem import ProblemWork
 from edgora.allocator.live import propose
@@ -154,6 +155,31 @@ def test_an_experiment_reuses_no_result_of_an_edited_paper(install, tmp_path: Pa
     before = {input_digest(work.checked_inputs(settings)) for work, settings in works}
     (tmp_path / "my_auction.py").write_text(textwrap.dedent(source.replace("Found(1)", "Found(2)")))
     assert before.isdisjoint(input_digest(work.checked_inputs(settings)) for work, settings in works)
+
+
+def test_a_checkpoint_of_a_users_learner_is_reused_only_on_request(install, tmp_path: Path, monkeypatch) -> None:
+    install("""
+        from edgora.allocator.baas.paper import PAPER as BAAS
+        from edgora.allocator.papers import Paper
+
+        PAPER = Paper(problem=BAAS.problem, learners=BAAS.learners)
+    """)
+    monkeypatch.setattr(Results, "save_further_tables", lambda *_: [])  # plots take long
+    monkeypatch.setattr(Results, "save_plot", lambda *_: [])
+    settings = {"algo": "qlearning", "U": 2, "M": 2, "algo.slots": 20, "algo.copies": 20, "play.slots": 1}
+
+    def reuses(problem: str, *, resume: bool) -> bool:
+        out = tmp_path / f"{problem}-{resume}"
+        sweep(problem, settings, {}, range(1), out)
+        [folder] = (out / "policies").iterdir()
+        (folder / "seen").touch()
+        (out / "pieces.jsonl").unlink()
+        sweep(problem, settings, {}, range(1), out, resume=resume)
+        return (folder / "seen").exists()
+
+    assert reuses("baas", resume=False)
+    assert reuses("auction", resume=True)
+    assert not reuses("auction", resume=False)
 
 
 def test_a_problem_without_the_base_class_works_as_far_as_it_goes(install, caplog) -> None:

@@ -98,7 +98,11 @@ def test_sweep_writes_what_the_command_writes(tmp_path: Path) -> None:
     command = "experiment rush --time virtual --set city.seconds=3 --sweep policy=random,greedy --seeds 1..2 --tasks"
     done = CliRunner().invoke(app, [*command.split(), "--show", "utility", "--json", "--out", str(theirs)])
     files = {*json.loads(done.stdout)["files"], "pieces.jsonl"}
-    assert {file.name for file in ours.iterdir()} == files >= {"results.pdf", "results.parquet"}
+    assert (
+        {file.name for file in ours.iterdir()}
+        == files
+        >= {"results.pdf", "results.parquet", "stages.pdf", "latency.png"}
+    )
     for name in (*(f"results.{kind}" for kind in ("md", "tex", "pdf")), "tasks.csv"):
         assert (ours / name).read_bytes() == (theirs / name).read_bytes(), name
     runs, tasks = (

@@ -2,12 +2,14 @@
 
 A piece is one combination of settings with one seed.
 
-    pieces    runs the pieces that the output folder does not hold yet, and stores each as soon as it finishes
-    problem   two kinds of piece: draw, solve and audit an instance; or train a learner and evaluate its policy
-    results   all pieces as rows, their means with confidence intervals, and their differences, paired by seed
-    tables    these as Markdown and LaTeX
-    plots     and as a plot
-    sweeps    a whole experiment, from its name to its files
+    pieces       runs the pieces that the output folder does not hold yet, and stores each as soon as it finishes
+    problem      two kinds of piece: draw, solve and audit an instance; or train a learner and evaluate its policy
+    runs         the figures and tables of a piece that ran a scenario
+    results      all pieces as rows, their means with confidence intervals, and their differences, paired by seed
+    tables       these as Markdown and LaTeX
+    plots        and as a plot
+    table_plots  which function draws a further table of the pieces, such as those of `usual_plots`
+    sweeps       a whole experiment, from its name to its files
 
 A new kind of piece implements `pieces.Work`. `lab.experiments.sweep` has one that runs a whole platform. This
 package imports no paper; it finds them through the registry.

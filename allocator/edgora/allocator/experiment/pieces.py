@@ -18,7 +18,6 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from itertools import product
 from pathlib import Path
@@ -61,23 +60,28 @@ MAX_PIECES = 100_000
 """The maximum number of pieces in one experiment."""
 
 
-@dataclass(frozen=True, slots=True)
 class SweepGrid:
-    """The fixed settings, swept settings and seeds of an experiment. Raises Refused if they are inconsistent."""
+    """The fixed settings, swept settings and seeds of an experiment. Raises Refused if they are inconsistent.
 
-    fixed: Settings
-    swept: Mapping[str, Sequence[SettingValue]]
-    seeds: range
+    A swept name such as `a,b` is a group of keys that change in step. Each of its values is for all of them, or is a
+    list with one for each.
+    """
 
-    def __post_init__(self) -> None:
-        for name, values in self.swept.items():
-            if name in self.fixed:
-                raise Refused(f"{name} is both set and swept", field=name, fix=f"leave out --set {name}")
-            if not values:
-                raise Refused(f"--sweep {name} has no value", field=name, fix=f"--sweep {name}=1,2,3")
-            for index, value in enumerate(values):
-                if value in values[:index]:
-                    raise Refused(f"--sweep {name} has {value!r} twice", field=name, fix="name each value once")
+    def __init__(self, fixed: Settings, swept: Mapping[str, Sequence[SettingValue]], seeds: range) -> None:
+        self.fixed, self.groups, self.seeds = fixed, swept, seeds
+        self.swept: dict[str, list[SettingValue]] = {}
+        """The values of each single key."""
+        self.axes: dict[str, list[Settings]] = {}
+        """The steps of each group, by its first key. That key's value tells them apart."""
+        for group, values in swept.items():
+            keys = [key.strip() for key in group.split(",")]
+            self.axes[keys[0]] = steps = _steps(group, keys, values)
+            for key in keys:
+                if key in fixed:
+                    raise Refused(f"{key} is both set and swept", field=key, fix=f"leave out --set {key}")
+                if key in self.swept:
+                    raise Refused(f"{key} is swept twice", field=key, fix="name each key once")
+                self.swept[key] = [step[key] for step in steps]
         if "seed" in {*self.fixed, *self.swept}:
             raise Refused("seed is not a setting here", field="seed", fix="--seeds A..B")
         if len(self) > MAX_PIECES:
@@ -86,13 +90,32 @@ class SweepGrid:
             )
 
     def __len__(self) -> int:
-        return math.prod(map(len, self.swept.values())) * len(self.seeds)
+        return math.prod(map(len, self.axes.values())) * len(self.seeds)
 
     def points(self) -> list[dict[str, SettingValue]]:
         """Return every combination of the swept settings, each merged with the fixed settings."""
         return [
-            {**dict(zip(self.swept, values, strict=True)), **self.fixed} for values in product(*self.swept.values())
+            {key: value for part in (*steps, self.fixed) for key, value in part.items()}
+            for steps in product(*self.axes.values())
         ]
+
+
+def _steps(group: str, keys: Sequence[str], values: Sequence[SettingValue]) -> list[Settings]:
+    if not all(keys):
+        raise Refused(f"--sweep {group} has an empty key", field=group, fix="--sweep a,b=1,2,3")
+    if not values:
+        raise Refused(f"--sweep {group} has no value", field=group, fix=f"--sweep {group}=1,2,3")
+    steps: list[Settings] = []
+    for value in values:
+        row = value if len(keys) > 1 and isinstance(value, list | tuple) else [value] * len(keys)
+        if len(row) != len(keys):
+            detail = f"--sweep {group} has {len(keys)} keys, and the row {value!r} has {len(row)}"
+            raise Refused(detail, field=group, fix="give one value for all keys, or a list with one for each")
+        if any(step[keys[0]] == row[0] for step in steps):
+            fix = "name each value once" + ", or put a key first whose values differ" * (len(keys) > 1)
+            raise Refused(f"--sweep {keys[0]} has {row[0]!r} twice", field=keys[0], fix=fix)
+        steps.append(dict(zip(keys, row, strict=True)))
+    return steps
 
 
 Cell = bool | str | int | float | None

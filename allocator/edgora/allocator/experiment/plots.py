@@ -8,12 +8,13 @@ from typing import Any, NamedTuple
 from edgora.allocator.experiment.tables import label_of, printable
 from edgora.allocator.reproduce import item
 
-__all__ = ["Point", "add_legend", "add_title", "draw", "escape", "look", "save"]
+__all__ = ["Point", "add_legend", "add_title", "draw", "escape", "look", "save", "wrapped"]
 
 _PANELS_IN_A_ROW = 3
 _COLOURS, _DASHES, _MARKERS = 10, ("-", "--", ":", "-."), ".xs^+vd"
 """Matplotlib has ten colours. Each further ten curves get other dashes and markers."""
-_LEGEND_ROW_INCHES, _LEGEND_LETTER_INCHES, _TITLE_LETTER_INCHES = 0.16, 0.06, 0.075
+_LEGEND_ROW_INCHES, _LEGEND_LETTER_INCHES, _TITLE_LETTER_INCHES = 0.16, 0.062, 0.075
+_PANEL_INCHES, _CATEGORY_INCHES, _HANDLE_INCHES, _TICK_LETTERS = 4.2, 0.4, 0.6, 32
 
 
 class Point(NamedTuple):
@@ -29,7 +30,10 @@ def draw(
 ) -> Any:
     """Return a matplotlib Figure. Lines join the points only if x is a number: nothing lies between two categories."""
     rows = -(-len(panels) // _PANELS_IN_A_ROW)
-    drawing, grid = item.figure(-(-len(panels) // rows), rows_count=rows)
+    names = [] if is_numeric else list(dict.fromkeys(point.x for points in panels.values() for point in points))
+    width = max(_PANEL_INCHES, _CATEGORY_INCHES * len(names))
+    drawing, grid = item.figure(-(-len(panels) // rows), rows_count=rows, width=width)
+    ticks = _ticks(drawing, names) if names else {}
     axes = list(grid)
     for unused in axes[len(panels) :]:
         unused.remove()
@@ -39,12 +43,12 @@ def draw(
         if is_numeric:
             handles |= _draw_curves(axis, points, curves)
         else:
-            _draw_categories(axis, points)
+            _draw_categories(axis, points, ticks)
         axis.set(xlabel=escape(label_of(x_name)), ylabel=escape(label_of(name)))
         if min(point.low for point in points) >= 0 > axis.get_ylim()[0]:
             axis.set_ylim(bottom=0)
     if is_numeric and curves != [""]:
-        add_legend(drawing, [handles[curve] for curve in curves], list(map(escape, curves)))
+        add_legend(drawing, [handles[curve] for curve in curves], curves)
     add_title(drawing, f"{title}: means and 95 % intervals over seeds", remarks)
     return drawing
 
@@ -52,9 +56,9 @@ def draw(
 def add_title(drawing: Any, title: str, remarks: Sequence[str]) -> None:
     """Put the title and the remarks above the panels, wrapped to the drawing's width, and make room for them."""
     letters = int(drawing.get_figwidth() / _TITLE_LETTER_INCHES)
-    lines = [line for text in (title, *remarks) for line in textwrap.wrap(text, letters)]
-    drawing.set_figheight(drawing.get_figheight() + _LEGEND_ROW_INCHES * (len(lines) - 1))
-    drawing.suptitle("\n".join(map(escape, lines)), fontsize=9)
+    text = "\n".join(wrapped(sentence, letters) for sentence in (title, *remarks))
+    drawing.set_figheight(drawing.get_figheight() + _LEGEND_ROW_INCHES * text.count("\n"))
+    drawing.suptitle(text, fontsize=9)
 
 
 def look(number: int, curve: str = "") -> dict[str, str]:
@@ -81,20 +85,35 @@ def _draw_curves(axis: Any, points: Sequence[Point], curves: Sequence[str]) -> d
 
 
 def add_legend(drawing: Any, handles: Sequence[Any], labels: Sequence[str]) -> None:
-    """Put it below the panels, and enlarge the drawing so that they keep their size."""
+    """Put it below the panels, with its raw labels wrapped, and enlarge the drawing so that they keep their size."""
+    if not labels:
+        return
     width, height = drawing.get_size_inches()
-    column_inches = 0.6 + _LEGEND_LETTER_INCHES * max(map(len, labels))
-    columns = max(1, min(len(labels), int(width / column_inches)))
-    drawing.set_size_inches(max(width, column_inches), height + _LEGEND_ROW_INCHES * -(-len(labels) // columns))
-    drawing.legend(handles, labels, loc="outside lower center", ncols=columns, fontsize=7, frameon=False)
+    texts = [wrapped(label, int((width - _HANDLE_INCHES) / _LEGEND_LETTER_INCHES)) for label in labels]
+    longest = max(len(line) for text in texts for line in text.split("\n"))
+    columns = max(1, min(len(texts), int(width / (_HANDLE_INCHES + _LEGEND_LETTER_INCHES * longest))))
+    lines = sum(text.count("\n") + 1 for text in texts)
+    drawing.set_figheight(height + _LEGEND_ROW_INCHES * -(-lines // columns))
+    drawing.legend(handles, texts, loc="outside lower center", ncols=columns, fontsize=7, frameon=False)
 
 
-def _draw_categories(axis: Any, points: Sequence[Point]) -> None:
+def _draw_categories(axis: Any, points: Sequence[Point], ticks: Mapping[str, str]) -> None:
     axis.errorbar(range(len(points)), *_bars(points), linestyle="none", marker="o", capsize=4, clip_on=False)
-    names = [escape(point.x) for point in points]
-    slanted = {"rotation": 25, "ha": "right"} if len(names) * max(map(len, names)) > 36 else {}
-    axis.set_xticks(range(len(points)), names, **slanted)
+    names = [ticks[point.x] for point in points]
+    slanted = {"rotation": 35, "ha": "right", "rotation_mode": "anchor"}
+    axis.set_xticks(range(len(points)), names, **(slanted if len(names) * max(map(len, names)) > 36 else {}))
     axis.set_xlim(-0.5, len(points) - 0.5)
+
+
+def _ticks(drawing: Any, names: Sequence[str]) -> dict[str, str]:
+    """Return each category's tick. Long names, such as whole tables, get numbers, which a legend explains."""
+    from matplotlib.lines import Line2D
+
+    if max(map(len, names)) <= _TICK_LETTERS:
+        return {name: escape(name) for name in names}
+    ticks = {name: f"#{number}" for number, name in enumerate(names, 1)}
+    add_legend(drawing, [Line2D([], [], lw=0)] * len(names), [f"{tick}: {name}" for name, tick in ticks.items()])
+    return ticks
 
 
 def _bars(points: Sequence[Point]) -> tuple[list[float], list[list[float]]]:
@@ -110,6 +129,11 @@ def save(out: Path, name: str, drawing: Any) -> list[str]:
     with rc_context({"pdf.fonttype": 42}):  # publishers refuse the default, fonts of Type 3
         drawing.savefig(out / f"{name}.pdf", metadata={"CreationDate": None})
     return [*files, f"{name}.pdf"]
+
+
+def wrapped(text: str, letters: int) -> str:
+    """Return the text escaped, in lines of at most `letters`."""
+    return "\n".join(map(escape, textwrap.wrap(text, letters, break_on_hyphens=False)))
 
 
 def escape(text: str) -> str:

@@ -3,6 +3,7 @@
 Each kind is a `pieces.Work`. An experiment runs in pieces: a piece is one combination of settings with one seed.
 """
 
+import shutil
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
@@ -10,7 +11,7 @@ from pathlib import Path
 import msgspec
 
 from edgora.allocator import papers, registry
-from edgora.allocator.experiment.pieces import Cell, Settings, input_digest
+from edgora.allocator.experiment.pieces import Cell, Columns, Detailed, Settings, input_digest, is_known
 from edgora.allocator.formats.files import MAX_FILE_BYTES
 from edgora.allocator.learn.problem import ignore_progress, never_stop
 from edgora.allocator.neighbourhoods import TracePositions
@@ -120,10 +121,12 @@ class TrainingWork:
 
     The setting `algo` names the learner, `algo.NAME` is an option of that learner, and `play.NAME` is an option of the
     evaluation. All other settings configure the environment, for both training and evaluation. An interrupted training
-    resumes from its checkpoint.
+    resumes from its checkpoint, under the rule for stored pieces.
     """
 
     default_figures: tuple[str, ...] = ("score", "reward")
+    resume = False
+    """Whether a checkpoint is reused although not all of its inputs are known."""
 
     def __init__(self, problem: str, out: Path) -> None:
         """Each policy and its training log are stored under `out`. Raises NotFound or Refused."""
@@ -137,24 +140,41 @@ class TrainingWork:
         with tempfile.TemporaryDirectory() as folder:
             learning.train(algo, Path(folder), 0, train_settings, ignore_progress, lambda: True)
         learning.check_evaluation("random", EVALUATION_SEEDS, evaluation_settings)
-        return {"problem": self.name, "algo": algo, "own": train_settings, "play": evaluation_settings}
+        return [*self._training_inputs(algo, train_settings), evaluation_settings]
 
-    def run(self, settings: Settings, seed: int) -> Mapping[str, Cell]:
+    def _training_inputs(self, algo: str, train_settings: Settings) -> list[object]:
+        code = papers.outside_code(self.name)
+        return [self.name, algo, train_settings, *code, *([papers.paper(self.name).learners] if code else [])]
+
+    def run(self, settings: Settings, seed: int) -> Detailed:
         algo, train_settings, evaluation_settings = _split_training_settings(settings)
-        folder = self._out / "policies" / f"{input_digest([self.name, algo, train_settings])}-{seed}"
+        inputs = self._training_inputs(algo, train_settings)
+        if not (known := is_known(inputs)):
+            inputs.append(evaluation_settings)  # a folder that may be deleted is not shared with another piece
+        folder = self._out / "policies" / f"{input_digest(inputs)}-{seed}"
+        if not (known or self.resume) and folder.exists():
+            shutil.rmtree(folder)
         learning = registry.learning(self.name)
         trained = learning.train(algo, folder, seed, train_settings, ignore_progress, never_stop)
         evaluation = learning.evaluate(
             str(trained.policy), EVALUATION_SEEDS, evaluation_settings, None, ignore_progress
         )
         means = {name: value.mean for name, value in evaluation.metrics.items()}
-        return {
+        figures: dict[str, Cell] = {
             **means,
             "score": None if evaluation.score is None else evaluation.score.mean,
             "train_cpu_s": trained.cpu_s,
             "decision_ms": evaluation.decision_ms,
             "policy": str(trained.policy),
         }
+        return Detailed(figures, {}, _convergence(folder / "log.jsonl"))
+
+
+def _convergence(log: Path) -> dict[str, Columns]:
+    """Return the table of the logged rewards. A user's own learner may log none."""
+    entries = map(msgspec.json.decode, log.read_bytes().splitlines() if log.exists() else ())
+    rows = [entry for entry in entries if None not in (entry.get("slot"), entry.get("reward"))]
+    return {"convergence": {name: [row[name] for row in rows] for name in ("slot", "reward")}} if rows else {}
 
 
 def _split_training_settings(settings: Settings) -> tuple[str, dict[str, object], dict[str, object]]:

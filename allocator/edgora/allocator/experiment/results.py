@@ -70,7 +70,7 @@ class Results:
         self._grid, self._pieces = grid, pieces
         self._by_point: dict[str, list[Piece]] = {}  # a point of the grid is one combination of settings
         for piece in pieces:
-            self._by_point.setdefault(json.dumps([piece.settings[name] for name in grid.swept]), []).append(piece)
+            self._by_point.setdefault(json.dumps([piece.settings[name] for name in grid.axes]), []).append(piece)
 
     def numeric_figures(self) -> list[str]:
         """Names of all figures that are numbers."""
@@ -98,7 +98,7 @@ class Results:
     @property
     def compared(self) -> str | None:
         """The swept setting whose values are compared: a method's name, else the last that is no number, else the last."""
-        swept = [name for name, values in self._grid.swept.items() if len(values) > 1]
+        swept = [name for name, steps in self._grid.axes.items() if len(steps) > 1]
         names = [name for name in swept if not all(map(_is_number, self._grid.swept[name]))]
         return next(iter([*(name for name in swept if name in _METHODS), *names[-1:], *swept[-1:]]), None)
 
@@ -106,14 +106,14 @@ class Results:
         """Return the swept settings of which all values gave the same figures, apart from the machine's own times."""
         figures = [name for name in self.numeric_figures() if not name.endswith(("cpu_s", "wall_s"))]
         found = []
-        for name in self._grid.swept:
+        for name in self._grid.axes:
             rows: dict[str, list[object]] = {}
             for piece in self._pieces:
-                others = json.dumps([piece.seed, *(piece.settings[key] for key in self._grid.swept if key != name)])
+                others = json.dumps([piece.seed, *(piece.settings[key] for key in self._grid.axes if key != name)])
                 rows.setdefault(others, []).append([piece.figures.get(figure) for figure in figures])
             is_whole = any(len(alike) == len(self._grid.swept[name]) > 1 for alike in rows.values())
             if is_whole and all(row == alike[0] for alike in rows.values() for row in alike):
-                found.append(name)
+                found.append(",".join(self._grid.axes[name][0]))
         return found
 
     def remarks(self) -> list[str]:
@@ -162,11 +162,11 @@ class Results:
 
     def _difference(self, settings: Settings, other: Settings, figure: str) -> FigureMean | None:
         ours, theirs = (self._by_seed(side, figure) for side in (settings, other))
-        pairs = [ours[seed] - theirs[seed] for seed in ours if seed in theirs]
+        pairs = [_minus(ours[seed], theirs[seed]) for seed in ours if seed in theirs]
         return FigureMean(settings=settings, figure=figure, value=mean(pairs), seeds=len(pairs)) if pairs else None
 
     def _by_seed(self, swept: Settings, figure: str) -> dict[int, float]:
-        pieces = self._by_point.get(json.dumps([swept[name] for name in self._grid.swept]), ())
+        pieces = self._by_point.get(json.dumps([swept[name] for name in self._grid.axes]), ())
         return {piece.seed: value for piece in pieces if _is_number(value := piece.figures.get(figure))}
 
     def order(self, figure: str) -> str:
@@ -177,7 +177,7 @@ class Results:
         """
         compared = self.compared
         lines = sorted(self.lines([figure]), key=lambda line: -line.value.mean)
-        if compared is None or len(lines) < 2 or sum(len(values) > 1 for values in self._grid.swept.values()) > 1:
+        if compared is None or len(lines) < 2 or sum(len(values) > 1 for values in self._grid.axes.values()) > 1:
             return ""
         words = [_text(lines[0].settings[compared])]
         for higher, lower in pairwise(lines):
@@ -194,7 +194,7 @@ class Results:
             first = f"{compared} = {_text(self._grid.swept[compared][0])}"
             caption = f"{name}: differences from {first}, paired by seed, ± 95 % intervals"
             tables.append(_text_table(caption, self.differences(shown), "+"))
-        if "time" in self._grid.swept and len(self._grid.swept) > 1:
+        if "time" in self._grid.groups and len(self._grid.groups) > 1:
             tables[:1] = [self._by_time(name, figure) for figure in shown]
         return [table for table in tables if table.rows]
 
@@ -272,7 +272,7 @@ class Results:
         return files
 
     def _label(self, piece: Piece) -> str:
-        return ", ".join(f"{name}={_text(piece.settings[name])}" for name in self._grid.swept)
+        return ", ".join(f"{name}={_text(piece.settings[name])}" for name in self._grid.axes)
 
     def save_plot(self, out: Path, name: str, lines: Sequence[FigureMean]) -> list[str]:
         """Write the plot as PNG, SVG and PDF and return the file names. Nothing is written if `lines` is empty."""
@@ -291,10 +291,10 @@ class Results:
             value, (least, most) = line.value, ranges[line.figure]
             low = value.mean if value.low is None else max(least, value.low)
             high = value.mean if value.high is None else min(most, value.high)
-            label = _legend_label({key: value for key, value in line.settings.items() if key != x_setting})
+            label = _legend_label({key: line.settings[key] for key in self._grid.axes if key != x_setting})
             x, curve = (label or "all", "") if x_setting is None else (line.settings[x_setting], label)
             panels.setdefault(line.figure, []).append(plots.Point(curve, x, value.mean, low, high))
-        only = next(iter(self._grid.swept)) if len(self._grid.swept) == 1 else ""
+        only = next(iter(self._grid.axes)) if len(self._grid.axes) == 1 else ""
         return plots.draw(name, panels, x_setting or only, is_numeric=x_setting is not None, remarks=self.remarks())
 
     def _range(self, figure: str) -> tuple[float, float]:
@@ -303,10 +303,15 @@ class Results:
         return 0.0 if min(values, default=0) >= 0 else -math.inf, 1.0 if is_share else math.inf
 
     def _x_setting(self) -> str | None:
-        for name, values in self._grid.swept.items():
-            if len(values) > 1 and all(map(_is_number, values)):
+        for name, steps in self._grid.axes.items():
+            if len(steps) > 1 and all(map(_is_number, self._grid.swept[name])):
                 return name
         return None
+
+
+def _minus(ours: float, theirs: float) -> float:
+    """Equal sums that were added in another order differ in their last bits, which is no difference."""
+    return 0.0 if math.isclose(ours, theirs, rel_tol=1e-12) else ours - theirs
 
 
 def _runs(counts: Mapping[str, int]) -> str:

@@ -20,9 +20,12 @@ def detailed(
     figures = outcome.figures()
     usual: dict[str, Columns] = {}
     if counted := outcome.counted:
-        usual["latency"] = _distribution([t.latency_ms for t in counted if t.latency_ms is not None], len(counted))
-    if figures["latency_mean_ms"] is not None:
-        usual["stages"] = {name: [figures[name]] for name in (*STAGES, "latency_mean_ms", "missed_share")}
+        latencies_ms = [task.latency_ms for task in counted if task.latency_ms is not None]
+        usual["stages"] = {
+            **{name: [figures[name]] for name in (*STAGES, "latency_mean_ms")},
+            "share": [len(latencies_ms) / len(counted)],
+        }
+        usual["latency"] = _distribution(latencies_ms, len(counted))
     columns = (*TaskOutcome.__struct_fields__, "missed") if tasks else ()
     return Detailed(
         {"policy": outcome.policy, "time": time, **figures, "missed_why": outcome.why, **more},

@@ -72,7 +72,7 @@ class Experiment:
                 f"time is {time!r}", field="--time", fix="say ideal, virtual or real, several of them, or all"
             )
         if len(times) > 1:
-            grid, time = SweepGrid(grid.fixed, {**grid.swept, "time": times}, grid.seeds), times[0]
+            grid, time = SweepGrid(grid.fixed, {**grid.groups, "time": times}, grid.seeds), times[0]
         self._name, self.grid, self._out, self._tasks = name, grid, out, tasks
         is_problem = time is None and name in papers.names()
         self._work = work or (self._problem_work(places) if is_problem else self._scenario_work(time))
@@ -113,6 +113,8 @@ class Experiment:
     ) -> Finished:
         """Run the pieces that the folder lacks, and write all files. `about` goes into their metadata."""
         grid, out = self.grid, self._out
+        if isinstance(self._work, TrainingWork):
+            self._work.resume = resume
         outcome = run_pieces(self._work, grid, out, note, workers, resume=resume)
         results = Results(grid, outcome.pieces)
         for name in results.without_effect():
@@ -121,7 +123,7 @@ class Experiment:
             "name": self._name,
             **about,
             "set": grid.fixed,
-            "sweep": grid.swept,
+            "sweep": grid.groups,
             "seeds": (grid.seeds[0], grid.seeds[-1]) if grid.seeds else (),
             "version": versions(())["edgora"],
             "commit": git_commit(),
@@ -158,6 +160,8 @@ def sweep(
     resume: bool = False,
 ) -> Results:
     """Do what `edgora experiment` does, and write the same files into `out`. `problem` may name a scenario too.
+
+    A name in `swept` such as `a,b` sweeps these keys in step.
 
     Raises Refused if a piece fails, since means of the others would mislead. The finished pieces stay in `out`.
     """

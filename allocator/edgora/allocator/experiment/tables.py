@@ -18,6 +18,7 @@ _LABELS = {
 }
 _UNITS = {
     "_per_s": "1/s",
+    ".per_s": "1/s for each phone",
     "_bits_s": "bit/s",
     "_ms": "ms",
     "_s": "s",

@@ -150,13 +150,17 @@ def latencies(events: Sequence[TimedEvent], records: Sequence[TaskRecord]) -> li
         timelines = [r.seen_ms for r in records if last in r.seen_ms and (first is None or first in r.seen_ms)]
         return [float(timeline[last] - (timeline[first] if first else 0)) for timeline in timelines]
 
-    rows = [
+    rows = [  # an experiment prints these beside `outcomes.STAGES`, which begin and end elsewhere, so no name is shared
         ("admit", seen_by_ue("stored"), "device: arrival, sealing, upload over the radio, the source's Stored"),
-        ("order", seen_by_ue("ordered", "stored"), "device: TASK signed, ordered and executed with code 0"),
+        ("open", seen_by_ue("ordered", "stored"), "device: TASK signed, ordered and executed with code 0"),
         ("allocate", between(opened, assigned), "ledger: TASK ordered to the close of the round that assigned it"),
-        ("run", between(assigned, filed), "ledger: assigned to result held by f+1: transfer, WASM, sealing, holding"),
+        (
+            "execute",
+            between(assigned, filed),
+            "ledger: assigned to result held by f+1: transfer, WASM, sealing, holding",
+        ),
         ("deliver", seen_by_ue("delivered"), "device: arrival to opened and verified result"),
-        ("certify", between(filed, final), "ledger: result filed to final receipt, audits included"),
+        ("receipt", between(filed, final), "ledger: result filed to final receipt, audits included"),
         ("settle", between(final, settled), "ledger: final receipt to payment seen on the chain by a quorum"),
         ("total", seen_by_ue("ended"), "device: arrival to SETTLED or REFUNDED"),
     ]

@@ -151,10 +151,9 @@ def _mode_result(mode: str, run: FleetRun, ledger: Sequence[Latency], executor: 
     last_delivery_ms = max((r.at_ms + r.seen_ms["delivered"] for r in verified), default=first_ms)
     settled_ms = [r.at_ms + r.seen_ms["ended"] for r in verified if r.state == "SETTLED"]
     last_settled_ms = max(settled_ms, default=first_ms)
-    stages = ("admit", "order", "allocate", "transfer", "run", "hold", "certify", "settle", "deliver", "total")
-    # The ledger's own "run" spans transfer, run and hold; the executors' histograms take it apart.
-    rows = {row.stage: row for row in ledger if row.stage != "run"}
-    rows |= {row.stage: row for row in executor}
+    stages = ("admit", "open", "allocate", "transfer", "sandbox", "hold", "receipt", "settle", "deliver", "total")
+    # The ledger's "execute" is left out: the executors' histograms take it apart into transfer, sandbox and hold.
+    rows = {row.stage: row for row in (*ledger, *executor)}
     return ModeResult(
         mode=mode,
         tasks=len(run.records),
@@ -185,7 +184,7 @@ async def _executor_stages(urls: Sequence[str]) -> list[Latency]:
                         cumulative[sample.labels["stage"]][float(sample.labels["le"])] += sample.value
     return [
         Latency(
-            stage=stage,
+            stage="sandbox" if stage == "run" else stage,  # an experiment's `run_ms` spans all three
             tasks=int(max(cumulative[stage].values())),
             p50=_quantile_ms(cumulative[stage], 0.5),
             p99=_quantile_ms(cumulative[stage], 0.99),
