@@ -5,6 +5,7 @@ PY      ?= python3.14
 VENV    := .venv
 BIN     := $(VENV)/bin
 DEMO_ARGS ?=
+OUT     ?= run/evaluation
 PAPERS  ?= privacy tcr baas dpe mta
 # Containers often forbid Python to keep what it compiles. Here dozens of processes start, and each would compile all again.
 export PYTHONDONTWRITEBYTECODE =
@@ -49,7 +50,7 @@ endif
 # What is lacking is said in one line, before anything is installed. Without the semicolons, make before 4.3 uses no shell.
 goal = $(filter $(1),$(MAKECMDGOALS))
 need = $(if $(shell command -v $(1);),,$(error `make $(MAKECMDGOALS)` needs $(1), which is not installed: $(2)))
-ifneq ($(call goal,test test-% setup tools check left-out pictures artifacts quick bench benchmarks mutants mutants-contracts invariants slither gas),)
+ifneq ($(call goal,test test-% setup tools check left-out pictures artifacts quick bench benchmarks evaluation mutants mutants-contracts invariants slither gas),)
   ifneq ($(MAKECMDGOALS),test-python)
     $(foreach tool,node npm,$(call need,$(tool),brew install node; or see https://nodejs.org))
     $(if $(filter v1%,$(shell node --version;))$(filter $(foreach old,20 21 22 23 24 25,v$(old).%),$(shell node --version;)),\
@@ -59,7 +60,7 @@ endif
 ifneq ($(call goal,up),)
   $(if $(EDGORA_ANVIL)$(shell command -v anvil;)$(wildcard $(VENV)/.vision),,$(call need,npm,apt install npm; it fetches the chain))
 endif
-$(if $(call goal,release $(if $(START_ENGINE),,images)),$(call need,docker,see https://docs.docker.com/engine/install))
+$(if $(call goal,release evaluation $(if $(START_ENGINE),,images)),$(call need,docker,see https://docs.docker.com/engine/install))
 $(if $(call goal,test-full),$(call need,micromamba,see https://mamba.readthedocs.io))
 ifeq ($(wildcard $(BIN)/uv),)
   ifneq ($(filter-out help clean packages images invariants,$(MAKECMDGOALS)),)
@@ -70,7 +71,7 @@ endif
 
 .PHONY: help redis test-oldest test-integration test-python test-states demo up benchmarks vision chat pictures test test-slow test-realtime test-browser test-kubernetes test-full realtime-platforms realtime-apart realtime-ray left-out check layers editors package-graph house \
 	packages engine setup tools keep-compiled test-unprivileged test-older test-computing test-services test-live test-containers test-ray \
-	compile-units compile-tests compile-runtime test-compiled quick images release bench mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
+	compile-units compile-tests compile-runtime test-compiled quick images release bench evaluation mutants mutants-ledger mutants-market mutants-contracts invariants slither sim-long sim-fresh gas artifacts docs clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 19
@@ -338,6 +339,9 @@ quick: $(VENV)/.references node_modules/.ready ## every table and figure of the 
 
 bench: $(VENV)/.dev node_modules/.ready ## what trust costs: end to end beside the direct call
 	$(BIN)/edgora bench spine
+
+evaluation: $(VENV)/.lab $(VENV)/.gas node_modules/.ready engine ## a paper's figures of a platform under Compose, in OUT; about ten minutes
+	@PATH='$(CURDIR)/$(BIN)':$$PATH sh deploy/evaluation.sh '$(OUT)'
 
 benchmarks: $(VENV)/.tools engine ## measure all of docs/benchmarks.md and write its tables; needs etcd, Docker, and an hour of an idle machine
 	$(BIN)/python docs/benchmarks.py

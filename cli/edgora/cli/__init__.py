@@ -70,7 +70,7 @@ COMMAND_MODULES = {
     "train": "research.learning",
     "evaluate": "research.learning",
     "policies": "research.learning",
-    "experiment": "research.experiment",
+    "experiment": "measure.experiment",
     "jobs": "research.jobs",
     "sim": "measure.sim",
     "gas": "measure.bench",

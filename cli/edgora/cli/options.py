@@ -13,6 +13,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.urls import LOCAL_NODES, base_url, shown_url, with_scheme
 
 __all__ = [
+    "LOCAL_BOARD_URL",
     "LOCAL_NODES",
     "LOCAL_RPC_URL",
     "TIMEOUT_S",
@@ -53,6 +54,7 @@ TIMEOUT_S = 3.0
 Timeout = Annotated[
     float, typer.Option("--timeout", min=0.1, help="Seconds to wait for a node before trying the next one.")
 ]
+LOCAL_BOARD_URL = "http://127.0.0.1:8080"
 LOCAL_RPC_URL = "http://127.0.0.1:8545"
 RpcUrl = Annotated[
     str, typer.Option("--rpc", envvar="ETH_RPC_URL", callback=with_scheme, help="JSON-RPC URL of the chain.")

@@ -80,8 +80,6 @@ class _ActiveTask:
     """The monotonic time after which the UE stops retrying."""
     on_change: Callable[[TaskRecord], None]
     start: float = field(default_factory=time.monotonic)
-    check: Callable[[], bool] | None = None
-    """Checks the output of a workload's task. That waits until the task's times are taken."""
 
     def record_stage(self, stage: str, state: str | None = None) -> None:
         """Record when the task first reached `stage`, update its state, and call `on_change`."""
@@ -116,11 +114,13 @@ class Equipment:
         on_done: Callable[[Done], None] | None,
         roaming: Roaming | None = None,
         follows_events: bool = True,
+        client: AsyncClient | None = None,
     ) -> None:
         """`servers` maps server ids to URLs, nearest server first. `works` holds the tasks of all arrivals.
 
         The keyword arguments go to the `AsyncClient`; `inside` makes it use the servers' internal addresses.
         `roaming` is the city that the UE lives in, if any. Without `follows_events`, it asks only for results.
+        A `client` replaces its own.
         """
         self._fleet = fleet
         self.index = index
@@ -135,8 +135,13 @@ class Equipment:
         transport = AsyncTransport()
         self.radio = RadioTransport(transport, rate_bits_s, aired=self._on_transmission)
         self._cell = None if roaming is None else CellLink(transport, roaming, index, servers)
-        self._http = async_http_client(transport=self._cell or self.radio)
-        self.client = AsyncClient(
+        self._http = async_http_client(transport=self._cell or self.radio, event_hooks={"response": [self._on_reply]})
+        self.put_off = 0
+        """How many of its requests a busy node has told to come again later."""
+        self._checks: dict[int, Callable[[], bool]] = {}
+        self._submitting = asyncio.Lock()
+        self._owns_client = client is None
+        self.client = client or AsyncClient(
             list(servers.values()),
             wallet,
             genesis_id=genesis_id,
@@ -173,7 +178,8 @@ class Equipment:
 
     async def close(self) -> None:
         await asyncio.gather(*(calls.channel.aclose(is_interrupted=True) for calls in self._channels.values()))
-        await self.client.aclose()
+        if self._owns_client:
+            await self.client.aclose()
         await self._http.aclose()
         if self.device is not None:
             await self.device.close()
@@ -189,6 +195,9 @@ class Equipment:
         active, path = _active_task.get(None), request.url.path
         if active is not None and (path.startswith("/v1/inputs/") if up else path.endswith("/delivery")):
             _record_air_time(active.record, seconds, up=up)
+
+    async def _on_reply(self, reply: httpx2.Response) -> None:
+        self.put_off += reply.status_code == httpx2.codes.TOO_MANY_REQUESTS
 
     def _on_progress(self, progress: Tell) -> None:
         active = _active_task.get(None)
@@ -212,7 +221,7 @@ class Equipment:
         """Send one task and follow it to its end. An EdgoraError is written into `record` instead of being raised.
 
         `planned` is the number of the current plan and this UE's share in that plan, or None without a plan. `changed`
-        is called whenever the record changes. Without `awaits_end`, the record is whole only after `learn_end`.
+        is called whenever the record changes. Without `awaits_end`, the record is whole only after `complete`.
         """
         active = self._begin(record, changed)
         if arrival.job is not None:
@@ -251,9 +260,9 @@ class Equipment:
                 await self._await_end(active, ticket.task)
                 active.record_stage("ended")
         except EdgoraError as error:
-            record.error = error.detail
+            record.note_error(error)
             if awaits_end:  # if the ledger has accepted the task, follow it to its end anyway
-                await self.learn_end(record)
+                await self._learn_end(record)
         finally:
             if split_task is not None:
                 await split_task.cancel_local()
@@ -276,15 +285,13 @@ class Equipment:
         except PolicyError:
             raise
         except EdgoraError as error:
-            record.error = error.detail
+            record.note_error(error)
             if record.task is None:
                 cell.roaming.row(record).reason = error.rule if isinstance(error, RuleRefused) else error.code.upper()
                 if isinstance(error, Refused):
                     record.state = "DROPPED"
-        if active.check is not None:
-            record.verified = active.check() if job.is_call else await asyncio.to_thread(active.check)
         if awaits_end:
-            await self.learn_end(record)
+            await self.complete(record)
             active.record_stage("ended")
         record_measured_times(record)
         self._task_cache.forget(record.number)
@@ -307,9 +314,15 @@ class Equipment:
             record.source = source
             delivery = await self._calls(roaming, part.workload, source).call(drawn.order, part, roaming.row(record))
         else:
-            left_ms = max(1, int(part.at_ms + part.deadline_ms - roaming.now_ms()))
-            bid = replace(drawn.order, price=part.price, desired_ms=part.desired_ms, patience_ms=left_ms)
-            ticket = await self.client.submit(replace(bid, source=source, at_source=at_source))
+            is_bound = at_source or not roaming.has_faults
+            async with self._submitting:  # the client has a queue too, in which the deadline would not run
+                left_ms = max(1, int(part.at_ms + part.deadline_ms - roaming.now_ms()))
+                bid = replace(drawn.order, price=part.price, desired_ms=part.desired_ms, patience_ms=left_ms)
+                ticket = await self.client.submit(
+                    replace(bid, source=source if is_bound else None, at_source=at_source)
+                )
+            if not is_bound:
+                roaming.row(record).source = ticket.offer.source
             self._record_ticket(record, ticket)
             active.record_stage("ordered", "OPEN")
             awaited_task.set(record)
@@ -319,9 +332,15 @@ class Equipment:
                 prices.unsold(part, part.fine_price, source, changes)
                 raise
         record.executor, record.fuel_used, record.code = delivery.executor, delivery.fuel_used, delivery.code.name
-        active.check = partial(drawn.check, delivery.output)
+        self._checks[record.number] = partial(drawn.check, delivery.output)
 
-    async def learn_end(self, record: TaskRecord) -> None:
+    async def complete(self, record: TaskRecord) -> None:
+        """Check a workload's result and learn how its task has ended. Both would slow the tasks that are measured."""
+        if (check := self._checks.pop(record.number, None)) is not None:
+            record.verified = check() if record.task is None else await asyncio.to_thread(check)
+        await self._learn_end(record)
+
+    async def _learn_end(self, record: TaskRecord) -> None:
         """Wait until the task is paid or refunded, if it is on the ledger. An EdgoraError is written into `record`."""
         if record.task is None:
             return
@@ -329,7 +348,7 @@ class Equipment:
         try:
             await self._await_end(self._begin(record) if active is None else active, unhex(record.task))
         except EdgoraError as error:
-            record.error = error.detail if record.error is None else f"{record.error}; {error.detail}"
+            record.note_error(error)
 
     async def get_ready(self) -> None:
         """Call this once the UE has funds. Its first task then takes no longer than a later one."""

@@ -20,7 +20,7 @@ from edgora.allocator.fleet.mining import Miner
 from edgora.allocator.papers import UnusablePaper
 from edgora.allocator.radio import Channel
 from edgora.allocator.registry import PolicyError
-from edgora.client import Done, Wallet
+from edgora.client import AsyncClient, Done, Wallet
 from edgora.client.keys.trust import hex0x
 from edgora.systems import on_stop_signal
 from edgora.ue.decisions import DecisionReporter
@@ -61,6 +61,8 @@ async def run_fleet(
     on_done: Callable[[Done], None] | None = None,
     roaming: Roaming | None = None,
     in_turn: bool = False,
+    on_begin: Callable[[], None] = lambda: None,
+    payer: AsyncClient | None = None,
 ) -> FleetRun:
     """Send a task for each arrival, and return when every task has ended.
 
@@ -72,7 +74,9 @@ async def run_fleet(
     network, and must use the servers' internal addresses.
 
     `on_change` is called with a task's record whenever the record changes. `on_done` is called with the timings of each
-    submission and each delivery.
+    submission and each delivery, and `on_begin` at the moment from which arrivals count.
+
+    With a `payer`, all UEs send through that client, and the faucet is not asked.
 
     With `roaming`, the UEs move, hand over and drain their batteries as its city says. The tasks of workloads need it.
 
@@ -85,7 +89,7 @@ async def run_fleet(
         places = {server: place for server, place in places.items() if roaming.city.sites[server].radio}
     fading = draw_fading(fleet, seed, places)
     rates_bits_s = link_rates(Channel(bandwidth_hz=fleet.bandwidth_hz), fleet.power_w, positions, places, fading)
-    ue_wallets = list(wallets or [])
+    ue_wallets = [payer.wallet] * fleet.ues if payer else list(wallets or [])
     while len(ue_wallets) < fleet.ues:
         ue_wallets.append(await asyncio.to_thread(Wallet.generate))
     addresses = [hex0x(wallet.address) for wallet in ue_wallets]
@@ -109,6 +113,7 @@ async def run_fleet(
             on_done=on_done,
             roaming=roaming,
             follows_events=bool(fleet.allocation) or not any(arrival.job for arrival in arrivals[:1]),
+            client=payer,
         )
         for i in range(fleet.ues)
     ]
@@ -161,16 +166,20 @@ async def run_fleet(
 
     awaits_end = roaming is None or not roaming.is_measured
     try:
-        await asyncio.gather(*(ue.client.fund(fleet.deposit_gwei * _WEI_PER_GWEI) for ue in ues))
+        if payer is None:
+            await asyncio.gather(*(ue.client.fund(fleet.deposit_gwei * _WEI_PER_GWEI) for ue in ues))
         if roaming is not None and arrivals:
             for ue in ues:  # in turn, so that each server checks the module once
                 await ue.get_ready()
             await asyncio.gather(*(ues[job.ue].open_channel(roaming, job) for job in roaming.city.first_calls()))
         if waves is not None:
             await waves.begin()
+        for ue in ues:
+            ue.put_off = 0  # the deposits came all at once
         if roaming is not None:
             roaming.begin()
         start = time.monotonic()
+        on_begin()
         async with asyncio.TaskGroup() as group:
             if miner is not None:
                 mining_tasks = [
@@ -200,7 +209,7 @@ async def run_fleet(
                     await answered[number].wait()
         await asyncio.gather(*(ue.close_channels() for ue in ues))
         if not awaits_end:
-            await asyncio.gather(*(ues[record.ue].learn_end(record) for record in records))
+            await asyncio.gather(*(ues[record.ue].complete(record) for record in records))
         wall_ms = int(1000 * (time.monotonic() - start))
         if waves is not None:
             await waves.finish(enough)
@@ -225,6 +234,7 @@ async def run_fleet(
         wall_ms=wall_ms,
         waves=[] if waves is None else waves.made,
         mined=[slot for task in mining_tasks for slot in task.result()],
+        put_off=sum(ue.put_off for ue in ues),
     )
 
 

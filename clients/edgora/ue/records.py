@@ -4,6 +4,7 @@ import msgspec
 
 from edgora.ue.miner import MinedSlot
 from edgora.ue.replanning import Wave
+from edgora.wire.errors import EdgoraError
 
 __all__ = ["FleetRun", "FollowedPlan", "TaskRecord"]
 
@@ -75,6 +76,8 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     """The node's sentence on how the task ended."""
     error: str | None = None
     """The message of an error that the UE met during the task."""
+    is_over_budget: bool = False
+    """Whether that error was the budget of the client that pays."""
     seen_ms: dict[str, int] = {}
     """When the UE first saw each stage or event, in milliseconds since the task's arrival."""
     ledger_ms: dict[str, int] = {}
@@ -87,6 +90,10 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     """In a city: the server through which the result reached the UE."""
     air_ms: dict[str, float] = {}
     """The air times of the input (`upload`) and of the result (`download`)."""
+
+    def note_error(self, error: EdgoraError) -> None:
+        self.error = error.detail if self.error is None else f"{self.error}; {error.detail}"
+        self.is_over_budget |= error.field == "budget"
 
 
 class FleetRun(msgspec.Struct, kw_only=True):
@@ -102,3 +109,5 @@ class FleetRun(msgspec.Struct, kw_only=True):
     """The plans that the fleet followed; none without an allocation policy."""
     mined: list[MinedSlot] = []
     """What mining UEs decided in each time slot; none without a mining policy."""
+    put_off: int = 0
+    """The requests that busy nodes answered with 429."""

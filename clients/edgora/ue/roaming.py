@@ -64,6 +64,8 @@ class Roaming:
         """Each phone's number, by its address."""
         self.is_measured = False
         """Whether nobody watches the run, and its times count. Phones then make no request that a task does not need."""
+        self.has_faults = False
+        """Whether servers may fail. Phones then leave the choice of a server to the SDK, which knows who answers."""
         self._start: float | None = None
         self.start_unix_ms = 0
         self.begun = asyncio.Event()
@@ -131,7 +133,7 @@ class CellLink(httpx2.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         record = awaited_task.get()
-        if record is None or not request.url.path.endswith("/delivery"):
+        if record is None or self.roaming.has_faults or not request.url.path.endswith("/delivery"):
             return await self._inner.handle_async_request(request)
         while True:
             server = self.serving(record)

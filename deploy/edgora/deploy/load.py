@@ -72,6 +72,11 @@ class Load:
         """The time until the last task arrives."""
         return max((arrival.at_ms for arrival in self.arrivals), default=0) / 1000
 
+    @property
+    def seconds(self) -> float:
+        """The time in which tasks may arrive."""
+        return self.scenario.city.seconds if self.scenario.workloads else self.length_s
+
     def survey(self, instance: RoundInstance) -> Surroundings:
         """Return a round's surroundings. Of a user who is not in the fleet, such as a real phone, nothing is known."""
         roaming = self.roaming

@@ -17,10 +17,11 @@ from edgora.market.model.rules import greedy, round_table
 from edgora.wire.market.events import Choice
 from edgora.wire.market.transactions import MAX_FUEL, MAX_INPUT, MAX_OPEN, MAX_OPEN_PER_UE, MAX_OUTPUT, RoundInstance
 
-__all__ = ["LEFT_BY_POLICY", "Misses", "passed_over"]
+__all__ = ["LEFT_BY_POLICY", "WRONG_RESULT", "Misses", "passed_over"]
 
 LEFT_BY_POLICY = "LEFT_BY_POLICY"
 """A run enters this reason when a plan passes a task over. It stands if the task never gets a server."""
+WRONG_RESULT = "WRONG_RESULT"
 _WAITED_FOR_FRAME = "WAITED_FOR_FRAME"
 _NAMED_SHARE = 0.2
 """Beside the most frequent reason, those are named that stopped this share of the missed tasks."""
@@ -165,6 +166,7 @@ class Misses:
         ideal = 'or set platform = "ideal"'
         grouped = "; a group may state its own" * bool(scenario.groups)
         return {
+            WRONG_RESULT: "a server returned something else than their result; heal the one that lies",
             "DEVICE_LEFT": "their phone left before it had the result; raise groups.N.stay_s, or shorten the tasks",
             "BATTERY_EMPTY": f"raise city.battery_j ({scenario.city.battery_j:g}){grouped}",
             "DEVICE_TOO_SLOW": f"raise device.speed ({scenario.fleet.planning.clock:,} Hz{grouped}), or offload more by device.policy",

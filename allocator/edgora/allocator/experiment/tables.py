@@ -13,6 +13,8 @@ _LABELS = {
     "latency_mean_ms": "mean latency (ms)",
     "latency_p50_ms": "median latency (ms)",
     "latency_p95_ms": "95th percentile of latency (ms)",
+    "throughput_per_s": "results a second",
+    "cpu_s_per_task": "processor time of all nodes for each task (s)",
     "utility": "utility (gwei)",
     "fairness": "fairness (Jain's index)",
 }

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
-from edgora.cli.options import Json, RunFolder
+from edgora.cli.options import LOCAL_BOARD_URL, Json, RunFolder
 from edgora.cli.output import CommandResult, announce_server, build_table, cli_command
 from edgora.decoding import prepared
 from edgora.wire.errors import Refused
@@ -38,7 +38,7 @@ def break_(
         str | None, typer.Argument(help="kill, pause, cut (disconnect from the network), lie or heal.")
     ] = None,
     lie: Annotated[str | None, typer.Argument(help=f"With lie: one of {_LIES}.")] = None,
-    board: Annotated[str, typer.Option("--board", help="URL of the platform's web page.")] = "http://127.0.0.1:8080",
+    board: Annotated[str, typer.Option("--board", help="URL of the platform's web page.")] = LOCAL_BOARD_URL,
 ) -> CommandResult:
     """Break a node on purpose, or heal it.
 

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from edgora.cli.operate.operations import retry_until_available
 from edgora.cli.operate.server import ask_creation_block
 from edgora.cli.options import LOCAL_RPC_URL, GenesisId, Json, RpcUrl
 from edgora.cli.output import announce_server, cli_command, print_wrapped, progress
 from edgora.cli.use.payments import AcceptCode, YesFlag
+from edgora.cli.waiting import retry_until_available
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.urls import base_url
 

@@ -2,10 +2,10 @@
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
@@ -23,7 +23,8 @@ from edgora.cli.options import (
     with_chain,
 )
 from edgora.cli.output import CommandResult, announce_server, cli_command, progress
-from edgora.wire.errors import EdgoraError, Refused, Unavailable
+from edgora.cli.waiting import STARTUP_WAIT_S, retry_until_available
+from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.urls import with_scheme
 
 if TYPE_CHECKING:
@@ -34,11 +35,9 @@ if TYPE_CHECKING:
     from edgora.deploy.setup.run_folder import Endpoint
     from edgora.wire.consortium.genesis import Genesis
 
-__all__ = ["CheckedRpc", "app_commands", "check_and_list_needs", "retry_until_available"]
+__all__ = ["CheckedRpc", "app_commands", "check_and_list_needs"]
 
 T = TypeVar("T")
-_STARTUP_WAIT_S = 120.0
-"""How long a command waits by default for a service that is still starting."""
 
 Homes = Annotated[
     Path | None,
@@ -273,7 +272,7 @@ def check_and_list_needs(rpc: str, founded: "Genesis") -> "list[Need]":
 
 
 def _on_chain(
-    rpc: str, market: bytes, work: "Callable[[RpcChain], Awaitable[T]]", timeout_s: float = _STARTUP_WAIT_S
+    rpc: str, market: bytes, work: "Callable[[RpcChain], Awaitable[T]]", timeout_s: float = STARTUP_WAIT_S
 ) -> T:
     """Wait until the chain answers, and return the result of `work` on it."""
     from edgora.adapters.chain.rpc_chain import RpcChain
@@ -339,25 +338,6 @@ def deploy(folder: RunFolder = Path("run"), homes: Homes = None, rpc: RpcUrl = L
     if isinstance(genesis_document, RegionGenesis):
         summary += f"; it is a region of the shared contract 0x{genesis_document.regions.hex()}"
     return CommandResult(deployment, summary, *describe_needs(check_and_list_needs(rpc, genesis_document)))
-
-
-async def retry_until_available(request: Callable[[], Coroutine[Any, Any, T]], timeout_s: float = _STARTUP_WAIT_S) -> T:
-    """Retry `request` every second while it raises Unavailable, for up to `timeout_s`.
-
-    This lets the services of a deployment start in any order. The reason for waiting is printed whenever it changes.
-    """
-    deadline = time.monotonic() + timeout_s
-    last_reason = ""
-    while True:
-        try:
-            return await request()
-        except Unavailable as error:
-            if time.monotonic() > deadline:
-                raise
-            if error.detail != last_reason:
-                last_reason = error.detail
-                progress.print(f"waiting: {last_reason}", soft_wrap=True)
-            await asyncio.sleep(1)
 
 
 @cli_command(needs_extra="node,solve")

@@ -16,9 +16,9 @@ import typer
 
 from edgora.adapters.chain.json_rpc import NonceLost
 from edgora.adapters.chain.payments import Payer
-from edgora.cli.operate.operations import retry_until_available
 from edgora.cli.output import print_wrapped, progress
 from edgora.cli.use.payments import ContractSession, open_contract, read_key
+from edgora.cli.waiting import retry_until_available
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.setup.chain import server_id_of
 from edgora.deploy.setup.joining import save_endorsement, saved_endorsement

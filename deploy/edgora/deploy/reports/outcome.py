@@ -8,7 +8,7 @@ from itertools import pairwise
 from edgora.allocator.live import LiveRound
 from edgora.allocator.outcomes import RunOutcome, TaskOutcome
 from edgora.deploy.load import Load, uncounted
-from edgora.deploy.misses import LEFT_BY_POLICY, passed_over
+from edgora.deploy.misses import LEFT_BY_POLICY, WRONG_RESULT, passed_over
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
 from edgora.deploy.reports.run import Report
 from edgora.market.model.rules import GWEI
@@ -17,13 +17,18 @@ from edgora.ue.records import TaskRecord
 from edgora.wire.market.events import ResultFiled, RoundClosed, RoundOpened, TaskAssigned, TaskOpened
 from edgora.wire.market.work import PPM, WorkRoundOpened
 
-__all__ = ["outcome_of"]
+__all__ = ["outcome_of", "papers_figures"]
+
+_QUICK_REFUSAL_MS = 1_000
+"""A task that is refused for its deadline only later than this has lost its time to busy nodes."""
 
 
-def outcome_of(load: Load, report: Report, events: Sequence[TimedEvent], paces: Mapping[bytes, Pace]) -> RunOutcome:
+def outcome_of(
+    load: Load, records: Sequence[TaskRecord], events: Sequence[TimedEvent], paces: Mapping[bytes, Pace]
+) -> RunOutcome:
     """Return the record of the finished run. Call it once. Tasks that were meant to be refunded do not count."""
     by_offer: dict[bytes, TaskOutcome] = {}
-    for record in report.records:
+    for record in records:
         task = load.task(record)
         if record.task is not None:
             by_offer[bytes.fromhex(record.task[2:])] = task
@@ -33,20 +38,24 @@ def outcome_of(load: Load, report: Report, events: Sequence[TimedEvent], paces: 
             _enter_call(load, task, record.executor)
         elif record.task is None:  # no server took it
             task.order_ms, task.certify_ms = max(0.0, task.certify_ms - task.queue_ms), 0.0
+            if task.reason == "DEADLINE_TOO_SOON" and task.order_ms > max(_QUICK_REFUSAL_MS, task.deadline_ms / 2):
+                task.reason = "PLATFORM_TOO_SLOW"
     _enter_values(by_offer, events)
     if load.scenario.policy:
         _enter_passed_over(by_offer, events)
     _book_runs(load, by_offer, events, paces)
     _enter_stages(load, by_offer, events)
-    for record in report.records:
-        load.accounts.judge(load.task(record))
-    policy = load.scenario.policy
+    for record in records:
+        task = load.task(record)
+        if record.verified is False:
+            task.latency_ms, task.reason = None, WRONG_RESULT if record.code == "OK" else record.code or ""
+        load.accounts.judge(task)
+    policy, rounds = load.scenario.policy, [closed for _, closed in of_kind(events, RoundClosed)]
     outcome = RunOutcome(
         policy=policy,
-        tasks=[load.task(record) for record in report.records if record.fate == "settle"],
-        rounds=len(report.rounds),
-        rounds_decided=sum(line.winner_server is not None and line.winner == policy for line in report.rounds),
-        more=_papers_figures(report, events),
+        tasks=[load.task(record) for record in records if record.fate == "settle"],
+        rounds=len(rounds),
+        rounds_decided=sum(closed.winner is not None and closed.policy == policy for closed in rounds),
     )
     return load.accounts.close(outcome)
 
@@ -129,11 +138,12 @@ def _enter_values(tasks: Mapping[bytes, TaskOutcome], events: Sequence[TimedEven
 def _enter_passed_over(tasks: Mapping[bytes, TaskOutcome], events: Sequence[TimedEvent]) -> None:
     instances = {opened.instance.round: opened.instance for _, opened in of_kind(events, RoundOpened)}
     for _, closed in of_kind(events, RoundClosed):
-        for offer_id in tasks.keys() & passed_over(instances[closed.round], closed.choices):
+        instance = instances.get(closed.round)  # a running platform may have opened it before the run
+        for offer_id in tasks.keys() & (passed_over(instance, closed.choices) if instance else ()):
             tasks[offer_id].reason = tasks[offer_id].reason or LEFT_BY_POLICY
 
 
-def _papers_figures(report: Report, events: Sequence[TimedEvent]) -> dict[str, float | None]:
+def papers_figures(report: Report, events: Sequence[TimedEvent]) -> dict[str, float | None]:
     """Return the measures of the papers that took part, under the names that virtual time gives them."""
     figures: dict[str, float | None] = {}
     if report.waves:

@@ -10,6 +10,7 @@ stations    servers from a file
 parsing     builds and checks a scenario
 files       reads one, and applies `--set`
 effects     names the keys that a run does not use
+faults      checks the schedule of faults
 """
 
 from edgora.deploy.scenario.files import load, override

@@ -17,17 +17,19 @@ from edgora.deploy.scenario.parsing import SAME_KEYS, usual_capacity
 from edgora.deploy.scenario.tables import CITY_SERVERS, Server
 from edgora.ledger.config import params_of
 
-__all__ = ["unused_keys"]
+__all__ = ["set_keys", "unused_keys"]
 
-Run = Literal["simulated", "live", "chaos"]
-"""A simulated run is ideal or in virtual time, as the scenario's `platform` says."""
+Run = Literal["simulated", "live", "experiment", "running", "chaos"]
+"""A simulated run is ideal or in virtual time, as the scenario's `platform` says. An experiment here is a live one
+on a platform of its own, unlike one on a running platform.
+"""
 _Rule = tuple[object, str, str]
 """Whether it applies, the patterns of its keys, and why they have no effect."""
 
 
 def unused_keys(scenario: Scenario, run: Run) -> list[str]:
     """Return a sentence for each reason why keys that differ from their defaults have no effect in such a run."""
-    keys, lines = list(_set_keys(scenario)), []
+    keys, lines = list(set_keys(scenario)), []
     rules = (*_of_runs(scenario, run), *_of_tasks(scenario), *_of_servers(scenario, run), *_of_phones(scenario))
     for applies, patterns, why in rules:
         if applies and (unused := [key for key in keys if any(fnmatchcase(key, p) for p in patterns.split())]):
@@ -57,7 +59,7 @@ def _shortened(keys: list[str]) -> list[str]:
     return [name for general, own in alike.items() for name in (own if len(own) < 4 else [general])]
 
 
-def _set_keys(scenario: Scenario) -> Iterator[str]:
+def set_keys(scenario: Scenario) -> Iterator[str]:
     """Yield the keys that differ from their defaults, without those that parsing has derived from others."""
     derived = {f"fleet.planning.{older}" for key, older in SAME_KEYS.items() if getattr(scenario.device, key)}
     derived |= {"fleet.planning.compute_w"} if scenario.device.kappa else set()
@@ -91,7 +93,9 @@ def _changed(table: msgspec.Struct, usual: msgspec.Struct, prefix: str) -> Itera
 def _of_runs(scenario: Scenario, run: Run) -> Iterator[_Rule]:
     is_simulated = run == "simulated"
     is_ideal = is_simulated and scenario.platform == "ideal"
-    yield run != "chaos", "chaos.*", "only `edgora chaos` injects these faults"
+    yield run in {"simulated", "live"}, "chaos.faults", "only `edgora chaos` and live experiments inject these faults"
+    yield run == "experiment" and not scenario.faults.allowed, "chaos.faults", "set faults.allowed = true"
+    yield run != "chaos", "chaos.[!f]*", "only `edgora chaos` draws faults and runs programs"
     yield (
         run == "chaos",
         "workloads groups city.* device.* fleet.tasks policy servers.*.policy servers.*.pricing",

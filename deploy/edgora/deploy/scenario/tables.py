@@ -93,7 +93,7 @@ class Faults(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
 
 
 class PlannedFault(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """One fault that `edgora chaos` injects. Faults may overlap in time."""
+    """One fault that `edgora chaos` or a live experiment injects. Faults may overlap in time."""
 
     at_s: Annotated[float, msgspec.Meta(ge=0)]
     """Start of the fault, in seconds after the first task."""
@@ -110,6 +110,11 @@ class PlannedFault(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, fro
         "wrong_chunk",
         "full_mid_upload",
         "kill_mid_run",
+        "equivocate",
+        "false_allocation",
+        "false_result",
+        "false_seal",
+        "false_slow",
     ]
     """The kind of fault. [Faults](troubles.md#faults) describes each kind."""
     nodes: tuple[int, ...]
@@ -123,14 +128,14 @@ class PlannedFault(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, fro
 
 
 class Chaos(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=True):
-    """The fault schedule of `edgora chaos`."""
+    """The fault schedule of `edgora chaos`. A live experiment follows only `faults`."""
 
     seconds: Seconds = 60.0
     """Length of the fault phase. All faults are healed by its end."""
     every_s: Annotated[float, msgspec.Meta(ge=1, le=86_400)] = 8.0
     """Mean time between the starts of two random faults."""
     faults: tuple[PlannedFault, ...] = ()
-    """The faults to inject. If empty, random faults are generated from the scenario's seed."""
+    """The faults to inject. If empty, `edgora chaos` draws them from the scenario's seed."""
     programs: Annotated[int, msgspec.Meta(ge=0, le=64)] = 1
     """The users who run programs with files, beside the phones. There are none if all servers are paced."""
 

@@ -11,6 +11,7 @@ import tomlkit
 from msgspec.structs import replace
 
 from edgora.deploy.scenario import PlannedFault, Scenario
+from edgora.deploy.scenario.faults import check_faults
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import max_faulty
 
@@ -37,24 +38,14 @@ def with_explicit_faults(scenario: Scenario) -> Scenario:
     if not chaos.faults:
         drawn = [*_draw_faults(scenario), *(_draw_program_faults(scenario) if chaos.programs else ())]
         chaos = replace(chaos, faults=tuple(sorted(drawn, key=lambda fault: fault.at_s)))
+    check_faults(chaos.faults, nodes, (*_KIND_WEIGHTS, *_PROGRAM_KINDS), chaos.seconds, "chaos.seconds")
     for number, fault in enumerate(chaos.faults):
-        unknown_nodes = [node for node in (*fault.nodes, *fault.peers) if node not in nodes]
         path = f"chaos.faults[{number}]"
-        if unknown_nodes or not fault.nodes:
-            problem = f"there is no node {unknown_nodes[0]}" if unknown_nodes else "it names no node"
-            raise Refused(f"{path}: {problem}", field=f"{path}.nodes", fix=f"name some of 0 to {nodes[-1]}")
         if fault.kind == "full_disk" and sys.platform != "linux":
             raise Refused(f"{path}: full_disk works only on Linux", field=f"{path}.kind", fix="leave it out")
         if fault.kind in _PROGRAM_KINDS and not chaos.programs:
             fix = "set chaos.programs to 1 or more, and leave the servers' speeds out"
             raise Refused(f"{path}: {fault.kind} needs programs, and none run", field=f"{path}.kind", fix=fix)
-        end_s = round(fault.at_s + fault.for_s, 3)
-        if end_s > chaos.seconds:
-            raise Refused(
-                f"{path} lasts until {end_s:g} s, and all is healed after {chaos.seconds:g} s",
-                field=f"{path}.for_s",
-                fix="make it shorter, or chaos.seconds larger",
-            )
     return replace(scenario, chaos=replace(chaos, faults=tuple(_with_peers(fault, nodes) for fault in chaos.faults)))
 
 
@@ -142,6 +133,8 @@ def describe_fault(fault: PlannedFault) -> str:
             text = f"{subject}: disk full in the middle of every upload"
         case "kill_mid_run":
             text = f"{subject} killed while running a program"
+        case lie:
+            text = f"{subject}: {lie}"
     return f"{text}, for {fault.for_s:g} s"
 
 

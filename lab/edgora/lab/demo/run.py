@@ -9,10 +9,11 @@ the platform running instead.
 import asyncio
 import signal
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 from pathlib import Path
+from typing import Protocol
 
 from msgspec.structs import replace
 from rich.console import Console
@@ -25,8 +26,8 @@ from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.launch.phones import choose_address, interface_addresses, print_invitation
 from edgora.deploy.launch.play_gateway import describe_gateway, play_gateway
 from edgora.deploy.load import Load
-from edgora.deploy.reports.ledger_events import read_events
-from edgora.deploy.reports.outcome import outcome_of
+from edgora.deploy.reports.ledger_events import TimedEvent, read_events
+from edgora.deploy.reports.outcome import outcome_of, papers_figures
 from edgora.deploy.reports.run import Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.environments import await_environments, science_offered
@@ -37,6 +38,7 @@ from edgora.lab.demo.pricing import with_pricing
 from edgora.lab.demo.progress import TaskProgress
 from edgora.lab.demo.python_call import call_function
 from edgora.node.host.gc_tuning import short_gc_pauses
+from edgora.ports.faults import Faults
 from edgora.timeouts import within
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import MAX_MINUTES
@@ -87,6 +89,15 @@ SERVED_PER_MINUTE = 30.0
 """The default task rate of `edgora demo --serve`: enough to watch, and light enough for a laptop."""
 
 
+class Watcher(Protocol):
+    """What accompanies the load of an experiment."""
+
+    events: Sequence[TimedEvent]
+
+    def begin(self) -> None: ...
+    async def during(self, load: Awaitable[FleetRun], urls: Mapping[int, str], faults: Faults | None) -> FleetRun: ...
+
+
 async def wait_live(urls: Sequence[str]) -> None:
     """Wait until every server is registered, has an advert and has published its keys. Raises Unavailable."""
     async with AsyncClient(urls) as client:
@@ -123,6 +134,7 @@ async def _run_load(
     wallets: Sequence[Wallet] = (),
     *,
     in_turn: bool = False,
+    watch: Watcher | None = None,
 ) -> FleetRun:
     """Send the tasks. Raises PolicyError as soon as the scenario's sole policy or a pricing policy fails."""
     if cluster.policy is not None:
@@ -143,7 +155,10 @@ async def _run_load(
         on_done=cluster.on_done,
         roaming=tasks.roaming,
         in_turn=in_turn,
+        on_begin=watch.begin if watch else lambda: None,
     )
+    if watch is not None:
+        sending = watch.during(sending, cluster.urls, cluster.faults)
     if tasks.roaming is not None and tasks.accounts.prices.deciders:
         sending = with_pricing(sending, [node.api for node in cluster.nodes], tasks.roaming, tasks.scenario.city)
     return await cluster.unless_policy_fails(sending)
@@ -158,13 +173,14 @@ async def run_scenario(
     verbose: bool = False,
     is_study: bool | None = None,
     in_turn: bool = False,
+    watch: Watcher | None = None,
 ) -> Report:
     """Run a scenario once, in this process, and report. `keep` is the folder for the ledgers; None is temporary.
 
     `with_call` adds the call of a Python function to the scenario's tasks, and tells one task's story.
     `verbose` prints a line for each task.
     `is_study` says whether a missed deadline is a result and not a problem; by default the scenario does.
-    `in_turn` is as for `run_fleet`.
+    `in_turn` is as for `run_fleet`. An experiment's `watch` injects its faults, and takes the nodes' costs.
     """
     began = time.monotonic()
     tasks = Load(scenario)
@@ -172,6 +188,7 @@ async def run_scenario(
         progress.out(note, highlight=False)
     if tasks.roaming is not None:
         tasks.roaming.is_measured = bool(scenario.workloads)
+        tasks.roaming.has_faults = watch is not None and scenario.faults.allowed and bool(scenario.chaos.faults)
     async with Cluster(scenario, keep) as cluster:
         _, wallets = await asyncio.gather(  # RSA keys take seconds, in which the nodes wait for the chain
             _announce_when_live(cluster, progress, with_urls=verbose), _new_wallets(tasks.fleet.ues + with_call)
@@ -188,7 +205,7 @@ async def run_scenario(
         lagging = asyncio.create_task(mean_lag_ms(display.all_answered))
         try:
             with display.status, short_gc_pauses():
-                run = await _run_load(cluster, tasks, display.update, wallets, in_turn=in_turn)
+                run = await _run_load(cluster, tasks, display.update, wallets, in_turn=in_turn, watch=watch)
             display.all_answered.set()
             call, lag_ms = await calling, await lagging
         finally:
@@ -201,13 +218,15 @@ async def run_scenario(
             async with AsyncClient(list(cluster.urls.values()), wallets[0]) as reader:
                 for line in ("", *await story_of(reader, paid), ""):
                     progress.out(line, highlight=False)
+        broken = {node for fault in scenario.chaos.faults for node in fault.nodes}  # these may have skipped blocks
+        store = cluster.nodes[min(cluster.urls, key=broken.__contains__)].consensus.store
         report = await report_run(
             cluster.setup.genesis,
             name=scenario.name,
             seed=scenario.seed,
             chain_kind=cluster.chain.kind,
             chain=cluster.chain.chain,
-            store=cluster.nodes[0].consensus.store,
+            store=store,
             run=run,
             settle_gas=cluster.chain.gas.summary,
             skipped=cluster.skipped(),
@@ -217,7 +236,11 @@ async def run_scenario(
             other_accounts=[caller.address] if caller else [],
             is_study=scenario.is_study if is_study is None else is_study,
         )
-        report.outcome = outcome_of(tasks, report, read_events(cluster.nodes[0].consensus.store), cluster.paces())
+        events = read_events(store)
+        report.outcome = outcome_of(tasks, report.records, events, cluster.paces())
+        report.outcome.more = papers_figures(report, events) | report.outcome.more
+        if watch is not None:
+            watch.events = events
         report.failures = cluster.failures.sentences
         report.wall_s, report.lag_ms = round(time.monotonic() - began, 1), lag_ms
         report.notes += filter(None, [overload_of(report.lag_ms)])

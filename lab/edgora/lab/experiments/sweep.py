@@ -16,18 +16,21 @@ import msgspec
 from rich.console import Console
 
 from edgora.allocator import papers
-from edgora.allocator.experiment.pieces import Cell, Detailed, Settings
+from edgora.allocator.experiment.pieces import Cell, Columns, Detailed, Settings
 from edgora.allocator.experiment.runs import detailed
 from edgora.allocator.experiment.sweeps import Time
 from edgora.allocator.fleet.plan_messages import split_policies
 from edgora.allocator.outcomes import RunOutcome
 from edgora.allocator.policies import policy_runner
 from edgora.deploy.accounts import Accounts
+from edgora.deploy.load import Load
 from edgora.deploy.reports.run import Report
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.scenario.effects import unused_keys
 from edgora.lab.demo import load_demo_scenario, run_scenario
 from edgora.lab.demo.loop_lag import overload_of
+from edgora.lab.experiments.fault_schedule import check_schedule
+from edgora.lab.experiments.watch import Watch
 from edgora.ue.plan import own_paths
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
@@ -63,8 +66,10 @@ class ScenarioWork:
         """Return the complete scenario that `settings` result in, with a fixed seed, and how it is run."""
         scenario, time = self._run_of(settings, seed=0)
         city = scenario.build_city()
-        for note in (*city.notes, *unused_keys(scenario, "live" if time == "real" else "simulated")):
+        for note in (*city.notes, *unused_keys(scenario, "experiment" if time == "real" else "simulated")):
             self._say(note)
+        if time == "real" and scenario.faults.allowed and scenario.chaos.faults:
+            check_schedule(Load(scenario), range(scenario.consortium.nodes))
         if settings.get("enforce") is False and scenario.enforce:
             self._say("enforce = false has no effect: the ideal platform and comparisons of times turn it on")
         Accounts(scenario, city)  # it refuses a device policy that cannot be made
@@ -88,17 +93,22 @@ class ScenarioWork:
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell] | Detailed:
         scenario, time = self._run_of(settings, seed)
         outcome: RunOutcome | None
+        tables: Mapping[str, Columns] = {}
         if time != "real":
             from edgora.lab.policy_sim.run import VirtualRun
 
             run = VirtualRun(scenario)
             outcome, more, plans = run.finish(), {}, run.plans.made
         else:
-            report = asyncio.run(run_scenario(scenario, keep=None, progress=Console(quiet=True)))
+            watch = Watch(scenario.chaos.faults)
+            report = asyncio.run(run_scenario(scenario, keep=None, progress=Console(quiet=True), watch=watch))
             if overload := overload_of(report.lag_ms):
                 fix = "leave it an idle core, send fewer tasks a second, or say --time virtual"
                 raise Unavailable(f"{overload}; {fix}")
             outcome, more = report.outcome, report_metrics(report)
+            if outcome is not None:
+                costs, tables = watch.results(outcome)
+                more |= costs
             plans = [(wave.policy, wave.why if wave.status == "fallback" else "") for wave in report.waves]
         if plans:
             more["plans_failed"] = self._count_failed(plans)
@@ -107,7 +117,7 @@ class ScenarioWork:
         if scenario.workloads:  # else the report's count stands, which includes those that were meant to be refunded
             more.pop("tasks", None)
         keeps_tasks = self._tasks or time == "real"  # a live run is small, and cannot be repeated exactly
-        return detailed(outcome, time, more, tasks=keeps_tasks)
+        return detailed(outcome, time, more, tables, tasks=keeps_tasks)
 
     def _count_failed(self, plans: Sequence[tuple[str, str]]) -> int:
         """Say why a fallback has replaced plans. Raises Refused if it has replaced all of a policy."""

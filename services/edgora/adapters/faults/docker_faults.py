@@ -5,8 +5,8 @@ Rule 1: only containers of this project whose service is named node<i> are touch
 Rule 2: a node's state (running, paused, exited, on the network or not) is read from the engine. Only its lie, the
         Byzantine behaviour that it was told to show, is read from the node itself, once.
 
-A lie is set by `edgora node lie WORD` in the container, which refuses unless the scenario allows faults. A container
-that is cut off the network publishes no port, so the host cannot reach its REST API.
+A lie is a word in a file in the container, which a node heeds only if its scenario allows faults. A container that is
+cut off the network publishes no port, so the host cannot reach its REST API.
 """
 
 import asyncio
@@ -37,7 +37,8 @@ _SERVICE_LABEL = "com.docker.compose.service"
 _ONE_OFF_LABEL = "com.docker.compose.oneoff"
 _NETWORK_LABEL = "com.docker.compose.network"
 _TIMEOUT_S = 30
-_SET_LIE_COMMAND = ("edgora", "node", "lie")
+_SET_LIE_COMMAND = ("sh", "-c", 'echo "$0" > /node/lie.new && mv /node/lie.new /node/lie')
+"""`edgora node lie` would take seconds of the processor from a node that is being measured."""
 _READ_LIE_COMMAND = ("cat", "/node/lie")
 """The command that reads a node's lie. It runs when a node is first listed, so it must be fast."""
 

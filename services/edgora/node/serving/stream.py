@@ -64,6 +64,14 @@ class EventStreams:
                 if not woken:
                     yield _KEEP_ALIVE
 
+    async def stored(self, after: int) -> AsyncIterator[bytes]:
+        """Yield the events so far with an id above `after`, each as its ledger time and its canonical encoding."""
+        while events := self._read_events(after, EVENTS_PER_READ):
+            after = events[-1].id
+            yield b"".join(
+                b"id: %d\ndata: %d %s\n\n" % (one.id, one.time_ms, one.data.hex().encode()) for one in events
+            )
+
     async def of_task(self, offer_id: bytes, after: int) -> AsyncIterator[bytes]:
         """Yield a task's events with an id above `after`, until it is finished. `offer_id` is the task's id."""
         while not self._closed.is_set():

@@ -84,7 +84,7 @@ class Engine:
                 code, text = (1, "cat: /node/lie: No such file or directory") if said == "none" else (0, said)
             else:
                 *command, self.lies[container] = words
-                code, text = (0, words[-1]) if command == ["edgora", "node", "lie"] else (127, "no such command")
+                code, text = (0, "") if command[:2] == ["sh", "-c"] else (127, "no such command")
             if verb == "json":
                 return httpx2.Response(200, json={"ExitCode": code, "Running": False})
             return httpx2.Response(200, content=f"{text}\r\n".encode())
@@ -193,7 +193,7 @@ async def test_a_lie_is_the_nodes_own_word_and_outlives_the_sidecar(
 ) -> None:
     done = await faults.act(FaultOrder(node=3, act=Act.LIE, lie=Lie.FALSE_RESULT))
     assert done.lie is Lie.FALSE_RESULT
-    assert engine.calls == ["exec city-node3 edgora node lie false_result"]
+    assert engine.lies == {"city-node3": "false_result"}
     again = faults_on(engine, clock, tmp_path)
     assert [node.lie for node in await again.nodes()] == [None, None, None, Lie.FALSE_RESULT]
     assert (await again.act(FaultOrder(node=3, act=Act.HEAL))).lie is None

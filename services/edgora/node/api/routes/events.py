@@ -65,9 +65,11 @@ def router(streams: EventStreams) -> APIRouter:
     async def get_events(
         last_event_id: Annotated[str | None, Header()] = None,
         after: Annotated[int | None, Query(ge=0, le=MAX_EVENT_ID)] = None,
+        stored: Annotated[bool, Query(description="send the time in ms and the hex encoding of each, and end")] = False,
     ) -> Response:
         """Stream all ledger events after the given event id. Without an id, stream only new events."""
         start = resume_from(last_event_id, after)
-        return event_stream(streams, streams.all(streams.newest() if start is None else start))
+        frames = streams.stored if stored else streams.all
+        return event_stream(streams, frames(streams.newest() if start is None else start))
 
     return routes

@@ -5,6 +5,7 @@ Each piece (one combination of settings with one seed) is saved as soon as it is
 Exit codes: 0 ok (also when stopped by Ctrl-C), 1 some pieces failed, 2 bad usage or input.
 """
 
+import asyncio
 import math
 import shlex
 import time
@@ -18,16 +19,18 @@ import typer
 from rich.status import Status
 
 from edgora.allocator import papers
-from edgora.cli.options import Workers, parse_pairs
+from edgora.cli.options import LOCAL_BOARD_URL, GenesisId, Workers, parse_pairs
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.cli.research.allocate import PAPER_NAMES, Settings, TraceFiles, parse_value, settings_of
 from edgora.cli.research.learning import seed_range
 from edgora.cli.research.papers import limit_to_one_thread
+from edgora.cli.waiting import retry_until_available
 from edgora.wire.errors import Refused
+from edgora.wire.urls import shown_url
 
 if TYPE_CHECKING:
     from edgora.allocator.experiment import SweepProgress
-    from edgora.allocator.experiment.pieces import SweepResult
+    from edgora.allocator.experiment.pieces import SweepResult, Work
     from edgora.allocator.experiment.sweeps import Finished
     from edgora.allocator.formats.traces import Trace
 
@@ -65,7 +68,8 @@ def experiment(
         typer.Option(
             "--sweep",
             metavar="KEY=A,B,..",
-            help="Values to try, separated by commas or as a JSON list. Repeat to try all combinations.",
+            help="Values to try, separated by commas or as a JSON list. Repeat to try all combinations. Several keys, "
+            "as in a,b=1,2 or a,b=[[1,10],[2,20]], change in step.",
         ),
     ] = None,
     show: Annotated[
@@ -85,8 +89,24 @@ def experiment(
     tasks: Annotated[bool, typer.Option("--tasks", help="Write a row for each task of a scenario, too.")] = False,
     resume: Annotated[
         bool,
-        typer.Option("--resume", help="Reuse pieces of your own policy too, if nothing that it reads has changed."),
+        typer.Option("--resume", help="Reuse pieces of your own policy or a running platform too, if it is unchanged."),
     ] = False,
+    node: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--node", metavar="URL", help="Measure the running platform of this node, instead of starting one."
+        ),
+    ] = None,
+    board: Annotated[
+        str, typer.Option("--board", metavar="URL", help="That platform's web page, which injects chaos.faults.")
+    ] = LOCAL_BOARD_URL,
+    key: Annotated[
+        Path | None, typer.Option("--key", help="A key file that pays on that platform. Default: play money.")
+    ] = None,
+    limit: Annotated[
+        str | None, typer.Option("--limit", metavar="AMOUNT", help="The most that --key spends, as 0.01ether.")
+    ] = None,
+    genesis_id: GenesisId = None,
 ) -> CommandResult:
     """Run a problem or a platform for every combination of settings and seeds.
 
@@ -104,15 +124,26 @@ def experiment(
     require_pyarrow()
     traces = [read_trace(file) for file in data or []]
     fixed = settings_of(settings)
-    is_scenario = clock is not None or name not in papers.names()
+    is_scenario = clock is not None or bool(node) or name not in papers.names()
     if traces and is_scenario:
         fixed |= {"fleet.arrivals": _arrivals_file(traces)}
     grid = SweepGrid(fixed, _parse_sweep(sweep), seed_range(seeds))
     places = positions_from_traces(traces) if traces and not is_scenario else None
-    planned = Experiment(name, grid, out, places, clock, tasks=tasks)
+    work = None
+    if node:
+        if clock not in {None, "real"} or on != "here":
+            detail = "a running platform is measured in real time, by one run after the other"
+            raise Refused(detail, field="--node", fix="leave out --time and --on")
+        work = _running_work(name, {*grid.fixed, *grid.swept}, node, genesis_id, board, key, limit)
+    elif key or limit or genesis_id or board != LOCAL_BOARD_URL:
+        detail = "--key, --limit, --genesis-id and --board are for a running platform"
+        raise Refused(detail, field="--node", fix="name one of its nodes with --node")
+    planned = Experiment(name, grid, out, places, clock, tasks=tasks, work=work)
     grid = planned.grid
     options = {
         "--time": [clock] if clock else None,
+        "--node": [shown_url(url) for url in node or []],
+        "--board": [shown_url(board)] if board != LOCAL_BOARD_URL else None,
         "--set": settings,
         "--sweep": sweep,
         "--show": show,
@@ -156,6 +187,34 @@ def experiment(
         f"{', '.join(files)} written to {out}",
         success=not outcome.failed,
     )
+
+
+def _running_work(
+    name: str,
+    keys: Collection[str],
+    nodes: list[str],
+    genesis_id: str | None,
+    board: str,
+    key: Path | None,
+    limit: str | None,
+) -> "Work":
+    from edgora.cli.use.ue_client import open_client
+    from edgora.client import Budget
+    from edgora.client.tools import journal_path
+    from edgora.lab.experiments.running import Payer, RunningWork
+    from edgora.lab.experiments.running_ledger import RunningLedger
+    from edgora.wire.chain.coins import parse_wei
+
+    if (key is None) != (limit is None):
+        detail = "your own money is spent only with both --key and --limit"
+        raise Refused(detail, field="--limit" if key else "--key", fix="give both, or neither for play money")
+    payer = None
+    if key is not None and limit is not None:
+        budget = Budget(parse_wei(limit, "--limit"))
+        with open_client(nodes, key, genesis_id) as client:  # it checks and keeps the pin, as for any other command
+            payer, genesis_id = Payer(client.wallet, journal_path(key), budget), f"0x{client.trust.id.hex()}"
+    ledger = asyncio.run(retry_until_available(lambda: RunningLedger.found(nodes, genesis_id)))
+    return RunningWork(name, keys, ledger, board, payer)
 
 
 def _undecided_rounds(finished: "Finished") -> list[str]:
