@@ -23,8 +23,10 @@ echo "Crashes need deploy/faults.env, so one of its containers gets Docker's soc
 # One after the other: an engine without BuildKit would make the shared layers twice at a time.
 [ "${TEST_IMAGES:-}" = built ] || for service in genesis chain allocator; do compose build --quiet $service; done
 trap 'compose --progress quiet down --volumes --timeout 1' EXIT
-trap 'exit 130' INT TERM
+trap 'exit 130' HUP INT TERM
 compose --progress quiet up --detach --no-build node0 node1 node2 node3 allocator board faults
+echo "Waiting for the nodes."
+for _ in $(seq 150); do ! edgora status --node "http://127.0.0.1:$EDGORA_NODE0_PORT" >/dev/null 2>&1 || break; sleep 3; done
 
 measure --sweep workloads.0.arrivals.rate_per_s=$rates --set city.seconds=$seconds --seeds $seeds --out "$out/saturation"
 fault() { echo "{\"at_s\": $(($1 * step)), \"for_s\": $step, \"kind\": \"$2\", \"nodes\": [$3]}"; }

@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 from dataclasses import replace
+from functools import partial
 
 import msgspec
 import pytest
@@ -15,6 +16,8 @@ from edgora.allocator.experiment import sweep
 from edgora.allocator.experiment.pieces import is_known
 from edgora.allocator.outcomes import STAGES
 from edgora.client import Client, Wallet
+from edgora.lab.demo import loop_lag
+from edgora.lab.experiments import node_costs
 from edgora.lab.experiments.running import RunningWork
 from edgora.lab.experiments.running_ledger import RunningLedger
 from edgora.wire.errors import Refused
@@ -86,17 +89,25 @@ def test_a_key_pays_within_its_limit(platform, tmp_path):
     with Client(platform.urls, wallet) as edge:
         before = int(edge.fund(10**16).balance)
         done = measure(platform, tmp_path / "out", f"--key={tmp_path}/my.key", "--limit=10gwei")
-        assert (done.returncode, "--limit does not cover" in " ".join(done.stdout.split())) == (1, True), done.stderr
+        assert (done.returncode, "does not cover this run" in " ".join(done.stdout.split())) == (1, True), done.stderr
         until(lambda: before - int(edge.account().balance) > 0)
         assert before - int(edge.account().balance) <= 10 * 10**9
 
 
-@pytest.mark.parametrize("stop", [signal.SIGINT, signal.SIGTERM])
+def test_calls_in_channels_are_charged_too(platform, tmp_path):
+    settings = {**SMALL, "fleet.ues": 1, "city.seconds": 2, "workloads.0.channel": True}
+    done = measure(platform, tmp_path / "out", settings=settings)
+    [run] = rows(tmp_path / "out/results.csv")
+    assert (done.returncode, run["other_tasks"], int(run["charged_wei"]) > 0) == (0, "0", True)
+
+
+@pytest.mark.parametrize("stop", [signal.SIGINT, signal.SIGHUP])
 def test_an_interrupted_run_heals_the_platform(platform, tmp_path, stop):
     faults = [{"at_s": 0, "for_s": 500, "kind": "cut", "nodes": [2]}]
     faults.append({"at_s": 0, "for_s": 500, "kind": "false_allocation", "nodes": [3]})
     settings = {**SMALL, "city.seconds": 500, "workloads.0.arrivals.rate_per_s": 0.01, "chaos.faults": faults}
-    with subprocess.Popen(command(platform, tmp_path, settings=settings)) as run:
+    not_ignored = partial(signal.signal, stop, signal.SIG_DFL)  # as it is if the tests run under nohup
+    with subprocess.Popen(command(platform, tmp_path, settings=settings), preexec_fn=not_ignored) as run:  # noqa: PLW1509
         try:
             until(lambda: run.poll() is not None or states(platform)[2:] == [("cut", None), ("up", "false_allocation")])
             assert run.poll() is None
@@ -111,6 +122,7 @@ def test_an_interrupted_run_heals_the_platform(platform, tmp_path, stop):
         ({"policy": "exact"}, "policy", "the running platform has ''"),
         ({"market.batch_ms": 7}, "market.batch_ms", "is 7, and the running platform has 300"),
         ({"consortium.nodes": 7}, "consortium.nodes", "has 4"),
+        ({"servers": [{"ask": 5}] * 4}, "servers.0.ask", "is 5, and the running platform has 0.024"),
         ({"enforce": True}, "enforce", "starts itself"),
         ({"virtual.validators": 4}, "virtual.validators", "starts itself"),
         ({"fleet.allocation": "tcr:priced"}, "fleet.allocation", "starts itself"),
@@ -128,7 +140,8 @@ def test_what_needs_another_platform_is_refused_by_name(platform, settings, fiel
 
 
 def test_a_key_may_state_what_the_platform_has_and_a_stored_piece_is_not_trusted(platform):
-    assert not is_known(work_on(platform).checked_inputs({"market.batch_ms": 300, "consortium.nodes": 4}))
+    stated = {"market.batch_ms": 300, "consortium.nodes": 4, "servers": [{"ask": 0.024}, {}, {}, {}]}
+    assert not is_known(work_on(platform).checked_inputs(stated))
 
 
 def test_real_money_and_another_platforms_board_are_refused(platform):
@@ -139,11 +152,13 @@ def test_real_money_and_another_platforms_board_are_refused(platform):
         another.checked_inputs({"chaos.faults": [{"at_s": 1, "for_s": 1, "kind": "kill", "nodes": [0]}]})
 
 
-def test_an_experiment_with_its_own_platform_follows_the_schedule_too(tmp_path):
-    kill = {"at_s": 1, "for_s": 2, "kind": "kill", "nodes": [0]}
-    settings = {**SMALL, "faults.allowed": True, "market.batch_ms": 500, "market.audit_bps": 0, "chaos.faults": [kill]}
+def test_an_experiment_with_its_own_platform_follows_the_schedule_too(tmp_path, monkeypatch):
+    monkeypatch.setattr(loop_lag, "_MOST_LAG_MS", 1e9)  # no time is checked, so a busy machine will do
+    monkeypatch.setattr(node_costs, "_TIMEOUT_S", 600)
+    cut = {"at_s": 1, "for_s": 2, "kind": "cut", "nodes": [0]}
+    settings = {**SMALL, "faults.allowed": True, "market.batch_ms": 500, "market.audit_bps": 0, "chaos.faults": [cut]}
     sweep("load", settings, {}, [1], tmp_path)
     [run], seconds = rows(tmp_path / "results.csv"), rows(tmp_path / "seconds.csv")
     assert sum(int(row["sent"]) for row in seconds) == int(run["tasks"]) > 0
-    assert "kill node 0" in {row["faults"] for row in seconds}
+    assert "cut node 0" in {row["faults"] for row in seconds}
     assert (run["cpu_s_per_task"], float(run["messages_commit_per_task"]) > 0) == ("", True)

@@ -4,7 +4,7 @@ import msgspec
 
 from edgora.ue.miner import MinedSlot
 from edgora.ue.replanning import Wave
-from edgora.wire.errors import EdgoraError
+from edgora.wire.errors import DepositShort, EdgoraError, OverBudget
 
 __all__ = ["FleetRun", "FollowedPlan", "TaskRecord"]
 
@@ -76,8 +76,8 @@ class TaskRecord(msgspec.Struct, kw_only=True):
     """The node's sentence on how the task ended."""
     error: str | None = None
     """The message of an error that the UE met during the task."""
-    is_over_budget: bool = False
-    """Whether that error was the budget of the client that pays."""
+    lacks_money: bool = False
+    """Whether that error was the budget or the deposit of the client that pays."""
     seen_ms: dict[str, int] = {}
     """When the UE first saw each stage or event, in milliseconds since the task's arrival."""
     ledger_ms: dict[str, int] = {}
@@ -93,7 +93,7 @@ class TaskRecord(msgspec.Struct, kw_only=True):
 
     def note_error(self, error: EdgoraError) -> None:
         self.error = error.detail if self.error is None else f"{self.error}; {error.detail}"
-        self.is_over_budget |= error.field == "budget"
+        self.lacks_money |= isinstance(error, OverBudget | DepositShort) or error.field == "budget"
 
 
 class FleetRun(msgspec.Struct, kw_only=True):

@@ -129,7 +129,10 @@ class LedgerWriter:
         """The next sequence number, by sender and lane."""
 
     def open_follower(self) -> Follower:
-        return Follower(self.genesis, self.store, ArchiveDb(self.folder / "archive.sqlite", self._history_bytes))
+        """Start one as a node does."""
+        follower = Follower(self.genesis, self.store, ArchiveDb(self.folder / "archive.sqlite", self._history_bytes))
+        follower.catch_up()
+        return follower
 
     def close(self) -> None:
         self.follower.archive.close()

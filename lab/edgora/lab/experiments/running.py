@@ -1,11 +1,12 @@
 """Lets an experiment measure a platform that is already running. It sees only what the nodes' REST shows."""
 
 import asyncio
+import signal
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Coroutine, Mapping, Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -15,6 +16,7 @@ from edgora.allocator.experiment.runs import detailed
 from edgora.allocator.outcomes import TaskOutcome
 from edgora.client import AsyncClient, Budget, Journal, Wallet
 from edgora.deploy.load import Load
+from edgora.deploy.reports.ledger_events import of_kind
 from edgora.deploy.reports.outcome import outcome_of
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.scenario.effects import unused_keys
@@ -27,11 +29,13 @@ from edgora.lab.experiments.running_scenario import on_platform
 from edgora.lab.experiments.sweep import ScenarioWork
 from edgora.lab.experiments.watch import Watch
 from edgora.ports.faults import State
-from edgora.systems import on_stop_signal
+from edgora.systems import IS_WINDOWS, on_stop_signal
 from edgora.ue.fleet import run_fleet
 from edgora.ue.records import TaskRecord
 from edgora.wire import rest
-from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.encoding.codec import from_u96
+from edgora.wire.errors import EdgoraError, Refused, Unavailable
+from edgora.wire.market.events import TaskSettled
 from edgora.wire.urls import shown_url
 
 __all__ = ["Payer", "RunningWork"]
@@ -80,7 +84,7 @@ class RunningWork(ScenarioWork):
     def run(self, settings: Settings, seed: int) -> Detailed:
         load = Load(self._on_platform(settings, seed))
         try:
-            return asyncio.run(self._measure(load))
+            return asyncio.run(self._until_stopped(self._measure(load)))
         except asyncio.CancelledError:
             raise KeyboardInterrupt from None
 
@@ -98,17 +102,32 @@ class RunningWork(ScenarioWork):
             detail = f"the board at {shown_url(self._board)} does not show the platform of --node"
             raise Refused(detail, field="--board", fix="give that platform's board")
 
+    async def _until_stopped(self, run: Coroutine[Any, Any, Detailed]) -> Detailed:
+        """Let Ctrl-C, SIGTERM and a closed terminal cancel the run, which then heals the platform."""
+        task = asyncio.create_task(run)
+        on_stop_signal(task.cancel)
+        if not IS_WINDOWS and signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # nohup ignores it
+            asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, task.cancel)
+        try:
+            return await task
+        except EdgoraError as error:
+            if not task.cancelling():
+                raise
+            self._say(error.detail)  # the healing has failed, and no further run may follow
+            raise asyncio.CancelledError from None
+
     async def _measure(self, load: Load) -> Detailed:
-        on_stop_signal(asyncio.current_task().cancel)  # type: ignore[union-attr]  # so that SIGTERM heals too
+        if load.scenario.chaos.faults:
+            await self._check_board()  # the last run may have failed to heal
         ledger, scenario, watch = self._ledger, load.scenario, Watch(load.scenario.chaos.faults)
         remarks = await ledger.until_at_rest()
         if load.roaming is not None:
             load.roaming.is_measured, load.roaming.has_faults = bool(scenario.workloads), bool(scenario.chaos.faults)
-        over_limit = asyncio.Event()
+        unpaid = asyncio.Event()
 
         def on_change(record: TaskRecord) -> None:
-            if record.is_over_budget:
-                over_limit.set()
+            if record.lacks_money and self._payer is not None:
+                unpaid.set()
 
         async with AsyncExitStack() as stack:
             generating = asyncio.create_task(busy_for(watch.begun, load.seconds))
@@ -122,16 +141,17 @@ class RunningWork(ScenarioWork):
                 genesis_id=ledger.genesis_id,
                 on_change=on_change,
                 wallets=None if self._payer else new_wallets(load.fleet.ues),
-                enough=over_limit,
+                enough=unpaid,
                 roaming=load.roaming,
                 on_begin=watch.begin,
                 payer=await self._paying_client(stack),
             )
             run = await watch.during(sending, ledger.urls, HttpFaults(self._board) if scenario.chaos.faults else None)
-            if over_limit.is_set():
-                raise Unavailable("--limit does not cover this run's tasks; raise it, and go on with --resume")
+            if unpaid.is_set():
+                why = next(record.error for record in run.records if record.lacks_money)
+                raise Unavailable(f"--limit or the deposit does not cover this run: {why}; go on with --resume")
             busy = await generating
-        watch.events, others = await ledger.events_of(run.records)
+        watch.events, others = await ledger.events_of(run)
         outcome = outcome_of(load, run.records, watch.events, {})
         outcome.why = _explain_misses(outcome.counted)
         figures, tables = watch.results(outcome)
@@ -142,7 +162,7 @@ class RunningWork(ScenarioWork):
         more: Mapping[str, Cell] = {
             **figures,
             "offered_per_s": len(outcome.counted) / max(load.seconds - scenario.city.warmup_s, 0.001),
-            "charged_wei": sum(record.amount for record in run.records),
+            "charged_wei": sum(from_u96(event.paid) for _, event in of_kind(watch.events, TaskSettled)),
             **await ledger.batch_figures(watch.events),
             "other_tasks": others,
             **generator,

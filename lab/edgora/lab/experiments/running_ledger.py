@@ -16,7 +16,7 @@ from edgora.lab.experiments.asking import ask, clock_ahead_ms
 from edgora.outbound.clients import async_http_client
 from edgora.ports.store import EVENTS_PER_BLOCK
 from edgora.timeouts import within
-from edgora.ue.records import TaskRecord
+from edgora.ue.records import FleetRun
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import decode
@@ -86,18 +86,18 @@ class RunningLedger:
                 raise Unavailable("no node answers; see `edgora status`")
             await asyncio.sleep(_POLL_S)
 
-    async def events_of(self, records: Sequence[TaskRecord]) -> tuple[list[TimedEvent], int]:
+    async def events_of(self, run: FleetRun) -> tuple[list[TimedEvent], int]:
         """Return the events since `until_at_rest` that concern no other user's task, and the number of such tasks."""
-        ours = {bytes.fromhex(record.task[2:]) for record in records if record.task is not None}
-        paid = {bytes.fromhex(record.task[2:]) for record in records if record.task and record.state == "SETTLED"}
+        ours = {bytes.fromhex(record.task[2:]) for record in run.records if record.task is not None}
+        paid = {bytes.fromhex(record.task[2:]) for record in run.records if record.task and record.state == "SETTLED"}
         for url in await self._statuses():
             with suppress(httpx2.HTTPError, EdgoraError, TimeoutError, ValueError):
                 events = await within(self._events_at(url), _EVENTS_S)
                 opened = {event.offer_id: event.offer.ue for _, event in of_kind(events, TaskOpened)}
                 # A node that has caught up from a snapshot lacks some.
                 if ours <= opened.keys() and paid <= {event.offer_id for _, event in of_kind(events, TaskSettled)}:
-                    users = {opened[task] for task in ours}
-                    others = {task for task, user in opened.items() if ours and user not in users}
+                    users = set(run.addresses)
+                    others = {task for task, user in opened.items() if hex0x(user) not in users}
                     kept = {None, *opened.keys() - others}
                     return [one for one in events if getattr(one.event, "offer_id", None) in kept], len(others)
         raise Unavailable("no node shows all the events of this run; see `edgora status`")

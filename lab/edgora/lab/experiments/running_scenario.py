@@ -40,7 +40,8 @@ def on_platform(
         fix = "leave the key out, and start the platform as you want it; or leave --node out"
         if key not in told:
             raise Refused(f"{key} needs a platform that the experiment starts itself", field=key, fix=fix)
-        if (stated := reduce(_part, key.split("."), scenario)) != told[key]:
+        stated = len(scenario.servers) if key == "servers" else reduce(_part, key.split("."), scenario)
+        if stated != told[key]:
             raise Refused(f"{key} is {stated!r}, and the running platform has {told[key]!r}", field=key, fix=fix)
     tables = []
     for index in range(1 + max(server.id for server in servers)):
@@ -71,6 +72,7 @@ def _told(genesis: Genesis, servers: Sequence[rest.Server]) -> dict[str, Any]:
     """Return the values of a scenario's keys that a platform shows."""
     told: dict[str, Any] = {
         "policy": genesis.market.prefer,
+        "servers": len(genesis.validators),  # their number; each of their keys is compared on its own
         "consortium.nodes": len(genesis.validators),
         "chain.chain_id": genesis.chain_id,
     }

@@ -26,6 +26,7 @@ __all__ = ["Watch"]
 
 _SAMPLE_S = 2.0
 """A node that is killed takes with it the costs since its last sample."""
+_LAST_TRIES = 10
 
 
 class Watch:
@@ -79,8 +80,12 @@ class Watch:
                     self._changes = schedule.done
             finally:
                 await asyncio.gather(*tasks, return_exceptions=True)
-        self._samples.append(await read_costs(addresses))
         self._length_s = self._now_s()
+        for _ in range(_LAST_TRIES):  # a node that was killed may still be starting
+            self._samples.append(await read_costs(addresses))
+            if all(last or not first for first, last in zip(self._samples[0], self._samples[-1], strict=True)):
+                break
+            await asyncio.sleep(_SAMPLE_S)
         await asyncio.gather(*map(self._read_views, addresses))
         return sending.result()
 
@@ -94,7 +99,10 @@ class Watch:
     def results(self, outcome: RunOutcome) -> tuple[dict[str, Cell], dict[str, Columns]]:
         """Return the run's further figures, and its tables `nodes` and `seconds`."""
         answered = sum(task.latency_ms is not None for task in outcome.tasks)
-        nodes: dict[str, Sequence[int | float | None]] = {**spent(self._samples), "node": self._nodes}
+        # Without its first or last sample, a node's costs would be those of a part of the run.
+        by_node = [own if own[0] and own[-1] else [None] * len(own) for own in zip(*self._samples, strict=True)]
+        samples = list(zip(*by_node, strict=True))
+        nodes: dict[str, Sequence[int | float | None]] = {**spent(samples), "node": self._nodes}
         seconds = self._seconds(outcome)
         figures: dict[str, Cell] = {name: sum(seconds[name]) for name in ("wrong", "view_changes", "fines")}
         for name, column in nodes.items():

@@ -14,8 +14,9 @@ Read = Callable[..., Awaitable[list[Costs | None]]]
 
 
 @pytest.fixture
-async def read() -> AsyncIterator[Read]:
+async def read(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Read]:
     """read(*texts) samples one node for each text. None is a node that answers with an error."""
+    monkeypatch.setattr("edgora.lab.experiments.node_costs._TIMEOUT_S", 600)  # a busy machine is no silent node
     answers: list[str | None] = []
 
     async def app(scope, receive, send):
