@@ -287,7 +287,7 @@ class Equipment:
         except EdgoraError as error:
             record.note_error(error)
             if record.task is None:
-                cell.roaming.row(record).reason = error.rule if isinstance(error, RuleRefused) else error.code.upper()
+                cell.roaming.row(record).reason = _reason_of(error)
                 if isinstance(error, Refused):
                     record.state = "DROPPED"
         if awaits_end:
@@ -505,6 +505,12 @@ def _record_air_time(record: TaskRecord, seconds: float, *, up: bool) -> None:
     record.air_ms[name] = 1000.0 * seconds + (record.air_ms.get(name, 0.0) if up else 0.0)
     if record.followed is not None:
         record.followed.met_ms[name] = record.air_ms[name]
+
+
+def _reason_of(error: EdgoraError) -> str:
+    if error.field == "offer.deadline_ms":  # it had passed before the upload, so no rule of the ledger was asked
+        return "DEADLINE_TOO_SOON"
+    return error.rule if isinstance(error, RuleRefused) else error.code.upper()
 
 
 def _fine_ask(advert: rest.Advert) -> int:

@@ -14,7 +14,8 @@ _LABELS = {
     "latency_p50_ms": "median latency (ms)",
     "latency_p95_ms": "95th percentile of latency (ms)",
     "throughput_per_s": "results a second",
-    "cpu_s_per_task": "processor time of all nodes for each task (s)",
+    "cpu_s_per_task": "nodes' processor time for each task (s)",
+    "gas_per_settled_task": "gas for each paid task",
     "utility": "utility (gwei)",
     "fairness": "fairness (Jain's index)",
 }

@@ -6,6 +6,7 @@ Exit codes: 0 ok (also when stopped by Ctrl-C), 1 some pieces failed, 2 bad usag
 """
 
 import asyncio
+import logging
 import math
 import shlex
 import time
@@ -208,6 +209,7 @@ def _running_work(
     if (key is None) != (limit is None):
         detail = "your own money is spent only with both --key and --limit"
         raise Refused(detail, field="--limit" if key else "--key", fix="give both, or neither for play money")
+    logging.getLogger("edgora.client").setLevel(logging.ERROR)  # each phone would say that busy nodes are silent
     payer = None
     if key is not None and limit is not None:
         budget = Budget(parse_wei(limit, "--limit"))

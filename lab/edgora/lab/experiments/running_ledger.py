@@ -72,7 +72,7 @@ class RunningLedger:
         end_s = time.monotonic() + _REST_S
         while True:
             statuses = await self._statuses()
-            if listed := statuses and await ask(newest := next(iter(statuses)), "/v1/servers", rest.ServerList):
+            if (newest := next(iter(statuses), "")) and (listed := await ask(newest, "/v1/servers", rest.ServerList)):
                 self._height = statuses[newest].follower_height
                 away = [s for s in listed.items if s.id in self.urls and not (s.live and self.urls[s.id] in statuses)]
                 is_busy = any(status.open_tasks or status.running for status in statuses.values())

@@ -134,7 +134,7 @@ class Watch:
         for timed in self.events:
             counts["fines"] += {(timed.time_ms - self._began_ms) // 1000: len(_fined(timed.event))}
         faults = self._faults_by_second()
-        eventful = (second for own in (*counts.values(), faults) for second in own)
+        eventful = [*faults, *(second for own in counts.values() for second in own)]
         rows = range(1 + max([math.ceil(outcome.until_ms / 1000) - 1, *eventful]))
         return {
             "second": list(rows),
