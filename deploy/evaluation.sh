@@ -4,9 +4,9 @@
 set -eu
 out=$1
 if [ "${2:-}" = short ]; then
-  rates=2,4 seeds=1..1 seconds=4 tasks=1,4 step=2
+  rates=2,4 seeds=1..1 seconds=4 tasks=1,4 step=2 phones=4
 else
-  rates=4,8,16,32 seeds=1..3 seconds=12 tasks=1,2,4,8,16,32,64,128,256 step=15
+  rates=4,8,16,32 seeds=1..3 seconds=12 tasks=1,2,4,8,16,32,64,128,256 step=15 phones=64
 fi
 
 # Free ports, so that a platform of yours may stay up.
@@ -16,7 +16,7 @@ for name in "NODE0 NODE1 NODE2 NODE3 CHAIN BOARD ALLOCATOR".split():
     print(f"export EDGORA_{name}_PORT={free_port()}")')"
 root=$(dirname "$0")/..
 compose() { docker compose --project-name "edgora-evaluation-$$" --file "$root/docker-compose.yml" --env-file "$root/deploy/faults.env" "$@"; }
-measure() { (set -x; edgora experiment load --node "http://127.0.0.1:$EDGORA_NODE0_PORT" "$@"); }
+measure() { (set -x; edgora experiment load --node "http://127.0.0.1:$EDGORA_NODE0_PORT" --set fleet.ues=$phones "$@"); }
 
 echo "Starting a platform for this run alone, as the Compose project edgora-evaluation-$$."
 echo "Crashes need deploy/faults.env, so one of its containers gets Docker's socket. All of it is removed at the end."
