@@ -23,7 +23,7 @@ from typing import Any, ClassVar, Literal
 import numpy as np
 
 from edgora.allocator.conic.lift import Kind, Tight, check_lift_size
-from edgora.allocator.conic.program import Solver, require_solver
+from edgora.allocator.conic.program import ProgramError, Solver, require_solver
 from edgora.allocator.formats.arrays import Count, Positive, StrictStruct
 from edgora.allocator.solvers import Found, Search, Status
 from edgora.allocator.tcr.association import LEAST_PHI, Association, Coefficients, PairResources, Placed, optimal_phi
@@ -82,7 +82,10 @@ class _Loop(StrictStruct, frozen=True, kw_only=True):
         converged = False
         records: list[dict[str, Any]] = []
         while len(records) < self.outer and not converged and not search.should_stop():
-            result = iterate(y)
+            try:
+                result = iterate(y)
+            except ProgramError as error:  # Clarabel gives up on some feasible programs
+                return best.found("numerical", {"converged": False, "rounds": records, "failure": error.detail})
             if result is None:
                 break
             decision, record = result

@@ -270,6 +270,18 @@ def test_an_instance_whose_program_would_not_compile_is_refused():
         assert refused.value.field == "N"
 
 
+@pytest.mark.parametrize("solver", ["dashf", "aauco", "gucro"])
+def test_a_solver_that_stalls_returns_its_best_plan_and_says_why(monkeypatch, solver):
+    def stalled(*_, **__):
+        raise program.ProgramFailed("clarabel gave up", solver="clarabel", solver_status="iteration or time limit")
+
+    e = instance(4, 2, 0)
+    monkeypatch.setattr(program.ConvexProgram, "solve", stalled)
+    found = solve("tcr", solver, e)
+    assert (found.info["status"], found.info["failure"]) == ("numerical", "clarabel gave up")
+    assert found.objective == pytest.approx(solve("tcr", "gucaa", e).objective)
+
+
 @pytest.mark.parametrize(("by", "wrong"), [(1.0, "above V - yC"), (-1.0, "the surrogate fell")])
 def test_a_solve_that_breaks_what_theory_promises_has_failed(monkeypatch, by, wrong):
     """A solver that calls a point solved that is not, as a first-order method may: a typed error, nothing kept of it."""

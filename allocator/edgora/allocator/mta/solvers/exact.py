@@ -213,11 +213,15 @@ class _HighsRun:
     def run(self) -> None:
         """Return when HiGHS has ended or the search is over, whichever is first."""
         finished = threading.Event()
-        if self._search.steps is not None:  # a limit on its nodes ends it, at the same point on any machine
-            self._solve(finished)
-            return
+        # A new thread, because HiGHS fails in one where it has run with another number of workers.
         # Not a daemon: the interpreter must not shut down while this thread is in C++ code.
         threading.Thread(target=self._solve, args=(finished,), name="highs").start()
+        if self._search.steps is not None:  # a limit on its nodes ends it, at the same point on any machine
+            try:
+                finished.wait()
+            finally:
+                self._abandoned = not finished.is_set()  # by Ctrl-C
+            return
         while not finished.wait(min(_POLL_S, self._search.left_s())) and not self._search.should_stop():
             pass
         if not finished.is_set():
