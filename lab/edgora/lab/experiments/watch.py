@@ -134,7 +134,8 @@ class Watch:
         for timed in self.events:
             counts["fines"] += {(timed.time_ms - self._began_ms) // 1000: len(_fined(timed.event))}
         faults = self._faults_by_second()
-        eventful = [*faults, *(second for own in counts.values() for second in own)]
+        end_s = max(self._length_s, outcome.until_ms / 1000)  # a node may tell any time
+        eventful = [*faults, *(second for own in counts.values() for second in own if second <= end_s)]
         rows = range(1 + max([math.ceil(outcome.until_ms / 1000) - 1, *eventful]))
         return {
             "second": list(rows),

@@ -72,7 +72,8 @@ def test_a_second_counts_its_results_and_its_fines_and_the_failures_of_its_arriv
     watch.events = [
         TimedEvent(2_500, Verdict(bytes(32), False, 0, bytes(32), 0, (0, 1), (3,), parts)),
         TimedEvent(3_000, ServerNotLive(1, Reason("GUILTY", ()))),
-        TimedEvent(4_000, ServerNotLive(2, Reason("SILENT", ()))),
+        TimedEvent(1_000, ServerNotLive(2, Reason("SILENT", ()))),
+        TimedEvent(10**7, ServerNotLive(2, Reason("GUILTY", ()))),
     ]
     figures, tables = watch.results(RunOutcome(policy="", tasks=tasks, rounds=0, rounds_decided=0, until_ms=3_000))
     seconds = tables["seconds"]
