@@ -344,7 +344,7 @@ def test_an_experiment_runs_the_platform_with_each_setting_and_keeps_the_reports
 
     ran: list[tuple[str, int, int]] = []
 
-    async def reported(scenario: Any, keep: Path | None, progress: Any) -> Report:
+    async def reported(scenario: Any, **_: object) -> Report:
         ran.append((scenario.name, scenario.fleet.ues, scenario.seed))
         return a_report(utility=scenario.fleet.ues, optimum=4, problems=["x"] * scenario.seed)
 
@@ -378,7 +378,7 @@ def test_an_experiment_keeps_no_run_of_a_machine_that_could_not_keep_up(monkeypa
 
     lags_ms = [250.0, 251.0, 3.0]
 
-    async def reported(scenario: Any, keep: Path | None, progress: Any) -> Report:
+    async def reported(scenario: Any, **_: object) -> Report:
         return a_report(lag_ms=lags_ms.pop(0))
 
     def kept() -> list[tuple[int, float]]:
