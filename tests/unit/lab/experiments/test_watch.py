@@ -1,16 +1,18 @@
 """What accompanies a live experiment: its faults, its row for each second, and its word on the generator."""
 
 import asyncio
+from contextlib import nullcontext
 
 import pytest
 
 from edgora.allocator.outcomes import RunOutcome, TaskOutcome
+from edgora.deploy.load import Load
 from edgora.deploy.reports.ledger_events import TimedEvent
-from edgora.deploy.scenario import PlannedFault
-from edgora.lab.experiments.fault_schedule import FaultSchedule
+from edgora.deploy.scenario import PlannedFault, parse
+from edgora.lab.experiments.fault_schedule import FaultSchedule, check_schedule
 from edgora.lab.experiments.generator import Busy, generator_figures
 from edgora.lab.experiments.watch import Watch
-from edgora.wire.errors import Unavailable
+from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.market.events import PenaltyPart, ServerNotLive, Verdict
 from edgora.wire.market.transactions import Reason
 
@@ -28,6 +30,23 @@ class Board:
 def task(arrival_ms, latency_ms, **more):
     own = {"task": 0, "user": 0, "workload": "", "deadline_ms": 9_000, **more}
     return TaskOutcome(arrival_ms=arrival_ms, latency_ms=latency_ms, **own)
+
+
+@pytest.mark.parametrize(
+    ("second", "words"),
+    [
+        ({"at_s": 3}, ""),
+        ({"nodes": [1]}, ""),
+        ({}, "at the same time"),
+        ({"at_s": 3, "peers": [1]}, "from all others"),
+        ({"at_s": 3, "one_way": True}, "in both directions"),
+    ],
+)
+def test_only_what_cannot_be_injected_as_written_is_refused(second, words):
+    first = {"at_s": 1, "for_s": 2, "kind": "cut", "nodes": [0]}
+    load = Load(parse({"workloads": [{}], "city": {"seconds": 5}, "chaos": {"faults": [first, first | second]}}))
+    with pytest.raises(Refused, match=words) if words else nullcontext():
+        check_schedule(load, range(4))
 
 
 async def test_faults_begin_and_end_in_order_and_one_may_follow_another_at_once():
