@@ -120,6 +120,7 @@ APART = [task(0, 110, order_ms=100), task(10, 200, order_ms=190, user=1), task(2
         (Busy(0.3, 1), IN_A_ROW, 0, False, 90, "Raise fleet.ues"),
         (Busy(0.3, 1), APART, 0, True, 90, "one task at a time"),
         (Busy(0.3, 1), IN_A_ROW, 5, False, 90, ""),
+        (Busy(0.3, 1), [task(0, 900, order_ms=100), task(70, 900, order_ms=100)], 0, False, 15, ""),
     ],
 )
 def test_the_generator_says_if_it_was_the_limit(busy, tasks, put_off, has_one_key, wait_ms, words):
