@@ -245,6 +245,14 @@ def test_sizes_are_checked_before_work(keys, sealed):
         decode(encode(large), Envelope)
 
 
+def test_a_ciphertext_is_hashed_once_and_a_changed_one_anew(sealed, monkeypatch):
+    envelope, hashed = decode(encode(sealed[0]), Envelope), []
+    monkeypatch.setattr(sealing, "keccak", lambda octets: hashed.append(octets) or keccak(octets))
+    assert envelope.cipher_digest == envelope.cipher_digest == keccak(*hashed)
+    assert (envelope, encode(envelope)) == (sealed[0], encode(sealed[0]))
+    assert replace(envelope, ciphertext=b"other").cipher_digest == keccak(envelope.iv + b"other" + envelope.tag)
+
+
 def test_the_largest_input_fits(keys):
     plaintext = bytes(MAX_SEALED_OCTETS)
     envelope, key = seal(plaintext, [keys[0].public], CONTEXT, Entropy())
@@ -265,6 +273,7 @@ def test_the_largest_input_fits(keys):
         ("tag", "AAAAAAAAAAAAAAAAAAAAAA=="),
         ("tag", "\u00e4AAAAAAAAAAAAAAAAAAAAA"),
         ("ciphertext", "A"),
+        *(("ciphertext", f"AA{wrong}AAAAA") for wrong in ("+", "/", "=", "\n", "\ud800")),
         ("recipients", []),
     ],
 )
