@@ -2,6 +2,7 @@
 
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from pathlib import Path
 
 import httpx2
 import pytest
@@ -85,15 +86,17 @@ async def test_a_visitor_or_an_idle_server_reads_a_module_only_before_version_11
         assert isinstance(await ask(platform, 3, 0, peer.GetModule(DIGEST, 0)), peer.Chunk) == is_public
 
 
-async def test_a_kernel_is_public():
+async def test_a_kernel_is_public_and_stays_so_when_a_release_replaces_it():
+    earlier = (Path(__file__).parents[1] / "released" / "matmul_600788a8.wasm").read_bytes()
     async with Platform() as platform:
-        kernel, client = kernels.load("spin"), platform.clients[0]
-        path = f"/v1/modules/0x{kernel.digest.hex()}"
-        await client.put(path, content=kernel.wasm)
-        assert (await client.get(path)).content == kernel.wasm
-        assert (await client.head(path)).is_success
-        assert (await ask(platform, 3, 0, peer.GetModule(kernel.digest, 0))).data == kernel.wasm
-        assert (await TestUe(platform).sealed(module_digest=kernel.digest).upload()).status_code == 201
+        client = platform.clients[0]
+        for digest, wasm in zip(kernels.load("matmul").digests, (kernels.load("matmul").wasm, earlier), strict=True):
+            path = f"/v1/modules/0x{digest.hex()}"
+            await client.put(path, content=wasm)
+            assert (await client.get(path)).content == wasm
+            assert (await client.head(path)).is_success
+            assert (await ask(platform, 3, 0, peer.GetModule(digest, 0))).data == wasm
+            assert (await TestUe(platform).sealed(module_digest=digest).upload()).status_code == 201
 
 
 async def test_only_the_executor_gets_a_module_and_only_while_its_task_runs():

@@ -9,6 +9,7 @@ import msgspec
 import pytest
 from typer.testing import CliRunner, Result
 
+from edgora import kernels
 from edgora.cli import app
 from edgora.client import Journal, Wallet, tiles
 from edgora.client.kernels import from_kernel_output
@@ -90,6 +91,18 @@ def test_submit_writes_result_and_proof_and_verify_checks_them(
     assert "does NOT hold" in edgora("verify", "bent.json", node=False).stdout
     assert document(edgora("verify", "photo.png", "--json", node=False), 2)["error"]["field"] == "proof"
     assert edgora("verify", "nowhere.json", node=False).exit_code == 2
+
+
+def test_the_result_of_an_earlier_kernel_still_verifies(edgora: Edgora, monkeypatch: pytest.MonkeyPatch) -> None:
+    earlier = (Path(__file__).parents[1] / "released" / "matmul_600788a8.wasm").read_bytes()
+    Path("a.json").write_text('{"a": [[6]], "b": [[7]]}')
+    with monkeypatch.context() as patch:
+        patch.setattr("edgora.client.kernels.load", lambda name: kernels.load(name)._replace(wasm=earlier))
+        document(edgora("submit", "a.json", "--kernel", "matmul", "--proof", "proof", "--json"))
+    assert kernels.load("matmul").manifest.earlier_digests[0] in Path("proof").read_text()
+    for product, code in ((42.0, 0), (43.0, 1)):
+        Path("c.json").write_bytes(msgspec.json.format(msgspec.json.encode({"m": 1, "n": 1, "c": [[product]]})))
+        document(edgora("verify", "proof", "--output", "c.json", "--json", node=False), code)
 
 
 @pytest.mark.parametrize("work", ["submit in/a.json --out out.json", "map in --out-dir out --max-cost 0.001ether"])

@@ -33,6 +33,8 @@ class KernelOption:
 class BoardKernel:
     digest: str
     """Module digest, 0x-hex."""
+    earlier_digests: list[str]
+    """Those that it had in earlier releases."""
     name: str
     title: str
     summary: str
@@ -59,6 +61,7 @@ def shipped_kernels() -> list[BoardKernel]:
     return [
         BoardKernel(
             digest=f"0x{manifest.digest}",
+            earlier_digests=[f"0x{digest}" for digest in manifest.earlier_digests],
             name=manifest.name,
             title=manifest.title,
             summary=manifest.summary,

@@ -134,6 +134,8 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The output's layout, if that is fixed. A result is then saved as JSON."""
     example: tuple[tuple[str, int], ...] = ()
     """The arguments with which simulated devices call it, as pairs of name and value."""
+    earlier_digests: tuple[str, ...] = ()
+    """Those of its binaries in earlier releases, which give the same results. Ledgers and older clients name them."""
 
     def pack(self, values: Mapping[str, Value]) -> bytes:
         """Encode arguments in the kernel's layout. Raises Refused for a missing, unknown or out-of-range argument."""
@@ -191,6 +193,11 @@ class Kernel(NamedTuple):
     @property
     def digest(self) -> ModuleDigest:
         return ModuleDigest(bytes.fromhex(self.manifest.digest))
+
+    @property
+    def digests(self) -> list[bytes]:
+        """All by which a task can name this kernel: that of this release, and the earlier ones."""
+        return [self.digest, *map(bytes.fromhex, self.manifest.earlier_digests)]
 
 
 def parse_manifest(name: str, file: bytes) -> Manifest:

@@ -12,7 +12,7 @@ from edgora.kernels import Field
 from edgora.wire import text
 from edgora.wire.encoding.exact_json import MAX_EXACT
 
-__all__ = ["Input", "as_utf8", "fields_from_json", "fields_to_json", "parse_json", "seeded_bytes", "to_json"]
+__all__ = ["Input", "as_utf8", "fields_from_json", "fields_to_json", "parse_json", "seeded_bytes"]
 
 _T = TypeVar("_T")
 _STRUCT_FORMATS = {"u8": "B", "u32": "I", "u64": "Q", "bytes20": "20s", "bytes32": "32s"}
@@ -36,10 +36,6 @@ def seeded_bytes(label: str, seed: int, octets: int) -> bytes:
     return hashlib.shake_256(f"{label} {seed}".encode()).digest(octets)
 
 
-def to_json(document: Mapping[str, object]) -> bytes:
-    return msgspec.json.format(msgspec.json.encode(document), indent=2) + b"\n"
-
-
 def _layout(fields: Sequence[Field]) -> struct.Struct:
     return struct.Struct("<" + "".join(_STRUCT_FORMATS[field.type] for field in fields))
 
@@ -54,7 +50,7 @@ def fields_to_json(fields: Sequence[Field], output: bytes) -> bytes:
             document[field.name] = bool(value) if field.flag else value
             if value > MAX_EXACT:  # JavaScript rounds the number
                 document[f"{field.name}_text"] = str(value)
-    return to_json(document)
+    return msgspec.json.format(msgspec.json.encode(document), indent=2) + b"\n"
 
 
 def fields_from_json(fields: Sequence[Field], file: bytes) -> bytes:

@@ -245,6 +245,10 @@ def test_a_puzzle_that_skips_a_solution_is_noticed(compute):
         ("matmul", b'{"a": [[1]], "b": [[1]], "c": 1}', {}, "FILE"),
         ("matmul", b'{"a": [], "b": [[1]]}', {}, "a"),
         ("matmul", b'{"a": [[1, 2], [3]], "b": [[1], [1]]}', {}, "a"),
+        *(
+            ("matmul", b'{"a": %b, "b": [[1]]}' % a, {}, "a")
+            for a in (b"1", b"[1]", b"[[]]", b"[[[1]]]", b"[[1], 2]", b"[2, [1]]", b'"[[1]]"', b'[["]"]]', b"[[true]]")
+        ),
         ("matmul", b'{"a": [[1, 2]], "b": [[1]]}', {}, "b"),
         ("matmul", b'{"a": [[1]], "b": [[1]]}', {"m": 1}, "m"),
         ("matmul", b"", {"m": 4096}, "m"),
@@ -259,6 +263,23 @@ def test_bad_files_and_options_are_refused_by_name(kernel, file, options, field)
     with pytest.raises(Refused) as failure:
         to_kernel_input(kernel, file, options)
     assert failure.value.field == field
+
+
+@pytest.mark.parametrize("indent", [None, 2])
+def test_a_matrix_has_up_to_2048_rows_and_columns(indent):
+    def read(rows, columns):
+        file = json.dumps({"a": [[1] * columns] * rows, "b": [[2]] * columns}, indent=indent).encode()
+        return to_kernel_input("matmul", file, {})
+
+    for rows, columns in ((2048, 1), (2, 2048)):
+        assert read(rows, columns).endswith(struct.pack("<d", 1) * rows * columns + struct.pack("<d", 2) * columns)
+    for rows, columns in ((2049, 1), (1, 2049)):
+        with pytest.raises(Refused, match="a must be a list of equally long rows"):
+            read(rows, columns)
+
+
+def test_a_product_is_written_without_indentation():
+    assert from_kernel_output("matmul", struct.pack("<II2d", 2, 1, 3, 4))[0] == b'{"m":2,"n":1,"c":[[3.0],[4.0]]}\n'
 
 
 def test_numbers_that_are_not_finite_are_refused():

@@ -36,6 +36,8 @@ def tasks():
         ("cachemiss", {"pages": 8, "steps": 5000, "seed": 1}, b""),
     ):
         kernel = kernels.load(name)
+        if (released := HERE.parents[1] / "released" / f"{name}_600788a8.wasm").exists():  # it has changed since
+            kernel = kernel._replace(wasm=released.read_bytes())
         for fuel in (10**4, 2 * 10**8, 10**10):  # above 2**27 a kernel runs in slices, above 2e9 in its own thread
             yield f"{name} with {fuel}", kernel.wasm, kernel.manifest.pack(values), data, fuel
     for name in ("shout.c", "shout.ts", "script.c"):

@@ -5,6 +5,7 @@ import math
 import random
 import shutil
 import struct
+from pathlib import Path
 
 import pytest
 from hypothesis import example, given, settings
@@ -228,6 +229,23 @@ def test_matmul_is_right_to_the_bit_within_its_bounds(call, m, k, n, seed):
     draw = random.Random(seed)
     values, data = {"m": m, "k": k, "n": n}, doubles(*(draw.uniform(-1e6, 1e6) for _ in range(k * (m + n))))
     assert right("matmul", values, data, call("matmul", values, data))
+
+
+@pytest.mark.parametrize(("m", "k", "n"), [(1, 2048, 1), (2045, 1, 5), (5, 2, 2045), (65, 65, 65)])
+def test_matmul_gives_the_bits_of_its_earlier_release(call, sandbox, m, k, n):
+    draw, values = random.Random(1), {"m": m, "k": k, "n": n}
+    numbers = [draw.gauss(0, 1) for _ in range(k * (m + n))]
+    if m > 1:  # what lies beyond a tile's edge must not reach the result
+        numbers[m * k - 2 : m * k + 3] = -0.0, 5e-324, math.nan, math.inf, 1e308
+    earlier = (Path(__file__).parents[2] / "released" / "matmul_600788a8.wasm").read_bytes()
+    kernel, data = kernels.load("matmul"), doubles(*numbers)
+    assert keccak(earlier) in kernel.digests
+    plaintext, limits = TaskInput(kernel.manifest.pack(values), data).pack(), Limits(10**9, 64, 2**20, 60_000)
+    outcome = call("matmul", values, data)
+    assert (outcome.code, outcome.output) == (
+        R.OK,
+        sandbox.run(earlier, plaintext, limits, digest=keccak(earlier)).output,
+    )
 
 
 def test_matmul_by_hand(call):

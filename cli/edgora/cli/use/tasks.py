@@ -362,7 +362,7 @@ def _readings(documents: Sequence[ProofDocument], content: bytes) -> Sequence[Se
     candidates = [content]
     module = unhex(documents[0].offer.module_digest)
     with suppress(EdgoraError):
-        candidates += [to_kernel_output(name, content) for name in names() if load(name).digest == module]
+        candidates += [to_kernel_output(name, content) for name in names() if module in load(name).digests]
     # A strip is the part of a large picture that one tile covers.
     strips = [document.strip for document in documents if document.strip is not None]
     if len(strips) < len(documents):  # not a picture in tiles

@@ -11,9 +11,8 @@ import msgspec
 
 from edgora.kernels import Manifest
 from edgora.kernels.checking import STEP_BUDGET, Values, int_arg, rng_for
-from edgora.kernels.formats import Input, as_utf8, parse_json, seeded_bytes, to_json
+from edgora.kernels.formats import Input, parse_json, seeded_bytes
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.json_values import LongArray, Outline
 from edgora.wire.market.transactions import MAX_INPUT
 
 __all__ = ["SUFFIX", "check", "demo_input", "from_file", "read_input", "to_file"]
@@ -28,8 +27,8 @@ _NOT_FINITE: Final = {"inf": "Infinity", "-inf": "-Infinity", "nan": "NaN"}
 
 
 class _MatmulFile(msgspec.Struct, forbid_unknown_fields=True):
-    a: Any
-    b: Any
+    a: msgspec.Raw
+    b: msgspec.Raw
 
 
 def read_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> Input:
@@ -40,31 +39,35 @@ def read_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> I
     if (numbers := file.count(b",") + 1) > MAX_INPUT // 8:  # parsed, they would take many times the file's size
         detail = f"the matrices have {numbers:,} numbers, and an input holds at most {MAX_INPUT // 8:,}"
         raise TooLarge(detail, field="FILE", fix="multiply them in blocks")
-    outline = Outline(as_utf8(file), 'send {"a": ROWS, "b": ROWS}', "the file", "FILE")
-    product = parse_json(outline.text, _MatmulFile)
-    m, k, a = _matrix(outline.expanded(product.a), "a")
-    rows, n, b = _matrix(outline.expanded(product.b), "b")
+    product = parse_json(file, _MatmulFile)
+    m, k, a = _matrix(product.a, "a")
+    rows, n, b = _matrix(product.b, "b")
     if rows != k:
         raise Refused(f"a has {k} columns, b has {rows} rows; they must be as many", field="b")
     return manifest.pack({"m": m, "k": k, "n": n}), a + b
 
 
-def _matrix(given: Any, name: str) -> tuple[int, int, bytes]:
-    """Return the rows, the columns and the packed numbers of a matrix."""
-    try:
-        if isinstance(given, LongArray):
-            shape = given.shape()
-            pieces = given.pieces(shape)
-        elif isinstance(given, list) and all(isinstance(row, list) for row in given):
-            shape, pieces = (len(given), *set(map(len, given))), iter(given)
-        else:
-            raise ValueError(name)
-        if len(shape) != 2 or not all(1 <= side <= _MAX_MATRIX_SIDE for side in shape):
-            raise ValueError(shape)
-        return shape[0], shape[1], b"".join(_packed(values, name) for values in pieces)
-    except ValueError:
-        detail = f"{name} must be a list of equally long rows, 1 to {_MAX_MATRIX_SIDE} each way"
-        raise Refused(detail, field=name) from None
+def _matrix(array: msgspec.Raw, name: str) -> tuple[int, int, bytes]:
+    """Return the rows, the columns and the packed numbers of a matrix. It is parsed row by row, to bound the memory."""
+    wrong_shape = Refused(f"{name} must be a list of equally long rows, 1 to {_MAX_MATRIX_SIDE} each way", field=name)
+    # The JSON is valid, so a matrix falls into "[[1, 2" and ", [3, 4", and two blank pieces for its end.
+    pieces = bytes(array).split(b"]", _MAX_MATRIX_SIDE + 1)
+    if len(pieces) < 3 or pieces.pop() or pieces.pop().strip():
+        raise wrong_shape
+    rows = []
+    for piece in pieces:
+        if piece.count(b",") > _MAX_MATRIX_SIDE:
+            raise wrong_shape
+        try:
+            rows.append(_packed(msgspec.json.decode(piece.lstrip()[1:] + b"]"), name))
+        except msgspec.ValidationError:
+            raise Refused(f"{name} holds a number that is not finite", field=name) from None
+        except msgspec.DecodeError:
+            raise wrong_shape from None
+    columns = len(rows[0]) // 8
+    if len(set(map(len, rows))) > 1 or not 1 <= columns <= _MAX_MATRIX_SIDE:
+        raise wrong_shape
+    return len(rows), columns, b"".join(rows)
 
 
 def _packed(values: list[Any], name: str) -> bytes:
@@ -88,7 +91,8 @@ def _random_matrices(manifest: Manifest, options: Mapping[str, int]) -> Input:
 
 
 def demo_input(manifest: Manifest, seed: int) -> Input:
-    return _random_matrices(manifest, {"m": 48, "k": 48, "n": 48, "seed": seed})
+    """The scenarios are dimensioned for an input of 37 kB that takes 1.25 million fuel."""
+    return _random_matrices(manifest, {"m": 96, "k": 24, "n": 96, "seed": seed})
 
 
 def to_file(output: bytes) -> bytes:
@@ -96,7 +100,8 @@ def to_file(output: bytes) -> bytes:
     flat = struct.unpack(f"<{m * n}d", output[8:])
     if not math.isfinite(sum(flat)):
         flat = tuple(number if math.isfinite(number) else _NOT_FINITE[repr(number)] for number in flat)
-    return to_json({"m": m, "n": n, "c": [list(flat[i : i + n]) for i in range(0, m * n, n)]})
+    rows = [flat[i : i + n] for i in range(0, m * n, n)]
+    return msgspec.json.encode({"m": m, "n": n, "c": rows}) + b"\n"  # indented, it would be over a third longer
 
 
 def from_file(file: bytes) -> bytes:

@@ -38,7 +38,8 @@ class ModuleAccess:
 
     def __init__(self, member: Member, storage: Storage) -> None:
         self._member, self._storage = member, storage
-        self._public = frozenset({module_digest(b""), *(kernels.load(name).digest for name in kernels.names())})
+        digests = (digest for name in kernels.names() for digest in kernels.load(name).digests)
+        self._public = frozenset({module_digest(b""), *digests})
         for task in member.market.tasks(*UNFINISHED):
             self.inherit(task.offer)
         member.follower.listen(self._on_block)
