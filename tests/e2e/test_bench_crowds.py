@@ -45,7 +45,8 @@ def test_rest_is_measured_beside_plain_fastapi(monkeypatch):
     words = Path(sys.executable).with_name("edgora"), "bench", "calls", "--part", "rest", "--quick", "--json"
     done = subprocess.run(words, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-    alone, *rows, behind = json.loads(done.stdout)["rest"]
+    alone, *rows, behind, checked, unchecked, plain = json.loads(done.stdout)["rest"]
+    assert all(row["what"].startswith("matmul") and row["median_ms"] > 0 for row in (checked, unchecked, plain))
     assert "backlog" in behind["what"]
     assert behind["median_ms"] > 0
     assert alone["blocks"] >= 4, "task, result, settlement and payment"

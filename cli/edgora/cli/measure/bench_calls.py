@@ -228,6 +228,7 @@ def _rest(release: Path | None, *, quick: bool) -> CommandResult:
     from edgora.lab.benchmarks.work.rest import RestSizes, bench_rest
 
     small = RestSizes(kept_jobs=2, callers=2, turns=1, turn_s=0.3, has_allocators=False, backlog=40)
+    small = small._replace(photos=(), matrix_rows=20)
     rows = bench_rest(small if quick else RestSizes(), release, progress)
     cells = [
         (
@@ -238,7 +239,7 @@ def _rest(release: Path | None, *, quick: bool) -> CommandResult:
         for r in rows
     ]
     heads = "load | system | median ms | p99 ms | a second | processor ms | blocks"
-    return CommandResult({"rest": rows}, build_table("the README's matmul by REST", heads, cells))
+    return CommandResult({"rest": rows}, build_table("kernels by REST", heads, cells))
 
 
 def _overload(*, quick: bool) -> CommandResult:

@@ -1,10 +1,11 @@
-"""`edgora bench calls --part rest`: the README's request to the gateway of `edgora up`, beside plain FastAPI.
+"""`edgora bench calls --part rest`: the README's request, photos and matrices, to a gateway and to plain FastAPI.
 
 Each gateway first gets its 1,000 jobs, as on a platform that has run for a while. The systems take turns, so that a slow
 minute of the machine meets all of them.
 """
 
 import asyncio
+import io
 import math
 import socket
 import subprocess
@@ -14,16 +15,19 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
-from itertools import count
+from itertools import count, groupby
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
 import httpx2
 import msgspec
+import numpy as np
 import psutil
+from PIL import Image
 from rich.console import Console
 
+from edgora.kernels.images import photo
 from edgora.lab.benchmarks.nodes import process_cpu_ms
 from edgora.lab.benchmarks.work.crowds_run import started_up
 from edgora.outbound.clients import async_http_client
@@ -46,6 +50,8 @@ class RestSizes(NamedTuple):
     turn_s: float = 4
     has_allocators: bool = True
     backlog: int = 256
+    photos: tuple[tuple[int, int], ...] = ((1280, 960), (4000, 3000))
+    matrix_rows: int = 1_000
 
 
 class RestRow(msgspec.Struct):
@@ -78,7 +84,9 @@ class _Load:
     what: str
     callers: int
     """0 for one request, which is followed until it is paid."""
-    query: str = ""
+    path: str = _PATH
+    file: bytes = b""
+    """What each request sends. Without it, that is the README's product."""
     has_backlog: bool = False
     """Whether another app has filled the gateway with background jobs. The row's rate is then of those jobs."""
     background_jobs: int = 0
@@ -113,15 +121,32 @@ def bench_rest(sizes: RestSizes, release: Path | None, progress: Console) -> lis
         plain = stack.enter_context(_plain_fastapi())
         crowds = {"1 caller": 1, f"{sizes.callers} callers": sizes.callers}
         loads = [_Load(each, "a task alone, until it is paid", 0) for each in gateways]
-        for kind, query in (("tasks", ""), ("a channel", "?channel=true")):
-            loads += [_Load(each, f"{kind}, {who}", n, query) for who, n in crowds.items() for each in gateways]
+        for kind, path in (("tasks", _PATH), ("a channel", f"{_PATH}?channel=true")):
+            loads += [_Load(each, f"{kind}, {who}", n, path) for who, n in crowds.items() for each in gateways]
         loads += [_Load(plain, f"plain FastAPI, {who}", n) for who, n in crowds.items()]
         loads += [_Load(each, "1 caller, behind a full backlog", 1, has_backlog=True) for each in gateways]
+        for kernel, what, file in _large_inputs(sizes):
+            for how, query in (("", ""), (", unchecked", "?verify=false")):
+                loads += [_Load(each, what + how, 1, f"/v1/run/{kernel}{query}", file) for each in gateways]
+            loads.append(_Load(plain, f"{what}, plain FastAPI", 1, f"/large/{kernel}", file))
         try:
             asyncio.run(_measure(gateways, loads, sizes, progress))
         except (httpx2.HTTPError, TimeoutError) as error:
             raise Broken(f"a server gave no answer, or paid no task: {error!r}") from error
     return [load.row() for load in loads]
+
+
+def _large_inputs(sizes: RestSizes) -> Iterator[tuple[str, str, bytes]]:
+    """Yield a kernel, the name of a load, and its file."""
+    rng = np.random.default_rng(1)
+    for width, height in sizes.photos:
+        scene = np.asarray(Image.open(io.BytesIO(photo())).convert("RGB").resize((width, height)))
+        grainy = (scene + rng.integers(-4, 5, scene.shape, np.int16)).clip(0, 255)  # like a camera's, for PNG's time
+        Image.fromarray(grainy.astype(np.uint8)).save(file := io.BytesIO(), "JPEG", quality=90)
+        for kernel in ("blur", "sobel"):
+            yield kernel, f"{kernel} of {width} x {height}", file.getvalue()
+    a, b = rng.random((2, sizes.matrix_rows, sizes.matrix_rows)).tolist()
+    yield "matmul", f"matmul of {sizes.matrix_rows:,} rows", msgspec.json.encode({"a": a, "b": b})
 
 
 @contextmanager
@@ -146,10 +171,11 @@ async def _measure(gateways: list[_Server], loads: list[_Load], sizes: RestSizes
             for _ in range(math.ceil(sizes.kept_jobs / len(callers))):
                 await asyncio.gather(*(_multiply(http, gateway.url + _PATH) for http in callers))
             await _await_payment(callers[0], gateway)
-        for what in dict.fromkeys(load.what for load in loads):
-            progress.print(what)
+        for _, group in groupby(loads, lambda load: load.what.partition(",")[0] if load.file else load.what):
+            rivals = list(group)
+            progress.print(rivals[0].what)
             for _ in range(sizes.turns):
-                for load in (each for each in loads if each.what == what):
+                for load in rivals:
                     async with _backlog(load, callers[-1], sizes.backlog) if load.has_backlog else nullcontext():
                         await _take_turn(load, callers, sizes.turn_s)
 
@@ -176,15 +202,18 @@ async def _backlog(load: _Load, http: httpx2.AsyncClient, size: int) -> AsyncIte
 
 
 async def _take_turn(load: _Load, callers: list[httpx2.AsyncClient], seconds: float) -> None:
-    server, url = load.server, load.server.url + _PATH + load.query
+    server, url = load.server, load.server.url + load.path
+
+    async def call(http: httpx2.AsyncClient) -> float:
+        return await (_send(http, url, load.file) if load.file else _multiply(http, url))
 
     async def call_in_a_row(http: httpx2.AsyncClient) -> None:
-        load.times_ms.append(await _multiply(http, url))
+        load.times_ms.append(await call(http))
         while load.callers and time.perf_counter() < began + seconds:
-            load.times_ms.append(await _multiply(http, url))
+            load.times_ms.append(await call(http))
 
     if load.callers:
-        await _multiply(callers[0], url)  # opens the channel
+        await call(callers[0])  # opens the channel
     height, cpu_ms, began = await _height(callers[0], server), _cpu_ms(server), time.perf_counter()
     await asyncio.gather(*map(call_in_a_row, callers[: load.callers or 1]))
     if not load.callers:
@@ -205,6 +234,13 @@ async def _multiply(http: httpx2.AsyncClient, url: str) -> float:
     answer = await http.post(url, json=_factors(n))
     if not answer.is_success or answer.json()["c"] != [[5 * n + 14, 6 * n + 16], [43, 50]]:
         raise Broken(f"a request got no right product: {answer.text[:500]}")
+    return 1000 * (time.perf_counter() - began)
+
+
+async def _send(http: httpx2.AsyncClient, url: str, file: bytes) -> float:
+    """Return the milliseconds of one request with a file."""
+    began = time.perf_counter()
+    (await http.post(url, content=file)).raise_for_status()
     return 1000 * (time.perf_counter() - began)
 
 
