@@ -3,7 +3,6 @@
     program     a parametrised convex program that is compiled once and solved many times, with typed errors
     lift        the semidefinite relaxation of association and offloading, as one matrix or one block per user
     rank        a penalty method that drives the relaxation towards rank one
-    bordered    that method's iterations for the one-matrix lift, in one small block per user
     rounding    rounding fractional associations to one server per user
 
 `rounding` needs only NumPy and SciPy. The other modules load cvxpy, so import them only where they are used.

@@ -1,4 +1,4 @@
-"""A convex program with named parameters, which cvxpy compiles once and which can then be solved many times.
+"""A convex program with named parameters, which can be solved many times. cvxpy compiles it once, unless it is large.
 
 An infeasible, unbounded or failed solve raises a typed error with the solver's status. A solve that reaches only
 reduced accuracy has the status `almost solved`. A solver that is not installed is refused; there is no fallback to
@@ -8,7 +8,7 @@ another one.
 import importlib.util
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Literal
 
@@ -18,10 +18,10 @@ import scipy.sparse as sp
 from numpy.typing import ArrayLike
 
 from edgora.allocator.formats.arrays import Floats
+from edgora.allocator.solvers import Search
 from edgora.wire.errors import EdgoraError, Refused
 
 __all__ = [
-    "MOST_PAIRS",
     "SOLVERS",
     "ConvexProgram",
     "ProgramError",
@@ -31,18 +31,18 @@ __all__ = [
     "SolveResult",
     "Solver",
     "Step",
-    "check_compilable",
+    "check_memory",
     "require_solver",
+    "time_limit_of",
 ]
 
 Solver = Literal["clarabel", "scs", "mosek"]
 SOLVERS: tuple[Solver, ...] = ("clarabel", "scs", "mosek")
 
-MOST_PAIRS = 6_000
-"""The maximum number of (user, server) pairs in a program that has a parameter for each pair.
-
-Compilation takes 4 GB at 3,000 pairs, and does not finish at 20,000.
-"""
+_MOST_BYTES = 1_600_000_000
+"""The most memory for a solver's programs. With the libraries, they then fit into the 2 GiB of an allocator's job."""
+_BYTES_PER_USER = 32_000
+"""What the programs of the resources take for each user."""
 
 
 class ProgramError(EdgoraError):
@@ -114,14 +114,31 @@ class ConvexProgram:
     it still stalls, the solve is retried with other step lengths. `SolveResult.attempts` counts the tries.
 
     `refined` keeps Clarabel's iterative refinement, which is otherwise on only for a `careful` program.
+
+    `squares` adds a cost to the objective: the sum of weight * variable^2 for each pair, whose weights are
+    parameters. Written into the objective, it would cost cvxpy a dense matrix of all variables by all parameters.
     """
 
-    def __init__(self, problem: cp.Problem, *, careful: bool = False, refined: bool = False) -> None:
+    def __init__(
+        self,
+        problem: cp.Problem,
+        *,
+        squares: Sequence[tuple[cp.Expression, cp.Variable]] = (),
+        careful: bool = False,
+        refined: bool = False,
+    ) -> None:
         assert problem.is_dpp(), "the program is not disciplined in its parameters"
-        self.problem: Any = problem  # cvxpy is partly typed
+        self._sign = -1.0 if isinstance(problem.objective, cp.Maximize) else 1.0
+        self._squares = squares
+        self._without_squares: Any = problem  # cvxpy is partly typed
+        cost = sum(weight @ cp.square(variable) for weight, variable in squares)
+        objective = type(problem.objective)(problem.objective.expr + self._sign * cost)
+        self.problem: Any = cp.Problem(objective, problem.constraints)
         self._careful = careful
         self._refined = refined
-        self._parameters = {parameter.name(): parameter for parameter in problem.parameters()}
+        self._parameters = {parameter.name(): parameter for parameter in self.problem.parameters()}
+        self._is_kept = max(map(_longest_product, (problem.objective, *problem.constraints))) <= _LONGEST_KEPT_PRODUCT
+        """Whether the program is compiled once for all values of its parameters, and not for each solve."""
         self._lock = threading.Lock()
         """Held during a solve, because all threads share one program for instances of the same size."""
 
@@ -136,18 +153,21 @@ class ConvexProgram:
     ) -> SolveResult:
         """Solve with these parameter values. Parameters that are not given keep their previous values.
 
-        If `tolerance` or `time_limit_s` is None, the solver's default applies. Raises ProgramInfeasible,
-        ProgramUnbounded or ProgramFailed, and Refused for a solver that is unknown or not installed.
+        If `tolerance` or `time_limit_s` is None, the solver's default applies. The limit includes compilation and
+        retries, and the solver checks it between its iterations. Raises ProgramInfeasible, ProgramUnbounded or
+        ProgramFailed, and Refused for a solver that is unknown or not installed.
         """
         require_solver(solver)
-        start_s = time.process_time()
+        start_s, began = time.process_time(), time.monotonic()
         careful = self._careful and solver == "clarabel"
         with self._lock:
             for name, value in values.items():
                 self._parameters[name].save_value(np.asarray(value, dtype=np.float64))
             data, chain, inverse = self._problem_data(solver)
             for attempts, step in enumerate(_CAREFUL_STEPS if careful else (None,), 1):  # noqa: B007 - read below
-                options = _options(solver, tolerance, time_limit_s, step)
+                # The limit stays positive, because SCS takes 0 for no limit.
+                left_s = None if time_limit_s is None else max(began + time_limit_s - time.monotonic(), 1e-9)
+                options = _options(solver, tolerance, left_s, step)
                 if self._refined:
                     options.pop("iterative_refinement_enable", None)
                 if max_iter and solver != "mosek":
@@ -185,12 +205,11 @@ class ConvexProgram:
         options = _options("clarabel", step=_CAREFUL_STEPS[0] if self._careful else None)
         settings = chain.solver.parse_solver_opts(False, options)
         cones = dims_to_solver_cones(data["dims"])  # type: ignore[no-untyped-call]  # cvxpy has no types for it
-        sign = -1.0 if isinstance(self.problem.objective, cp.Maximize) else 1.0
         offset = inverse[-1]["offset"]
         steps: list[Step] = []
 
         def record_step(info: Any) -> bool:
-            primal, dual = sign * (info.cost_primal + offset), sign * (info.cost_dual + offset)
+            primal, dual = self._sign * (info.cost_primal + offset), self._sign * (info.cost_dual + offset)
             steps.append(Step(primal, dual, info.res_primal, info.res_dual))
             return False  # do not terminate
 
@@ -201,8 +220,36 @@ class ConvexProgram:
         return steps
 
     def _problem_data(self, solver: str) -> Any:
-        """Return cvxpy's (data, solving chain, inverse data) for the current values. Only the first call compiles."""
-        return self.problem.get_problem_data(solver.upper(), enforce_dpp=True, canon_backend="SCIPY", solver_opts={})
+        """Return cvxpy's (data, solving chain, inverse data) for the current values."""
+        # MOSEK takes squares only as cones. Of cvxpy's backends, COO needs the least memory for parameters.
+        problem = self.problem if solver == "mosek" else self._without_squares
+        data, chain, inverse = problem.get_problem_data(
+            solver.upper(), ignore_dpp=not self._is_kept, canon_backend="COO", solver_opts={}
+        )
+        if self._squares and problem is not self.problem:
+            diagonal = np.zeros(len(data["c"]))
+            for weight, variable in self._squares:
+                first = data["param_prob"].var_id_to_col[variable.id]
+                diagonal[first : first + variable.size] += 2.0 * np.asarray(weight.value)
+            data["P"] = sp.diags_array(diagonal, format="csc")
+        # The solver would factorise a parameter's zeros too, such as a user's share of every other server. The copy
+        # protects the pattern that cvxpy keeps.
+        data["A"] = data["A"].copy()
+        data["A"].eliminate_zeros()
+        return data, chain, inverse
+
+
+_LONGEST_KEPT_PRODUCT = 2_000
+"""To compile an elementwise product with a parameter for all values, cvxpy takes 8 bytes times the square of its size.
+
+Beyond this size, compiling for each solve's own numbers takes less memory, and little time beside the solver's.
+"""
+
+
+def _longest_product(node: Any) -> int:
+    """Return the size of the largest elementwise product with a parameter in a cvxpy expression or constraint."""
+    own: int = node.size if isinstance(node, cp.multiply) and node.parameters() else 0
+    return max([own, *map(_longest_product, node.args)])
 
 
 _CAREFUL_STEPS = (0.9, 0.8, 0.95)
@@ -252,11 +299,20 @@ def require_solver(solver: str) -> None:
         raise Refused(detail, field="solver", fix=f"pip install {solver}")
 
 
-def check_compilable(users: int, servers: int) -> None:
-    """Refuse an instance whose program, with a parameter for each pair, is too large to compile."""
-    if users * servers > MOST_PAIRS:
-        detail = f"N={users} x M={servers} are {users * servers} pairs: convex programs are compiled for {MOST_PAIRS} at most"
-        raise Refused(detail, field="N", fix="take priced, which compiles none, or a smaller instance")
+def check_memory(users: int, servers: int, lift_bytes: int = 0) -> None:
+    """Refuse an instance whose programs are too large. `lift_bytes` is the estimate for a relaxation, if there is one.
+
+    The check must come first, because Clarabel ends the whole process when it gets no memory.
+    """
+    needed = users * (_BYTES_PER_USER + 300 * servers) + lift_bytes
+    if needed > _MOST_BYTES:
+        detail = f"the convex programs for N={users}, M={servers} need about {needed / 1e9:.2f} GB: the limit is {_MOST_BYTES / 1e9} GB"
+        raise Refused(detail, field="N", fix="take the solver priced, which needs none, or fewer users or servers")
+
+
+def time_limit_of(search: Search) -> float | None:
+    """Return the time limit for a solve. A solver knows only the wall clock, so other clocks stop between solves."""
+    return search.left_s() if search.deadline is not None and search.clock is time.monotonic else None
 
 
 _STATUSES: Mapping[str, tuple[type[ProgramError] | None, str]] = {

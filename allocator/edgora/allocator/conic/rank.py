@@ -25,13 +25,13 @@ from typing import Literal
 import numpy as np
 
 from edgora.allocator.conic.lift import LiftSolution
-from edgora.allocator.conic.program import SolveResult
+from edgora.allocator.conic.program import ProgramError, SolveResult
 from edgora.allocator.formats.arrays import Floats
 
 __all__ = ["Ended", "RankIterations", "alternate", "leading", "rank_gap", "rank_penalty"]
 
 Ended = Literal["rank one", "still", "rounds", "cut off"]
-"""Why the iterations ended: the gap closed, the gap stopped changing, the limit was reached, or the caller stopped."""
+"""Why the iterations ended: the gap closed, the gap stopped changing, the limit was reached, or they were stopped."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +44,8 @@ class RankIterations:
     """f(S), without the penalty."""
     gaps: list[float]
     ended: Ended
+    failure: ProgramError | None = None
+    """The error of the solve that cut the iterations off."""
 
     def penalised(self, tau: float) -> list[float]:
         """Return f(S) - tau gap(S) for each iteration. The sequence never decreases."""
@@ -84,7 +86,7 @@ def alternate(
 
     `relax(weights)` maximises f(S) - <weights, S>, or just f(S) if `weights` is None. It returns the solve, the point
     found, and f at that point. The iterations end early when the gap is below `closed`, when it changes by less than
-    `still`, or when `over()` returns True. Raises ProgramError.
+    `still`, or when `over()` returns True. Raises ProgramError only if the first solve fails.
     """
     solved, lifted, objective = relax(None)
     solves = [solved]
@@ -100,7 +102,10 @@ def alternate(
         if over():
             ended = "cut off"
             break
-        solved, lifted, objective = relax(tau * rank_penalty(lifted.matrices))
+        try:
+            solved, lifted, objective = relax(tau * rank_penalty(lifted.matrices))
+        except ProgramError as error:
+            return RankIterations(lifted, solves, objectives, gaps, "cut off", error)
         solves.append(solved)
         objectives.append(objective)
         gaps.append(rank_gap(lifted.matrices))

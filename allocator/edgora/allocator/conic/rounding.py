@@ -17,6 +17,9 @@ __all__ = ["greedy", "hungarian", "largest", "nearest", "random", "rank_one", "u
 
 Servers = Ints
 
+_MOST_SQUARE_USERS = 1_000
+"""The Hungarian method needs a matrix of users by users. With more users, `nearest` finds the same optimum without it."""
+
 
 def users_per_server(users: int, servers: int) -> int:
     """Return L = ceil(users / servers), the number of users per server in an even split."""
@@ -33,6 +36,8 @@ def hungarian(fractions: Floats) -> Servers:
     per_server = users_per_server(users, servers)
     total = fractions.sum(axis=1, keepdims=True)
     weight = fractions / np.maximum(total, 1.0)
+    if users > _MOST_SQUARE_USERS:
+        return nearest(weight)
     square = np.zeros((servers * per_server, servers * per_server))
     square[:users] = np.repeat(weight, per_server, axis=1)
     _, columns = linear_sum_assignment(square, maximize=True)  # the rows come in order

@@ -18,7 +18,6 @@ per unit cost.
 """
 
 import functools
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Annotated, Any, Literal
 
@@ -27,12 +26,12 @@ import msgspec
 import numpy as np
 
 from edgora.allocator.conic import rounding
-from edgora.allocator.conic.bordered import BorderedLift
-from edgora.allocator.conic.lift import Kind, Lift, LiftSolution, Tight, check_lift_size
-from edgora.allocator.conic.program import ConvexProgram, Solver, SolveResult
+from edgora.allocator.conic.lift import Kind, Lift, LiftSolution, Tight, needs_border
+from edgora.allocator.conic.program import ConvexProgram, Solver, SolveResult, time_limit_of
 from edgora.allocator.conic.rank import RankIterations, alternate
 from edgora.allocator.dpe.model import Model
 from edgora.allocator.formats.arrays import Count, Floats, Ints, StrictStruct
+from edgora.allocator.solvers import Search
 
 __all__ = [
     "AssociationResult",
@@ -139,12 +138,12 @@ class AssociationResult:
 
 @dataclass(frozen=True, slots=True)
 class Relaxation:
-    """The semidefinite relaxation for one size, compiled once."""
+    """The semidefinite relaxation for one size."""
 
     lift: Lift
     program: ConvexProgram
     penalised: "Relaxation | None" = None
-    """An equivalent but faster relaxation for solves with a rank penalty."""
+    """The relaxation for solves with a rank penalty, if they need a bordered lift."""
 
     def solve(
         self,
@@ -182,8 +181,8 @@ class Relaxation:
 def relaxation(users: int, servers: int, low: float, high: float, kind: Kind, rlt: bool) -> Relaxation:
     """Build the relaxation for one size and for phi in `low`..`high`."""
     tight: Tight = 2 if rlt else 1  # level 1 has phi x >= 0 and x >= 0; level 2 adds the cuts of `StepOptions.rlt`
-    penalised = _relax(BorderedLift(users, servers, low, high, tight)) if kind == "full" else None
-    return _relax(Lift(users, servers, low, high, kind, tight), penalised)
+    lift = functools.partial(Lift, users, servers, low, high, kind, tight)
+    return _relax(lift(), _relax(lift(bordered=True)) if needs_border(servers, kind) else None)
 
 
 def _relax(lift: Lift, penalised: Relaxation | None = None) -> Relaxation:
@@ -253,19 +252,19 @@ def associate(
     options: StepOptions | None = None,
     *,
     rng: np.random.Generator,
-    over: Callable[[], bool] = bool,  # returns True to stop early; the default never does
+    search: Search | None = None,
     at: Shares | None = None,
     **fields: Any,
 ) -> AssociationResult:
     """One association step from the point (assoc, phi).
 
     `shares` and `at` are as in `gains`. Without `options`, the keywords `fields` are the fields of `StepOptions`.
-    Raises ProgramError, and Refused for a lift that is too large.
+    Raises ProgramError if the first solve fails.
     """
     inst = model.instance
     options = options or StepOptions(**fields)
+    search = search or Search()
     low, high = inst.phi_min, inst.phi_max
-    check_lift_size(inst.N, inst.M, options.lift, options.solver)
     coefficients = gains(model, assoc, phi, shares, options.weights, at=at)
     if inst.M == 1:  # x = 1 is forced, so the relaxation is not needed and has no interior point
         lifted = _single_server(coefficients, low, high)
@@ -275,10 +274,12 @@ def associate(
     else:
         program = relaxation(inst.N, inst.M, low, high, options.lift, bool(options.rlt))
         alternated = alternate(
-            lambda penalty: program.solve(coefficients, shares, model, penalty, options.solver, options.accuracy),
+            lambda penalty: program.solve(
+                coefficients, shares, model, penalty, options.solver, options.accuracy, time_limit_of(search)
+            ),
             options.tau_w,
             rounds=options.dc_rounds if options.rank == "keep" else 0,
-            over=over,
+            over=search.should_stop,
         )
         lifted = alternated.lifted
         chosen = rounded(lifted, options.rounding, rng)

@@ -21,11 +21,13 @@ Symbols: phi is a user's offloaded share, p its transmit power and fu its own CP
 """
 
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Literal
 
 import numpy as np
 
+from edgora.allocator.conic.lift import check_lift_size
 from edgora.allocator.conic.program import ProgramError
 from edgora.allocator.dpe import association, fractional
 from edgora.allocator.dpe.association import AssociationResult, StepOptions
@@ -56,14 +58,15 @@ class _Options(StepOptions, frozen=True):
     ) -> AssociationResult:
         """Run the association step from `at`, with the resource shares of an even load and the transmit powers `p`."""
         shares = association.nominal_shares(model, p, cpu_split(model, self.gamma))
-        return association.associate(model, at.assoc, at.phi, shares, self, rng=rng, over=search.should_stop)
+        return association.associate(model, at.assoc, at.phi, shares, self, rng=rng, search=search)
 
     def start(self, model: Model) -> Decision:
         """Return the start: the greedy association, with equal resource shares and the users at full speed.
 
-        The offloaded share is 1/2, clipped to its range.
+        The offloaded share is 1/2, clipped to its range. Raises Refused if the programs would be too large.
         """
         inst = model.instance
+        check_lift_size(inst.N, inst.M, self.lift, self.solver)
         half = float(np.clip(0.5, inst.phi_min, inst.phi_max))
         return model.equal_shares(model.gucaa(), half, cpu_split(model, self.gamma))
 
@@ -75,7 +78,7 @@ class _Options(StepOptions, frozen=True):
 
 @dataclass(slots=True)
 class _Log:
-    """The best iterate so far, and a record of every step."""
+    """The best iterate so far, and a record of every step. Recording a step that a failure cut short raises it."""
 
     model: Model
     search: Search
@@ -89,7 +92,7 @@ class _Log:
         dpe = self.model.dpe(decision)
         cpu_s = time.process_time() - self.began_s
         self.steps.append({"step": kind, "outer": outer, "dpe": dpe, "cpu_s": cpu_s, **details})
-        if dpe > self.best_dpe or len(self.steps) == 1:  # the first step always replaces the start
+        if dpe > self.best_dpe:
             self.best, self.best_dpe = decision, dpe
             self.search.keep(Found(decision), dpe)
         return dpe
@@ -105,6 +108,8 @@ class _Log:
             ended=rounds.ended,
             solves=[solve.record() for solve in rounds.solves],
         )
+        if rounds.failure:
+            raise rounds.failure
 
     def record_resources(self, step: fractional.ResourceResult, outer: int) -> None:
         self.record(
@@ -115,9 +120,18 @@ class _Log:
             surrogates=step.surrogates,
             solves=[solve.record() for solve in step.solves],
         )
+        if step.failure:
+            raise step.failure
 
-    def found(self, status: Status, **details: object) -> Found:
-        return Found(self.best, status=status, info={"steps": self.steps, **details})
+    def run(self, take_steps: Callable[[], Status]) -> Found:
+        """Call `take_steps` and return the best iterate, also if a solve fails or runs out of time."""
+        try:
+            status = take_steps()
+        except ProgramError as error:
+            return Found(
+                self.best, None, self.search.status("numerical"), {"steps": self.steps, "failure": error.detail}
+            )
+        return Found(self.best, status=status, info={"steps": self.steps})
 
 
 class Aauco(_Options, frozen=True):
@@ -126,9 +140,13 @@ class Aauco(_Options, frozen=True):
     def solve(self, model: Model, search: Search) -> Found:
         start = self.start(model)
         log = _Log(model, search, start, -np.inf)
-        step = self.associate(model, start, start.p, search, np.random.default_rng(search.seed))
-        log.record_association(step, 1, self.placed(model, step, start.p))
-        return log.found(search.status())
+
+        def associate() -> Status:
+            step = self.associate(model, start, start.p, search, np.random.default_rng(search.seed))
+            log.record_association(step, 1, self.placed(model, step, start.p))
+            return search.status()
+
+        return log.run(associate)
 
 
 class Daur(_Options, frozen=True):
@@ -142,15 +160,9 @@ class Daur(_Options, frozen=True):
     """The maximum number of solves in one resource step."""
 
     def solve(self, model: Model, search: Search) -> Found:
-        """Run DAUR. If a solve fails after a step has completed, return the best iterate with status `numerical`."""
         start = self.start(model)
         log = _Log(model, search, start, model.dpe(start))
-        try:
-            return log.found(self._alternate(model, log, start))
-        except ProgramError as error:
-            if not log.steps:
-                raise
-            return log.found("numerical", failure=error.detail)
+        return log.run(lambda: self._alternate(model, log, start))
 
     def _alternate(self, model: Model, log: _Log, current: Decision) -> Status:
         search = log.search
@@ -170,7 +182,7 @@ class Daur(_Options, frozen=True):
                         solver=self.solver,
                         tolerance=self.accuracy,
                         rounds=self.fp_iters,
-                        over=search.should_stop,
+                        search=search,
                     )
                     current = result.decision
                     log.record_resources(result, outer)

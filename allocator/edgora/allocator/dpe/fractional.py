@@ -23,17 +23,17 @@ in (b, p):
 
 import functools
 import math
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
 import cvxpy
 import numpy as np
 
-from edgora.allocator.conic.program import ConvexProgram, Solver, SolveResult
+from edgora.allocator.conic.program import ConvexProgram, ProgramError, Solver, SolveResult, check_memory, time_limit_of
 from edgora.allocator.decisions import sharer_counts
 from edgora.allocator.dpe.model import Decision, Model
 from edgora.allocator.formats.arrays import Floats
+from edgora.allocator.solvers import Search
 
 __all__ = ["ResourceResult", "allocate", "fit_budgets", "program"]
 
@@ -56,11 +56,13 @@ class ResourceResult:
     surrogates: list[float]
     """The minimum of each surrogate, relative to its value at the previous iterate. It is never above 1."""
     solves: list[SolveResult]
+    failure: ProgramError | None = None
+    """The error of the solve that ended the step. The other fields hold what was reached before it."""
 
 
 @functools.lru_cache(maxsize=32)
 def program(users: int, servers: int) -> ConvexProgram:
-    """Build the convex surrogate for one size. It is cached, so it is compiled only once."""
+    """Build the convex surrogate for one size."""
     # The constraints make inv_y and inv_f upper bounds on 1/y and 1/f. Their names in cvxpy say what they measure:
     # how much "slower" the upload is than before, and how much "longer" computing takes than with the whole CPU.
     b, p, f, y, inv_y, inv_f = (cp.Variable(users, name=name) for name in ("b", "p", "f", "y", "slower", "longer"))
@@ -72,13 +74,8 @@ def program(users: int, servers: int) -> ConvexProgram:
         cp.Parameter(users, name=name, nonneg=True) for name in names
     )
     served = cp.Parameter((servers, users), name="served", nonneg=True)  # 1 where the server has the user
-    cost = (
-        air_t @ inv_y
-        + clock_t @ inv_f
-        + cp.sum(cp.multiply(air_e, cp.square(inv_y)))
-        + cp.sum(cp.multiply(power_e, cp.square(p)))
-        + cp.sum(cp.multiply(clock_e, cp.square(f)))
-    )
+    delays = cp.Minimize(air_t @ inv_y + clock_t @ inv_f)
+    energies = (air_e, inv_y), (power_e, p), (clock_e, f)
     constraints = [
         cp.inv_pos(y) <= inv_y,
         cp.inv_pos(f) <= inv_f,
@@ -89,7 +86,7 @@ def program(users: int, servers: int) -> ConvexProgram:
         served @ f <= 1,  # C8: CPU budget
     ]
     # `careful` has the solver take shorter steps and retry, because it can stall in the cones of rel_entr.
-    return ConvexProgram(cp.Problem(cp.Minimize(cost), constraints), careful=True)
+    return ConvexProgram(cp.Problem(delays, constraints), squares=energies, careful=True)
 
 
 def allocate(
@@ -100,14 +97,16 @@ def allocate(
     tolerance: float | None,
     rounds: int = 12,
     still: float = 1e-6,
-    over: Callable[[], bool] = lambda: False,
+    search: Search | None = None,
 ) -> ResourceResult:
     """Optimise the resources for the association, shares and splits of `start`, beginning with equal resource shares.
 
-    Stops when the relative change of the sum of A/B is at most `still`, after `rounds` solves, or when `over` returns
-    True. Raises ProgramError.
+    Stops when the relative change of the sum of A/B is at most `still`, after `rounds` solves, when `search` ends, or
+    when a solve fails. Raises Refused for an instance that is too large.
     """
     inst = model.instance
+    check_memory(inst.N, inst.M)
+    search = search or Search()
     m = start.assoc  # each user's server
     users = np.arange(inst.N)
     if not inst.c_s[users, m].any():  # all preferences are 0, so every allocation is optimal
@@ -128,28 +127,32 @@ def allocate(
     joules = inst.kappa_s[m] * offloaded * (eta_s * gamma**2 + eta_b * (1.0 - gamma) ** 2) * f_max**2
     best = current
     server_parts = [model.server_part(current)]
-    surrogates = []
-    solves = []
+    surrogates: list[float] = []
+    solves: list[SolveResult] = []
     for _ in range(rounds):
         terms = model.terms(current)
         omega = numerators / terms.cost_s**2
         # Scale the surrogate to 1 at `current`. It omits t_chain, the constant delay of spreading and checking a block.
         omega /= math.fsum(omega * (terms.cost_s - inst.w_t * inst.t_chain[m]))
         half_energy = 0.5 * inst.w_e * omega * terms.e_ut  # each term of the bound is half the upload's energy
-        solved = surrogate.solve(
-            solver,
-            tolerance=tolerance,
-            served=served,
-            rate=terms.rate * math.log(2.0) / b_max,
-            entropy=np.log(scale),
-            noise=1.0 / scale,
-            signal=snr / scale,
-            air_t=inst.w_t * omega * terms.t_ut,
-            air_e=half_energy,
-            power_e=half_energy / (current.p / p_max) ** 2,
-            clock_t=inst.w_t * omega * seconds,
-            clock_e=inst.w_e * omega * joules,
-        )
+        try:
+            solved = surrogate.solve(
+                solver,
+                tolerance=tolerance,
+                time_limit_s=time_limit_of(search),
+                served=served,
+                rate=terms.rate * math.log(2.0) / b_max,
+                entropy=np.log(scale),
+                noise=1.0 / scale,
+                signal=snr / scale,
+                air_t=inst.w_t * omega * terms.t_ut,
+                air_e=half_energy,
+                power_e=half_energy / (current.p / p_max) ** 2,
+                clock_t=inst.w_t * omega * seconds,
+                clock_e=inst.w_e * omega * joules,
+            )
+        except ProgramError as error:
+            return ResourceResult(best, server_parts, surrogates, solves, error)
         solves.append(solved)
         surrogates.append(solved.value)
         point = solved.values
@@ -157,7 +160,7 @@ def allocate(
         server_parts.append(model.server_part(current))
         if server_parts[-1] >= max(server_parts[:-1]):
             best = current
-        if abs(server_parts[-1] - server_parts[-2]) <= still * abs(server_parts[-1]) or over():
+        if abs(server_parts[-1] - server_parts[-2]) <= still * abs(server_parts[-1]) or search.should_stop():
             break
     return ResourceResult(best, server_parts, surrogates, solves)
 

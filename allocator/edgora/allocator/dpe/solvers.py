@@ -91,8 +91,12 @@ class Gucro(StrictStruct, frozen=True):
         from edgora.allocator.dpe import fractional  # only this needs a convex solver
 
         start = dataclasses.replace(_equal_shares(model, assoc, self.gamma), fu=model.best_fu)
-        step = fractional.allocate(model, start, solver=self.solver, tolerance=None, over=search.should_stop)
+        step = fractional.allocate(model, start, solver=self.solver, tolerance=None, search=search)
         info = {"server_parts": step.server_parts, "solves": [solve.record() for solve in step.solves]}
+        if step.failure:
+            return Found(
+                step.decision, status=search.status("numerical"), info={**info, "failure": step.failure.detail}
+            )
         return Found(step.decision, status=search.status(), info=info)
 
 

@@ -19,10 +19,11 @@ from typing import Any
 
 import cvxpy
 import numpy as np
+import scipy.sparse as sp
 from scipy.optimize import linprog
 
 from edgora.allocator.conic.lift import Kind, Lift, LiftSolution, Tight
-from edgora.allocator.conic.program import ConvexProgram, ProgramFailed, Solver, SolveResult, check_compilable
+from edgora.allocator.conic.program import ConvexProgram, ProgramFailed, Solver, SolveResult
 from edgora.allocator.conic.rounding import hungarian, users_per_server
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.radio import shannon
@@ -161,7 +162,6 @@ class Association:
     """Part 1 of one instance. `lift` and `tight` choose the form and tightness of the relaxation (`conic.lift`)."""
 
     def __init__(self, instance: Instance, lift: Kind = "blocks", tight: Tight = 1) -> None:
-        check_compilable(instance.N, instance.M)
         self.instance = instance
         p = instance.params
         self.low = max(p.phi_min, min(LEAST_PHI, p.phi_max))
@@ -194,10 +194,12 @@ class Association:
             **options,
         )
 
-    def place(self, y: float, pairs: PairResources, solver: Solver = "clarabel") -> Placed:
+    def place(
+        self, y: float, pairs: PairResources, solver: Solver = "clarabel", time_limit_s: float | None = None
+    ) -> Placed:
         """Run part 1: solve the relaxation, round it to an association, and choose phi."""
         coefficients = Coefficients.of(self.instance, pairs)
-        solved = self.relax(y, coefficients, pairs, solver)
+        solved = self.relax(y, coefficients, pairs, solver, time_limit_s=time_limit_s)
         relaxed = self.lift.read(solved.values)
         assoc = hungarian(relaxed.x)
         phi = optimal_phi(self.instance, y, coefficients, assoc, self.low)
@@ -208,7 +210,7 @@ class Association:
 def _build_program(
     users: int, servers: int, low: float, high: float, kind: Kind, tight: Tight
 ) -> tuple[Lift, ConvexProgram]:
-    """Build the relaxation for one size and one range of phi. It is compiled on its first solve."""
+    """Build the relaxation for one size and one range of phi."""
     lift = Lift(users, servers, low, high, kind, tight)
     shape = users, servers
     delay = cp.Variable(name="T")
@@ -242,7 +244,9 @@ def optimal_phi(e: Instance, y: float, k: Coefficients, assoc: Ints, low: float)
     cost = np.append(y * p.w_e * (k.e[index] - k.e1), y * p.w_t)
     user_slope = k.t_user[index] - k.c1
     server_slope = k.t_server[index]
-    rows = np.column_stack((np.vstack((np.diag(user_slope), np.diag(server_slope))), np.full(2 * e.N, -1.0)))
+    rows = sp.block_array(
+        [[sp.diags_array(slope), sp.coo_array(-np.ones((e.N, 1)))] for slope in (user_slope, server_slope)]
+    )
     limits = np.concatenate((-k.c0, -e.model.t_chain[assoc]))
     bounds = [(low, p.phi_max)] * e.N + [(0.0, None)]
     result = linprog(cost, A_ub=rows, b_ub=limits, bounds=bounds, method="highs")

@@ -18,12 +18,12 @@ objective, so the best decision is kept. `info["rounds"]` records TCR and V - y 
 """
 
 from collections.abc import Callable, Mapping
-from typing import Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal, NamedTuple
 
 import numpy as np
 
 from edgora.allocator.conic.lift import Kind, Tight, check_lift_size
-from edgora.allocator.conic.program import ProgramError, Solver, require_solver
+from edgora.allocator.conic.program import ProgramError, Solver, require_solver, time_limit_of
 from edgora.allocator.formats.arrays import Count, Positive, StrictStruct
 from edgora.allocator.solvers import Found, Search, Status
 from edgora.allocator.tcr.association import LEAST_PHI, Association, Coefficients, PairResources, Placed, optimal_phi
@@ -56,6 +56,16 @@ class Incumbent:
         return Found(self.decision, status=self._search.status(status), info=info)
 
 
+class _Iteration(NamedTuple):
+    """The result of one Dinkelbach iteration."""
+
+    decision: Decision
+    record: dict[str, Any]
+    """The entry for `info["rounds"]`."""
+    failure: ProgramError | None = None
+    """The error that cut part 2 short."""
+
+
 class _Loop(StrictStruct, frozen=True, kw_only=True):
     """Dinkelbach's loop, and the options that DASHF, AAUCO and GUCRO share."""
 
@@ -71,28 +81,27 @@ class _Loop(StrictStruct, frozen=True, kw_only=True):
     def libraries(self) -> tuple[str, ...]:
         return ("numpy", "scipy", "cvxpy", self.solver)
 
-    def run_dinkelbach(
-        self, best: Incumbent, search: Search, iterate: Callable[[float], tuple[Decision, dict[str, Any]] | None]
-    ) -> Found:
+    def run_dinkelbach(self, best: Incumbent, search: Search, iterate: Callable[[float], _Iteration | None]) -> Found:
         """Iterate until y converges.
 
-        `iterate(y)` runs one iteration. It returns a decision and its record for `info`, or None if time has run out.
+        `iterate(y)` runs one iteration. It returns None if time has run out.
         """
         y = best.tcr
         converged = False
         records: list[dict[str, Any]] = []
-        while len(records) < self.outer and not converged and not search.should_stop():
-            try:
+        try:
+            while len(records) < self.outer and not converged and not search.should_stop():
                 result = iterate(y)
-            except ProgramError as error:  # Clarabel gives up on some feasible programs
-                return best.found("numerical", {"converged": False, "rounds": records, "failure": error.detail})
-            if result is None:
-                break
-            decision, record = result
-            v = best.offer(decision)
-            records.append({"y": y, "tcr": v, **record})
-            converged = abs(v - y) <= self.tol * abs(v)
-            y = self.next_y(y, v)
+                if result is None:
+                    break
+                v = best.offer(result.decision)
+                records.append({"y": y, "tcr": v, **result.record})
+                if result.failure:
+                    raise result.failure
+                converged = abs(v - y) <= self.tol * abs(v)
+                y = self.next_y(y, v)
+        except ProgramError as error:  # time has run out, or Clarabel has given up, as on some feasible programs
+            return best.found("numerical", {"converged": False, "rounds": records, "failure": error.detail})
         return best.found("done", {"converged": converged, "rounds": records})
 
     def next_y(self, y: float, v: float) -> float:
@@ -121,16 +130,17 @@ class Dashf(_Loop, frozen=True):
         resource_step = Powers(instance)
         nominal = pairs = PairResources.nominal(instance)
 
-        def iterate(y: float) -> tuple[Decision, dict[str, Any]] | None:
+        def iterate(y: float) -> _Iteration | None:
             nonlocal pairs
-            placed = association.place(y, pairs, self.solver)
+            placed = association.place(y, pairs, self.solver, time_limit_of(search))
             if search.should_stop():
                 return None
             start = pairs.to_decision(placed.assoc, placed.phi)
-            optimised = resource_step.optimise(start, y, self.fp_iters, self.tol, self.solver, search.should_stop)
+            optimised = resource_step.optimise(start, y, self.fp_iters, self.tol, self.solver, search)
             mixed = self.whatif == "mixed"
             pairs = nominal.with_connected(optimised.decision) if mixed else nominal.with_users(optimised.decision)
-            return optimised.decision, {"part1": place_record(placed), "part2": resource_record(optimised)}
+            record = {"part1": place_record(placed), "part2": resource_record(optimised)}
+            return _Iteration(optimised.decision, record, optimised.failure)
 
         return self.run_dinkelbach(best, search, iterate)
 
@@ -147,12 +157,12 @@ class Aauco(_Loop, frozen=True):
         nominal = PairResources.nominal(instance)
         association = Association(instance, self.lift, self.tight)
 
-        def iterate(y: float) -> tuple[Decision, dict[str, Any]]:
-            placed = association.place(y, nominal, self.solver)
+        def iterate(y: float) -> _Iteration:
+            placed = association.place(y, nominal, self.solver, time_limit_of(search))
             # `model.even` splits each server's resources equally among its users.
             coefficients = Coefficients.of(instance, nominal.with_connected(model.even(placed.assoc)))
             phi = optimal_phi(instance, y, coefficients, placed.assoc, association.low)
-            return model.even(placed.assoc, phi), {"part1": place_record(placed)}
+            return _Iteration(model.even(placed.assoc, phi), {"part1": place_record(placed)})
 
         return self.run_dinkelbach(Incumbent(instance, search, model.baseline()), search, iterate)
 
@@ -173,12 +183,12 @@ class Gucro(_Loop, frozen=True):
         # Keep phi above 0, where a user's transfers would vanish from part 2.
         phi = np.maximum(baseline.phi, min(LEAST_PHI, instance.params.phi_max))
 
-        def iterate(y: float) -> tuple[Decision, dict[str, Any]]:
+        def iterate(y: float) -> _Iteration:
             nonlocal pairs
             start = pairs.to_decision(baseline.assoc, phi)
-            optimised = resource_step.optimise(start, y, self.fp_iters, self.tol, self.solver, search.should_stop)
+            optimised = resource_step.optimise(start, y, self.fp_iters, self.tol, self.solver, search)
             pairs = nominal.with_connected(optimised.decision)
-            return optimised.decision, {"part2": resource_record(optimised)}
+            return _Iteration(optimised.decision, {"part2": resource_record(optimised)}, optimised.failure)
 
         return self.run_dinkelbach(best, search, iterate)
 

@@ -7,7 +7,7 @@ sent with power p over bandwidth b at rate R. With p0, R0 and e0 = p0 D / R0 fro
     p D / R  <=  (e0 / 2) ((p / p0)^2 + (R0 / R)^2)      equal in value and gradient at (p0, R0)
 
 Replacing the upload and download energies by these bounds gives a convex program, the surrogate. Its solution is the
-next iterate. One compiled program serves all associations and iterations, because only its parameters change.
+next iterate. One program serves all associations and iterations, because only its parameters change.
 
 From solve to solve, neither the surrogate's value nor V - y C decreases, and V - y C is at least the surrogate. A solve
 that violates this by more than the solver's accuracy counts as failed.
@@ -23,14 +23,23 @@ both the delay D/R = (D/R0) u and the energy term (R0/R)^2 = u^2.
 """
 
 import functools
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
 import cvxpy
 import numpy as np
 
-from edgora.allocator.conic.program import ConvexProgram, ProgramFailed, Solver, SolveResult, check_compilable
+from edgora.allocator.conic.program import (
+    ConvexProgram,
+    ProgramError,
+    ProgramFailed,
+    Solver,
+    SolveResult,
+    check_memory,
+    time_limit_of,
+)
+from edgora.allocator.solvers import Search
 from edgora.allocator.tcr.model import Decision, Instance
 
 __all__ = ["Powers", "ResourceResult"]
@@ -59,13 +68,15 @@ class ResourceResult:
     worth: Sequence[float]
     """V - y C after each solve, as the model computes it."""
     solves: Sequence[SolveResult]
+    failure: ProgramError | None = None
+    """The error of the solve that ended the run. The other fields hold what was reached before it."""
 
 
 class Powers:
     """Part 2 of one instance."""
 
     def __init__(self, instance: Instance) -> None:
-        check_compilable(instance.N, instance.M)
+        check_memory(instance.N, instance.M)
         self.instance = instance
         p = instance.params
         self.program = _build_program(instance.N, instance.M, bool(p.ut_on_user), bool(p.fin_on_server))
@@ -77,44 +88,56 @@ class Powers:
         solves: int,
         tol: float,
         solver: Solver = "clarabel",
-        over: Callable[[], bool] = lambda: False,
+        search: Search | None = None,
     ) -> ResourceResult:
         """Solve up to `solves` surrogates, at least one. `start` may exceed the budgets.
 
-        Stops when the relative change of the surrogate's value is at most `tol`, or when `over` returns True. Raises
-        the errors of `ConvexProgram.solve`.
+        Stops when the relative change of the surrogate's value is at most `tol`, or when `search` ends. Raises
+        ProgramError only if the first solve fails.
         """
-        inst = self.instance
-        v1 = inst.params.v1
-        accuracy = _ACCURACY if solver == "clarabel" else None
+        search = search or Search()
         decision = replace(start, ps=start.ps * _START_POWER)
         surrogate: list[float] = []
         objectives: list[float] = []
         results: list[SolveResult] = []
         for _ in range(solves):
-            solved = self.program.solve(solver, tolerance=accuracy, **self._parameters_at(decision, y / v1))
-            solved = replace(solved, value=solved.value * v1 / _OBJECTIVE_SCALE)
-            point = self._to_decision(decision, solved)
-            terms = inst.model.terms(point)
-            value = terms.trust - y * terms.C
-            inexact = solved.status == "almost solved" or solver == "scs"
-            slack = _DECREASE_TOLERANCE * (10.0 if inexact else 1.0) * (v1 + terms.trust)
-            last_surrogate, last_value = (surrogate[-1], objectives[-1]) if objectives else (-np.inf, -np.inf)
-            for lower, higher, violation in (
-                (solved.value, value, "the surrogate is above V - yC"),
-                (last_surrogate, solved.value, "the surrogate fell"),
-                (last_value, value, "V - yC fell"),
-            ):
-                if not higher >= lower - slack:  # written with `not`, so that NaN fails too
-                    detail = f"{solver} ended with: {solved.status}, but {violation}: {lower} against {higher}"
-                    raise ProgramFailed(detail, solver=solver, solver_status=solved.status)
-            decision = point
+            last_surrogate, last_value = (surrogate[-1], objectives[-1]) if results else (-np.inf, -np.inf)
+            try:
+                solved, decision, value = self._step(decision, y, last_surrogate, last_value, solver, search)
+            except ProgramError as error:
+                if not results:
+                    raise
+                return ResourceResult(decision, surrogate, objectives, results, error)
             surrogate.append(solved.value)
             objectives.append(value)
             results.append(solved)
-            if abs(solved.value - last_surrogate) <= tol * abs(solved.value) or over():
+            if abs(solved.value - last_surrogate) <= tol * abs(solved.value) or search.should_stop():
                 break
         return ResourceResult(decision, surrogate, objectives, results)
+
+    def _step(
+        self, at: Decision, y: float, last_surrogate: float, last_value: float, solver: Solver, search: Search
+    ) -> tuple[SolveResult, Decision, float]:
+        """Solve and check the surrogate at `at`. Return the solve, the next iterate and its V - y C."""
+        v1 = self.instance.params.v1
+        accuracy = _ACCURACY if solver == "clarabel" else None
+        parameters = self._parameters_at(at, y / v1)
+        solved = self.program.solve(solver, tolerance=accuracy, time_limit_s=time_limit_of(search), **parameters)
+        solved = replace(solved, value=solved.value * v1 / _OBJECTIVE_SCALE)
+        point = self._to_decision(at, solved)
+        terms = self.instance.model.terms(point)
+        value = terms.trust - y * terms.C
+        inexact = solved.status == "almost solved" or solver == "scs"
+        slack = _DECREASE_TOLERANCE * (10.0 if inexact else 1.0) * (v1 + terms.trust)
+        for lower, higher, violation in (
+            (solved.value, value, "the surrogate is above V - yC"),
+            (last_surrogate, solved.value, "the surrogate fell"),
+            (last_value, value, "V - yC fell"),
+        ):
+            if not higher >= lower - slack:  # written with `not`, so that NaN fails too
+                detail = f"{solver} ended with: {solved.status}, but {violation}: {lower} against {higher}"
+                raise ProgramFailed(detail, solver=solver, solver_status=solved.status)
+        return solved, point, value
 
     def _parameters_at(self, at: Decision, y: float) -> dict[str, Any]:
         """Return the parameters of the surrogate at the iterate `at`. `y` is already divided by the trust factor v1.
@@ -198,7 +221,7 @@ class _Parameters(dict[str, Any]):
 
 @functools.lru_cache(maxsize=8)
 def _build_program(users: int, servers: int, ut_on_user: bool, fin_on_server: bool) -> ConvexProgram:
-    """Build the surrogate for one size. All instance data are parameters, so it is compiled only on its first solve.
+    """Build the surrogate for one size. All instance data are parameters.
 
     `Powers._parameters_at` explains the parameters. The variables "up" and "down" are the two rates. `ut_on_user`
     counts the upload in the user's delay instead of the server's. `fin_on_server` counts the user's processing of the
@@ -237,18 +260,18 @@ def _build_program(users: int, servers: int, ut_on_user: bool, fin_on_server: bo
         constraints.append(
             cp.ExpCone(cp.multiply(given[f"rho_{direction}"], scaled[direction] - scaled["b"]), scaled["b"], received)
         )
-    squares = (
-        ("e_up", scaled["pu"]),
-        ("e_up", inverse["up"]),
-        ("e_down", scaled["ps"]),
-        ("e_down", inverse["down"]),
-        ("e_fu", scaled["fu"]),
-        ("e_fs", scaled["fs"]),
-    )
-    energy = cp.sum([cp.sum(cp.multiply(given[name], cp.square(variable))) for name, variable in squares])
+    energy = [
+        (given["e_up"], scaled["pu"]),
+        (given["e_up"], inverse["up"]),
+        (given["e_down"], scaled["ps"]),
+        (given["e_down"], inverse["down"]),
+        (given["e_fu"], scaled["fu"]),
+        (given["e_fs"], scaled["fs"]),
+    ]
     trust_argument = given["v"] + cp.sum([cp.multiply(given[f"v_{name}"], scaled[name]) for name in ("b", "ps", "fs")])
-    objective = cp.sum(cp.log(trust_argument)) - weight * delay - energy
-    return ConvexProgram(cp.Problem(cp.Maximize(_OBJECTIVE_SCALE * objective), constraints), careful=True)
+    objective = cp.Maximize(_OBJECTIVE_SCALE * (cp.sum(cp.log(trust_argument)) - weight * delay))
+    squares = [(_OBJECTIVE_SCALE * factor, variable) for factor, variable in energy]
+    return ConvexProgram(cp.Problem(objective, constraints), squares=squares, careful=True)
 
 
 def _inverse(x: Any, u: Any) -> Any:

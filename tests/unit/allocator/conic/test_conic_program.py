@@ -1,3 +1,5 @@
+import tracemalloc
+
 import cvxpy as cp
 import numpy as np
 import pytest
@@ -40,6 +42,31 @@ def test_a_solve_equals_cvxpys_own(solver, make):
             # the PSD block is not unique, and is not needed here
             if variable.name() == "x":
                 assert solved.values["x"] == pytest.approx(variable.value, abs=1e-4)
+
+
+@pytest.mark.parametrize("solver", ["clarabel", "scs"])
+@pytest.mark.parametrize(("sense", "sign"), [(cp.Minimize, 1.0), (cp.Maximize, -1.0)])
+def test_squares_are_a_cost_in_either_sense(solver, sense, sign):
+    other, x, weight = cp.Variable(name="other"), cp.Variable(2, name="x"), cp.Parameter(2, name="weight", nonneg=True)
+    ours = ConvexProgram(cp.Problem(sense(sign * (other - cp.sum(x))), [other >= 1]), squares=[(weight, x)])
+    solved = ours.solve(solver, tolerance=1e-8, weight=[0.5, 0.25])
+    assert solved.values["x"] == pytest.approx([1.0, 2.0], abs=1e-4)
+    assert solved.value == pytest.approx(-0.5 * sign, abs=1e-6)
+    assert ours.problem.solve(solver="CLARABEL") == pytest.approx(solved.value, abs=1e-6)
+
+
+def test_a_large_program_is_compiled_without_a_table_of_parameters_by_variables():
+    size = 4_000
+    x, slope = cp.Variable(size, name="x"), cp.Parameter(size, name="slope", nonneg=True)
+    ours = ConvexProgram(cp.Problem(cp.Minimize(0), [cp.multiply(slope, x) >= 1]), squares=[(slope, x)])
+    tracemalloc.start()
+    try:
+        values = [ours.solve(slope=np.full(size, each)).value for each in (1.0, 2.0)]
+        peak = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert values == pytest.approx([size, size / 2], rel=1e-5)
+    assert peak < size**2  # such a table takes eight times as much
 
 
 def test_parameters_not_named_keep_their_value():

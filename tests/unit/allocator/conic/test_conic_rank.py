@@ -50,13 +50,13 @@ class Crowded:
         self.k = rng.uniform(0.5, 2.0, (5, 2))
         self.k0 = rng.uniform(0.0, 1.0, (5, 2)) * self.k
         self.lift = Lift(5, 2, 0.0, 1.0)
-        self.weights = cp.Parameter(self.lift.matrices.shape, name="weights")
+        self.weights = cp.Parameter(self.lift.cones.shape, name="weights")
         worth = cp.sum(cp.multiply(self.k, self.lift.product)) - cp.sum(cp.multiply(self.k0, self.lift.x))
-        objective = cp.Maximize(worth - cp.sum(cp.multiply(self.weights, self.lift.matrices)))
+        objective = cp.Maximize(worth - cp.sum(cp.multiply(self.weights, self.lift.cones)))
         self.program = ConvexProgram(cp.Problem(objective, [*self.lift.constraints, cp.sum(self.lift.x, axis=0) <= 3]))
 
     def __call__(self, weights):
-        given_weights = np.zeros(self.lift.matrices.shape) if weights is None else weights
+        given_weights = np.zeros(self.lift.cones.shape) if weights is None else weights
         solved = self.program.solve(weights=given_weights)
         lifted = self.lift.read(solved.values)
         return solved, lifted, float(np.sum(self.k * lifted.product - self.k0 * lifted.x))
@@ -127,9 +127,9 @@ def test_coefficients_say_the_same_as_the_expressions(kind):
     rng = np.random.default_rng(2)
     lift = Lift(3, 2, 0.0, 1.0, kind)
     x, product = rng.normal(size=(2, 3, 2))
-    matrices = rng.normal(size=lift.matrices.shape)
+    matrices = rng.normal(size=lift.cones.shape)
     lift.entries.value = rng.normal(size=lift.entries.size)
-    said = np.sum(x * lift.x.value) + np.sum(product * lift.product.value) + np.sum(matrices * lift.matrices.value)
+    said = np.sum(x * lift.x.value) + np.sum(product * lift.product.value) + np.sum(matrices * lift.cones.value)
     constant = matrices[..., -1, -1].sum()
     assert lift.coefficients(x, product, matrices) @ lift.entries.value == pytest.approx(said - constant)
     assert lift.coefficients(x, product) @ lift.entries.value == pytest.approx(

@@ -94,3 +94,9 @@ def test_rank_one_recovers_a_true_point(kind):
     fractions = rounding.rank_one(y[:, :, None] * y[:, None, :], n, m)
     assert fractions == pytest.approx(x, abs=1e-9)
     assert np.array_equal(rounding.largest(fractions), assoc)
+
+
+def test_hungarian_rounding_of_many_users_finds_the_best_even_split():
+    first = np.random.default_rng(0).random(1_002)
+    expected = np.where(first > np.median(first), 0, 1)
+    assert np.array_equal(rounding.hungarian(np.column_stack((first, 1.0 - first))), expected)

@@ -328,6 +328,18 @@ def test_a_full_lift_that_needs_gigabytes_is_refused_by_name():
     assert refused.value.field == "lift"
 
 
+def test_an_instance_whose_programs_would_not_fit_is_refused():
+    with pytest.raises(Refused, match="GB") as refused:
+        solve("dpe", "daur", draw(0, {"N": 2000, "M": 30}))
+    assert "priced" in refused.value.fix
+
+
+def test_split_blocks_take_the_steps_of_whole_blocks():
+    """The gaps are those of one cone of order 8 for each user."""
+    _, steps = run(Aauco(dc_rounds=3), draw(0, {"N": 6, "M": 6}).model)
+    assert steps[0]["rank_gaps"] == pytest.approx([3.100, 2.966, 2.720, 2.318], abs=2e-3)
+
+
 @pytest.mark.parametrize(
     ("settings", "field"),
     [
@@ -335,6 +347,7 @@ def test_a_full_lift_that_needs_gigabytes_is_refused_by_name():
         ({"gamma": 1.0}, "gamma"),
         ({"gamma": "0.4"}, "gamma"),
         ({"rlt": 2}, "rlt"),
+        ({"lift": "pairs"}, "lift"),
         ({"outer": 0}, "outer"),
         ({"tau_w": -1.0}, "tau_w"),
         ({"penalty": 3}, "penalty"),
@@ -346,28 +359,29 @@ def test_options_are_strict(settings, field):
     assert refused.value.field == field
 
 
-def test_a_failed_solve_is_an_error_before_there_is_an_answer_and_named_after(monkeypatch):
-    def failing(*_, **__):
-        raise ProgramFailed("clarabel ended with: numerical error", solver="clarabel", solver_status="numerical error")
+@pytest.mark.parametrize("solver", ["daur", "aauco", "gucro"])
+@pytest.mark.parametrize("good_solves", [0, 1])
+def test_a_solver_that_stalls_returns_its_best_plan_and_says_why(monkeypatch, solver, good_solves):
+    real, calls = ConvexProgram.solve, itertools.count()
+
+    def stalling(*args, **kwargs):
+        if next(calls) < good_solves:
+            return real(*args, **kwargs)
+        raise ProgramFailed("clarabel gave up", solver="clarabel", solver_status="numerical error")
 
     e = draw(0, {"N": 6})
-    with monkeypatch.context() as patch:
-        patch.setattr(fractional, "allocate", failing)
-        solution = solve("dpe", "daur", e)
-        assert solution.info["status"] == "numerical"
-        assert solution.info["failure"] == "clarabel ended with: numerical error"
-        assert solution.objective == solve("dpe", "aauco", e).objective
-    with monkeypatch.context() as patch:
-        patch.setattr(association, "associate", failing)
-        with pytest.raises(ProgramFailed):
-            solve("dpe", "daur", e)
+    monkeypatch.setattr(ConvexProgram, "solve", stalling)
+    found = solve("dpe", solver, e)
+    assert (found.info["status"], found.info["failure"]) == ("numerical", "clarabel gave up")
+    assert found.objective is not None
+    assert len(found.info["solves" if solver == "gucro" else "steps"]) == good_solves
 
 
-def test_the_clock_and_the_caller_end_it_after_a_step():
+def test_the_clock_ends_it_within_a_solve_and_the_caller_after_a_step():
     model = draw(0, {"N": 6}).model
     late = Daur().solve(model, Search(deadline=0.0))
-    assert late.status == "time_limit"
-    assert len(late.info["steps"]) == 1
+    assert (late.status, late.info["steps"]) == ("time_limit", [])
+    assert model.audit(late.plan).feasible
     search = Search()
     search.stopped = lambda: search.best is not None
     stopped = Daur().solve(model, search)

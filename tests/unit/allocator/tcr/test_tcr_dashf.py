@@ -262,12 +262,12 @@ def test_a_full_lift_that_needs_gigabytes_is_refused():
         assert refused.value.field == "lift"
 
 
-def test_an_instance_whose_program_would_not_compile_is_refused():
-    large = draw(0, {"N": 1000, "M": 20})
-    for solver in ("dashf", "aauco", "gucro"):
-        with pytest.raises(Refused, match="20000 pairs") as refused:
-            solve("tcr", solver, large)
-        assert refused.value.field == "N"
+@pytest.mark.parametrize("solver", ["dashf", "aauco"])
+def test_an_instance_whose_programs_would_not_fit_is_refused(solver):
+    with pytest.raises(Refused, match="GB") as refused:
+        solve("tcr", solver, instance(2000, 30, 0))
+    assert refused.value.field == "N"
+    assert "priced" in refused.value.fix
 
 
 @pytest.mark.parametrize("solver", ["dashf", "aauco", "gucro"])
@@ -284,22 +284,20 @@ def test_a_solver_that_stalls_returns_its_best_plan_and_says_why(monkeypatch, so
 
 @pytest.mark.parametrize(("by", "wrong"), [(1.0, "above V - yC"), (-1.0, "the surrogate fell")])
 def test_a_solve_that_breaks_what_theory_promises_has_failed(monkeypatch, by, wrong):
-    """A solver that calls a point solved that is not, as a first-order method may: a typed error, nothing kept of it."""
+    """A solver may call a point solved that is not, as a first-order method does. The point before it is kept."""
     e = instance(4, 2, 0)
-    shared = e.model.even(e.model.spread())
-    powers = Powers(e)
-    real, solves = powers.program.solve, []
+    expected = solve("tcr", "gucro", e, settings={"outer": 1, "fp_iters": 1}).objective
+    surrogate = Powers(e).program
+    real, solves = surrogate.solve, []
 
     def off(*args, **kwargs):
         solves.append(real(*args, **kwargs))
-        return replace(solves[-1], value=solves[-1].value + by * (len(solves) if by < 0.0 else 1.0))
+        return replace(solves[-1], value=solves[-1].value + 100.0 * by * (len(solves) - 1))
 
-    monkeypatch.setattr(powers.program, "solve", off)
-    with pytest.raises(program.ProgramFailed, match=wrong) as failed:
-        powers.optimise(
-            PairResources.nominal(e).to_decision(shared.assoc, shared.phi), e.model.terms(shared).tcr, 9, 1e-12
-        )
-    assert failed.value.solver_status == "solved"
+    monkeypatch.setattr(surrogate, "solve", off)
+    found = solve("tcr", "gucro", e)
+    assert (found.info["status"], found.objective) == ("numerical", expected)
+    assert wrong in found.info["failure"]
 
 
 @pytest.mark.slow

@@ -145,7 +145,10 @@ def call_limited(memory_mb: int, work: Callable[..., T], *arguments: object) -> 
         return work(*arguments)
     except MemoryError:
         detail = "the job does not fit into the memory that this allocator gives to one"
-        raise Refused(detail, field="settings", fix="ask for less: fewer copies, less memory") from None
+        fix = (
+            "to solve, take a smaller instance or another solver, such as priced; to train, fewer copies or less memory"
+        )
+        raise Refused(detail, field="settings", fix=fix) from None
 
 
 def _lower_priority() -> None:
