@@ -5,6 +5,7 @@ reduced accuracy has the status `almost solved`. A solver that is not installed 
 another one.
 """
 
+import contextlib
 import importlib.util
 import threading
 import time
@@ -15,6 +16,7 @@ from typing import Any, ClassVar, Literal
 import cvxpy as cp
 import numpy as np
 import scipy.sparse as sp
+from cvxpy.atoms.affine.binary_operators import multiply
 from numpy.typing import ArrayLike
 
 from edgora.allocator.formats.arrays import Floats
@@ -33,6 +35,7 @@ __all__ = [
     "Step",
     "check_memory",
     "require_solver",
+    "speedup",
     "time_limit_of",
 ]
 
@@ -131,7 +134,7 @@ class ConvexProgram:
         self._sign = -1.0 if isinstance(problem.objective, cp.Maximize) else 1.0
         self._squares = squares
         self._without_squares: Any = problem  # cvxpy is partly typed
-        cost = sum(weight @ cp.square(variable) for weight, variable in squares)
+        cost = sum(weight @ variable**2 for weight, variable in squares)
         objective = type(problem.objective)(problem.objective.expr + self._sign * cost)
         self.problem: Any = cp.Problem(objective, problem.constraints)
         self._careful = careful
@@ -248,7 +251,7 @@ Beyond this size, compiling for each solve's own numbers takes less memory, and 
 
 def _longest_product(node: Any) -> int:
     """Return the size of the largest elementwise product with a parameter in a cvxpy expression or constraint."""
-    own: int = node.size if isinstance(node, cp.multiply) and node.parameters() else 0
+    own: int = node.size if isinstance(node, multiply) and node.parameters() else 0
     return max([own, *map(_longest_product, node.args)])
 
 
@@ -308,6 +311,20 @@ def check_memory(users: int, servers: int, lift_bytes: int = 0) -> None:
     if needed > _MOST_BYTES:
         detail = f"the convex programs for N={users}, M={servers} need about {needed / 1e9:.2f} GB: the limit is {_MOST_BYTES / 1e9} GB"
         raise Refused(detail, field="N", fix="take the solver priced, which needs none, or fewer users or servers")
+
+
+def speedup(*programs: ConvexProgram) -> float:
+    """Repeat each program's last solve five times. Return plain cvxpy's CPU time for that as a multiple of ours.
+
+    Plain cvxpy compiles each solve's numbers, and has Clarabel's own settings. Its time counts even if it fails.
+    """
+    ours_s = sum(program.solve(tolerance=1e-6).cpu_s for program in 5 * programs)
+    tolerances = dict.fromkeys(("tol_feas", "tol_gap_abs", "tol_gap_rel"), 1e-6)
+    began_s = time.process_time()
+    for program in 5 * programs:
+        with contextlib.suppress(cp.SolverError):
+            program.problem.solve(cp.CLARABEL, warm_start=False, ignore_dpp=True, canon_backend="SCIPY", **tolerances)
+    return (time.process_time() - began_s) / ours_s
 
 
 def time_limit_of(search: Search) -> float | None:

@@ -161,6 +161,15 @@ def _continuous() -> Iterator[Measured]:
 
 def _daur() -> Iterator[Measured]:
     """G6: the gap and the time of `daur`, and whether all its options give feasible decisions."""
+    from edgora.allocator.conic.program import speedup  # import cvxpy only when needed
+    from edgora.allocator.dpe import association, fractional
+
+    for users in (10, 100):
+        instance = draw(0, {"N": users, "M": 2})
+        _solve("daur", instance, settings={"outer": 1})  # leaves its numbers in the programs of this size
+        relaxation = association.relaxation(users, 2, instance.phi_min, instance.phi_max, "blocks", False)
+        ratio = speedup(relaxation.program, fractional.program(users, 2))
+        yield _at_least(f"G6 {users}x2", "speed of daur's two programs against plain cvxpy", ratio, "", 2.0)
     for size, max_gap, limit_s in zip(_SIZES, (0.9, 1.0, 1.2), (0.2, 0.4, 0.8), strict=True):
         goal = f"G6 {size[0]}x{size[1]}"
         _solve("daur", draw(98, {"N": size[0], "M": size[1]}))  # compiles, on a seed that no goal uses

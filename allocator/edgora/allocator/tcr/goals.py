@@ -153,11 +153,9 @@ def _baseline_goals(note: Note, baselines: dict[str, dict[Size, list[float]]]) -
 
     If a convex solver fails on an instance, the value is 0 and the failure is reported through `note`.
     """
-    from edgora.allocator.tcr.association import (  # import cvxpy only when needed
-        Association,
-        Coefficients,
-        PairResources,
-    )
+    from edgora.allocator.conic.program import speedup  # import cvxpy only when needed
+    from edgora.allocator.tcr.association import Association, Coefficients, PairResources
+    from edgora.allocator.tcr.powers import Powers
 
     for solver in ("dashf", "aauco", "gucro", "rucaa", "gucaa"):
         baselines[solver] = {}
@@ -177,6 +175,10 @@ def _baseline_goals(note: Note, baselines: dict[str, dict[Size, list[float]]]) -
                 yield _at_most(f"2 {size[0]}x{size[1]}", what, median(times), "s", dashf_limit_s)
     ratio = min(_ratios(baselines["dashf"], _DASHF))
     yield _at_least("2", "least value of dashf in parts of the known ones, 15 instances", ratio, "", 0.99)
+    for instance in (_draw(20, 3), _draw(200, 3)):
+        _solve("dashf", instance, settings={"outer": 1})  # leaves its numbers in the programs of this size
+        ratio = speedup(Association(instance).program, Powers(instance).program)
+        yield _at_least(f"2 {instance.N}x3", "speed of dashf's two programs against plain cvxpy", ratio, "", 2.0)
     # A lift is a form of DASHF's semidefinite relaxation: one matrix (full) or one per user (blocks). Both must agree.
     differences = []
     for instance in (_draw(6, 2), _draw(10, 2)):
