@@ -6,8 +6,8 @@ caller that stops the search (on Ctrl-C, or when a round closes) still has the b
 A problem is the model of one paper, such as mta, tcr or dpe. A user policy is a user's own solver (see `registry`).
 """
 
-import importlib
 import math
+import pkgutil
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
@@ -36,6 +36,7 @@ __all__ = [
     "TracedProblem",
     "plan_and_bound",
     "read_table_answer",
+    "solver_class",
     "solver_of",
     "table_of",
     "traced_of",
@@ -228,10 +229,12 @@ def solver_of(problem: str, solvers: Mapping[str, str | type[Any]], name: str, s
     if target is None:
         names = ", ".join(sorted(solvers))
         raise NotFound(f"{problem} has no solver {name!r}: use one of {names}, or module:object", field="solver")
-    if isinstance(target, str):
-        module, _, attribute = target.partition(":")
-        target = getattr(importlib.import_module(module), attribute)
-    return read_settings(settings, target, f"{problem} solver {name}")
+    return read_settings(settings, solver_class(target), f"{problem} solver {name}")
+
+
+def solver_class(target: str | type[Any]) -> type[Any]:
+    """Return the class, and import it if it is given as a `module:object` path."""
+    return pkgutil.resolve_name(target) if isinstance(target, str) else target
 
 
 def traced_of(problem: str, solvers: Mapping[str, str | type[Any]], name: str, settings: Settings) -> Traced:

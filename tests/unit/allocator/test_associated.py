@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edgora.allocator.live import LiveRound, propose
-from edgora.allocator.mta.solvers import TABLE_SOLVERS
+from edgora.allocator.mta.problem import MTA
 from edgora.allocator.registry import policy
 from edgora.allocator.solvers import Search
 from edgora.allocator.table import Table
@@ -52,7 +52,7 @@ def test_it_costs_value_and_so_needs_a_floor_below_greedys() -> None:
 def test_without_homes_it_is_the_greedy() -> None:
     draw = np.random.default_rng(3)
     table = Table(draw.random((3, 9)), np.ones(9, dtype=np.int64), np.array([2, 2, 2]), draw.random((3, 9)) < 0.8)
-    plans = [TABLE_SOLVERS[name]().on_table(table, Search()).plan.tolist() for name in ("associated", "greedy-global")]
+    plans = [MTA.solver(name, {}).on_table(table, Search()).plan.tolist() for name in ("associated", "greedy-global")]
     assert plans[0] == plans[1]
 
 

@@ -10,7 +10,7 @@ from edgora.allocator.mta import solution as solutions
 from edgora.allocator.mta.model import Instance
 from edgora.allocator.mta.solvers import PAPER_SOLVERS, TABLE_SOLVERS, PaperSolver, TableSolver
 from edgora.allocator.plain_tables import PlainInstance, PlainOptions, read_plain
-from edgora.allocator.solvers import Found, PaperProblem, Search, read_table_answer, table_of
+from edgora.allocator.solvers import Found, PaperProblem, Search, read_table_answer, solver_class, table_of
 from edgora.wire.errors import Refused
 
 __all__ = ["MTA", "MtaProblem"]
@@ -55,7 +55,7 @@ class MtaProblem(PaperProblem):
             )
         if isinstance(solver, TableSolver):
             return solver.on_table(table_of(instance), search)
-        name = next(name for name, kind in PAPER_SOLVERS.items() if type(solver) is kind)
+        name = next(name for name, kind in PAPER_SOLVERS.items() if type(solver) is solver_class(kind))
         raise Refused(f"{name} reproduces the paper and needs a paper instance, not a {type(instance).__name__}")
 
     def nothing(self, instance: object) -> Found:

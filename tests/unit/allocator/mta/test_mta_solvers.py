@@ -1,6 +1,8 @@
 """The solvers of mta.md 3 and 4: the specification's figures, exhaustive search, order of tasks and servers, stopping."""
 
 import itertools
+import subprocess
+import sys
 
 import numpy as np
 import pytest
@@ -11,6 +13,7 @@ from edgora.allocator import solve
 from edgora.allocator.greedy import GreedyGlobal
 from edgora.allocator.mta import Instance, Table, draw
 from edgora.allocator.mta.instance import dump, load
+from edgora.allocator.mta.problem import MTA
 from edgora.allocator.mta.solvers import PAPER_SOLVERS, TABLE_SOLVERS
 from edgora.allocator.mta.solvers.exact import Exact
 from edgora.allocator.solvers import Found, Search
@@ -170,20 +173,20 @@ def test_the_order_of_servers_and_tasks_does_not_matter(seed: int, servers: list
 def test_ties_go_to_the_lower_task_then_the_lower_server() -> None:
     tied = Table(np.ones((3, 3)), np.ones(3, dtype=np.int64), np.array([1, 1, 0]), np.ones((3, 3), dtype=bool))
     for name in ("greedy", "greedy-global"):
-        assert TABLE_SOLVERS[name]().on_table(tied, Search()).plan.tolist() == [0, 1, -1], name
+        assert MTA.solver(name, {}).on_table(tied, Search()).plan.tolist() == [0, 1, -1], name
 
 
 def test_greedy_goes_by_arrival_and_global_by_value() -> None:
     """Task 0 comes first, task 1 is worth more, one fits: mta.md 3."""
     table = Table(np.array([[1.0, 2.0]]), np.array([1, 1]), np.array([1]), np.ones((1, 2), dtype=bool))
-    assert TABLE_SOLVERS["greedy"]().on_table(table, Search()).plan.tolist() == [0, -1]
-    assert TABLE_SOLVERS["greedy-global"]().on_table(table, Search()).plan.tolist() == [-1, 0]
+    assert MTA.solver("greedy", {}).on_table(table, Search()).plan.tolist() == [0, -1]
+    assert MTA.solver("greedy-global", {}).on_table(table, Search()).plan.tolist() == [-1, 0]
 
 
 def test_pairs_without_profit_are_left() -> None:
     table = Table(np.array([[0.0, -1.0]]), np.array([1, 1]), np.array([9]), np.ones((1, 2), dtype=bool))
     for name in ("greedy", "greedy-global", "exact"):
-        assert TABLE_SOLVERS[name]().on_table(table, Search()).plan.tolist() == [-1, -1], name
+        assert MTA.solver(name, {}).on_table(table, Search()).plan.tolist() == [-1, -1], name
 
 
 def test_random_draws_nothing_for_a_task_that_fits_nowhere() -> None:
@@ -197,7 +200,7 @@ def test_random_draws_nothing_for_a_task_that_fits_nowhere() -> None:
             expected.append(candidates[rng.integers(len(candidates))] if candidates else -1)
             if candidates:
                 left[expected[-1]] -= weight
-        assert TABLE_SOLVERS["random"]().on_table(table, Search(seed)).plan.tolist() == expected
+        assert MTA.solver("random", {}).on_table(table, Search(seed)).plan.tolist() == expected
 
 
 def test_naive_greedy_takes_the_largest_reward_or_none() -> None:
@@ -291,3 +294,12 @@ def test_a_search_remembers_the_best_offer() -> None:
     search.keep(Found(found.plan), table.worth(found.plan))
     assert search.best is not None
     assert search.best.plan is found.plan
+
+
+@pytest.mark.slow
+def test_a_greedy_solve_does_not_wait_for_the_libraries_of_other_solvers() -> None:
+    code = (
+        "import sys; from edgora.allocator import solve; from edgora.allocator.mta import draw;"
+        "solve('mta', 'greedy', draw(0)); print(sorted({'scipy', 'numba'} & set(sys.modules)))"
+    )
+    assert subprocess.check_output([sys.executable, "-c", code], text=True).strip() == "[]"

@@ -17,9 +17,6 @@ from typing import Protocol, runtime_checkable
 from edgora.allocator.greedy import Associated, GreedyGlobal
 from edgora.allocator.mta.model import Model
 from edgora.allocator.mta.solvers.baselines import Greedy, GreedyNaive, RandomFeasible, RandomNaive
-from edgora.allocator.mta.solvers.exact import Exact
-from edgora.allocator.mta.solvers.priced import Priced
-from edgora.allocator.mta.solvers.qlearning import GreedyNoisy, QLearning, QLearningExplore, QLearningPaper
 from edgora.allocator.solvers import Found, Search, Solver
 from edgora.allocator.table import Table
 
@@ -40,20 +37,21 @@ class PaperSolver(Solver, Protocol):
     def on_paper(self, model: Model, search: Search) -> Found: ...
 
 
-TABLE_SOLVERS: dict[str, type[TableSolver]] = {
+# A solver that needs numba or scipy is given by its path, because their imports take longer than most solves.
+TABLE_SOLVERS: dict[str, str | type[TableSolver]] = {
     "random": RandomFeasible,
     "greedy": Greedy,
     "greedy-global": GreedyGlobal,
-    "greedy-noisy": GreedyNoisy,
+    "greedy-noisy": f"{__name__}.qlearning:GreedyNoisy",
     "associated": Associated,
-    "exact": Exact,
-    "priced": Priced,
-    "qlearning": QLearning,
-    "qlearning-explore": QLearningExplore,
+    "exact": f"{__name__}.exact:Exact",
+    "priced": f"{__name__}.priced:Priced",
+    "qlearning": f"{__name__}.qlearning:QLearning",
+    "qlearning-explore": f"{__name__}.qlearning:QLearningExplore",
 }
 
-PAPER_SOLVERS: dict[str, type[PaperSolver]] = {
+PAPER_SOLVERS: dict[str, str | type[PaperSolver]] = {
     "random-naive": RandomNaive,
     "greedy-naive": GreedyNaive,
-    "qlearning-paper": QLearningPaper,
+    "qlearning-paper": f"{__name__}.qlearning:QLearningPaper",
 }
