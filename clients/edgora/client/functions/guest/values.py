@@ -26,26 +26,34 @@ def each(container: Any, depth: int) -> list[Any]:
 def each_or_missing(container: Any, depth: int) -> list[Any]:
     """Like `each`, but a value that cannot come back leaves a `Missing` in its place, if any other can."""
     values, meetings = list(container), Meetings.current
-    if meetings is None or meetings.is_strict or (PLAIN | {int}).issuperset(map(type, values)):
+    is_long = len(values) > 16  # a record's few fields are quicker to encode than to survey
+    if meetings is None or meetings.is_strict or (is_long and (PLAIN | {int}).issuperset(map(type, values))):
         return each(values, depth)
     encoded, errors = [], []
     for value in values:
+        if (kind := type(value)) in PLAIN or (kind is int and value.bit_length() < 64):
+            encoded.append(value)
+            continue
         try:
             encoded.append(encode(value, depth + 1))
         except TypeError as error:
             encoded.append({"missing": [str(error)]})
             errors.append(str(error))
-    if len(errors) == len(values):
-        raise TypeError(errors[0])
-    Meetings.changes += len(errors)
+    if errors:
+        if len(errors) == len(values):
+            raise TypeError(errors[0])
+        Meetings.changes += len(errors)
     return encoded
 
 
 def strictly(container: Any, depth: int) -> list[Any]:
     """Like `each`, for keys and labels, in which no part may be missing or opaque."""
+    values = list(container)
+    if PLAIN.issuperset(map(type, values)):  # assigning to a class makes Python forget its cached lookups
+        return values
     was_strict, Meetings.is_strict = Meetings.is_strict, True
     try:
-        return each(container, depth)
+        return each(values, depth)
     finally:
         Meetings.is_strict = was_strict
 
@@ -120,10 +128,10 @@ def whole(value: object) -> Any:
 def shared(value: object, kind: str | int, depth: int, encoder: Any) -> Any:
     """Encode an object so that it comes back as one wherever it occurs. `kind` is a type's name or a class's number."""
     if (meetings := Meetings.current) is not None:
-        if id(value) in meetings.met:
-            return {"again": meetings.numbers.setdefault(id(value), len(meetings.numbers))}
-        meetings.met[id(value)] = value
-        if (number := meetings.numbers.get(id(value))) is not None:
+        if (address := id(value)) in meetings.met:  # each `id` calls the watcher's audit hook
+            return {"again": meetings.numbers.setdefault(address, len(meetings.numbers))}
+        meetings.met[address] = value
+        if (number := meetings.numbers.get(address)) is not None:
             return {"shared": [number, {"new": [number, kind]}, encoder(value, depth + 1)]}
     return encoder(value, depth)
 
