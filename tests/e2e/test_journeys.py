@@ -69,7 +69,7 @@ class Running:
         return self.get(f"/v1/tasks/{self.paid(job)['id']}/why")["decided_by"]["server"]["algorithm"]
 
     def child(self, words):
-        return next(child for child in self.process.children() if words in " ".join(child.cmdline()))
+        return next(child for child in self.process.children(recursive=True) if words in " ".join(child.cmdline()))
 
     @property
     def chain(self):

@@ -29,7 +29,7 @@ def children(process: "subprocess.Popen[bytes]") -> dict[int, str]:
     pids = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
     found = {int(pid): Path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ") for pid in pids}
     for server in [psutil.Process(pid) for pid, command in found.items() if "edgora.node.forks" in command]:
-        found |= {fork.pid: found[server.pid] for fork in server.children()}
+        found |= {fork.pid: " ".join(fork.cmdline()) for fork in server.children()}
     return {pid: command for pid, command in found.items() if not command.startswith("/bin/sh")}
 
 

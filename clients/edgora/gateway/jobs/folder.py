@@ -24,7 +24,9 @@ from edgora.gateway.settings import TOKEN_VARIABLE, GatewaySettings
 from edgora.gateway.spool import Spool
 from edgora.wire.errors import Refused
 
-__all__ = ["GatewayFolder", "open_folder", "own_token", "play_wallet"]
+__all__ = ["PLAY_KEY", "GatewayFolder", "open_folder", "own_token", "play_wallet"]
+
+PLAY_KEY = "play.key"
 
 
 class GatewayFolder(NamedTuple):
@@ -69,7 +71,7 @@ def _make_spool(folder: Path) -> Path:
 
 def play_wallet(folder: Path, new: Wallet) -> Wallet:
     """Return the key that a gateway with play money has in its folder. If it has none yet, that is `new`."""
-    if (path := folder / "play.key").exists():
+    if (path := folder / PLAY_KEY).exists():
         return Wallet.load(path)
     new.save(path)
     return new

@@ -1,4 +1,4 @@
-"""Starts the API processes of a local platform as forks of one process, `node.forks`, which has the protocol."""
+"""Starts the servers of a local platform as forks of one process, `node.forks`, which has the protocol."""
 
 import asyncio
 import json
@@ -62,21 +62,24 @@ class ForkedProcess:
 
 
 class ForkServer:
-    """A process in `group` that imports `module` at once, and calls its `main(arguments)` in each fork."""
+    """A process in `group` that imports a node and `modules` at once. Its forks do what `python -m` does."""
 
-    def __init__(self, group: ChildGroup, module: str = "edgora.node.app") -> None:
-        self.module = module
+    def __init__(self, group: ChildGroup, modules: Sequence[str] = ()) -> None:
         self._requests, theirs = socket.socketpair()
         with theirs:
             options = {**group.popen_options, "pass_fds": (*group.popen_options["pass_fds"], theirs.fileno())}
-            command = [sys.executable, "-m", "edgora.node.forks", module, str(theirs.fileno())]
-            self._process = subprocess.Popen(command, **options)
+            command = [sys.executable, "-m", "edgora.node.forks", str(theirs.fileno()), *modules]
+            # numpy would start threads at its import, and a process with threads cannot safely fork.
+            self._process = subprocess.Popen(command, env={**os.environ, "OPENBLAS_NUM_THREADS": "1"}, **options)
 
     async def start(
-        self, arguments: Sequence[str], environment: Mapping[str, str], errors: int | None
+        self, words: Sequence[str], environment: Mapping[str, str], errors: int | None, inherited: Sequence[int]
     ) -> ForkedProcess | None:
-        """Return a new process, or None if the server has ended. `errors` is a descriptor, or `subprocess.PIPE`."""
-        starting = asyncio.create_task(self._fork(arguments, environment, errors))
+        """Return a new process of `python -m WORDS`, or None if the server has ended.
+
+        `errors` is a descriptor, or `subprocess.PIPE`. The `inherited` descriptors keep their numbers.
+        """
+        starting = asyncio.create_task(self._fork(words, environment, errors, inherited))
         try:
             return await shielded(starting)
         except asyncio.CancelledError:  # a request cannot be taken back
@@ -89,7 +92,7 @@ class ForkServer:
             raise
 
     async def _fork(
-        self, arguments: Sequence[str], environment: Mapping[str, str], errors: int | None
+        self, words: Sequence[str], environment: Mapping[str, str], errors: int | None, inherited: Sequence[int]
     ) -> ForkedProcess | None:
         ours, theirs = socket.socketpair()
         status, connection = await asyncio.open_connection(sock=ours)
@@ -99,8 +102,8 @@ class ForkServer:
                 if errors == subprocess.PIPE:
                     stderr, errors = await _open_pipe()
                     sent.callback(os.close, errors)
-                connection.write(json.dumps([list(arguments), dict(environment)]).encode() + b"\n")
-                socket.send_fds(self._requests, [b"."], [theirs.fileno(), _STDERR if errors is None else errors])
+                connection.write(json.dumps([list(words), dict(environment), [_STDERR, *inherited]]).encode() + b"\n")
+                socket.send_fds(self._requests, [b"."], [theirs.fileno(), errors or _STDERR, *inherited])
             if pid := await status.readline():
                 return ForkedProcess(int(pid), status, connection, stderr)
         connection.close()
@@ -113,9 +116,9 @@ class ForkServer:
         self._requests.close()
 
 
-def start_fork_server(group: ChildGroup, stack: ExitStack) -> ForkServer | None:
+def start_fork_server(group: ChildGroup, stack: ExitStack, modules: Sequence[str] = ()) -> ForkServer | None:
     """Return a server that runs until `stack` closes, or None outside Linux: macOS's libraries do not survive a fork."""
-    return stack.enter_context(closing(ForkServer(group))) if sys.platform == "linux" else None
+    return stack.enter_context(closing(ForkServer(group, modules))) if sys.platform == "linux" else None
 
 
 async def _open_pipe() -> tuple[asyncio.StreamReader, int]:

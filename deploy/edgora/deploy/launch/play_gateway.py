@@ -27,10 +27,13 @@ async def play_gateway(
 
     Its jobs and its key outlive it in `folder`, if there is one.
     """
+    from edgora.gateway.jobs.folder import PLAY_KEY
     from edgora.gateway.server import serve
 
     settings = GatewaySettings(port=port, limit=PLAY_LIMIT, is_play=True, origins=named_origins(), folder=folder)
-    client = nodes, await asyncio.to_thread(Wallet.generate), f"0x{genesis_id.hex()}"
+    kept = folder and folder / PLAY_KEY
+    wallet = Wallet.load(kept) if kept and kept.exists() else await asyncio.to_thread(Wallet.generate)
+    client = nodes, wallet, f"0x{genesis_id.hex()}"
     async with AsyncExitStack() as stack:
         try:
             url = await stack.enter_async_context(serve(settings, *client))

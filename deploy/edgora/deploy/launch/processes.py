@@ -91,7 +91,7 @@ __all__ = [
 ]
 
 _LAST_NODES_S = 30.0
-_POLL_S = 0.25
+_POLL_S = 0.1
 """The interval for polling whether the chain or the bus has exited, and whether the nodes are ready."""
 _ANVIL_PORT = 8545
 """The usual port of a local chain. It is tried first if the scenario names none."""
@@ -370,6 +370,9 @@ def run_platform(
     with ExitStack() as stack:
         lock = FolderLock(folder, report)
         stack.callback(lock.close)
+        # It imports on one core while this process makes the keys on another.
+        servers = ("edgora.board.app", *(("edgora.allocator.allocd.__main__",) if with_allocators else ()))
+        forks = start_fork_server(lock.group, stack, servers)
         setup = ensure_local_setup(scenario, folder)
         wanted = scenario if scenario_file is not None else with_settings(setup.scenario, settings)
         edits = compare(folder, wanted, "`edgora up` with another --folder")
@@ -402,7 +405,6 @@ def run_platform(
         if not _external_chain_url(setup.scenario):
             chain_port = _choose_port(ports.chain or _ANVIL_PORT, "the chain", report)
         listener = stack.enter_context(listen_for_allocator(ports.allocator, report)) if with_allocators else None
-        forks = start_fork_server(lock.group, stack)
         services = start_services(
             setup,
             folder,

@@ -248,7 +248,7 @@ async def start_children(
     """Start the children in order. If one cannot be started, stop those that already run.
 
     They run in `group`, by default the group that ends with this process. `errors` is their `stderr`, as for
-    `subprocess.Popen`. `forks` starts those whose module it has loaded, as long as it lives.
+    `subprocess.Popen`. `forks` starts them, as long as it lives.
     """
     options = (group or default_group()).popen_options
     running: list[Process] = []
@@ -258,8 +258,10 @@ async def start_children(
             process: Process | None = None
             with child.log.open("ab") if child.log else contextlib.nullcontext() as log:
                 stderr = log.fileno() if log else errors
-                if forks is not None and forks.module == child.module and not child.descriptors:
-                    process = await forks.start(child.arguments, environment, stderr)
+                if forks is not None:
+                    process = await forks.start(
+                        (child.module, *child.arguments), environment, stderr, child.descriptors
+                    )
                 if process is None:
                     process = await asyncio.create_subprocess_exec(
                         sys.executable,

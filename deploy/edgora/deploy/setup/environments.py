@@ -16,7 +16,6 @@ from pathlib import Path
 import msgspec
 from rich.console import Console
 
-from edgora.client import AsyncClient
 from edgora.compute.runtimes.children.system import forbid_core_dumps
 from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.compute.runtimes.environments.lock import Lock, read_lock
@@ -32,7 +31,7 @@ from edgora.wire.tasks.environments import SCIENCE, approved_environments
 
 __all__ = ["await_environments", "install_environment", "science_offered"]
 
-_STARTING_S, _POLL_S = 120, 0.25
+_STARTING_S, _POLL_S = 120, 0.1
 _CHOICES = ("EDGORA_RUNTIMES", "EDGORA_ENVIRONMENTS", "EDGORA_APPROVED_ENVIRONMENTS")
 
 
@@ -78,6 +77,8 @@ def science_offered(
 
 async def await_environments(urls: Sequence[str]) -> None:
     """Wait until a quorum of local nodes runs what they were given, so that a first call with numpy is not refused."""
+    from edgora.client import AsyncClient  # the service runs this module too, and a platform waits for its start
+
     socket = Path(os.environ.get("EDGORA_ENVIRONMENTS", "").partition(",")[0])
     if socket.name != SCIENCE or progress_file(socket).exists():
         return
@@ -90,7 +91,7 @@ async def await_environments(urls: Sequence[str]) -> None:
                 await asyncio.sleep(_POLL_S)
 
 
-def _has_started(server: rest.Server) -> bool:
+def _has_started(server: "rest.Server") -> bool:
     """A first advert has the approvals. Paced servers will never list a class."""
     if not (server.live and server.advert):
         return False
