@@ -163,11 +163,13 @@ async def _serve_until_signal(
     """Serve `app` and run the `work` coroutines until a signal arrives or one of them ends. Re-raises its exception."""
     where = (settings.host, settings.port) if settings.listen_fd is None else socket.socket(fileno=settings.listen_fd)
     tasks = [asyncio.create_task(coroutine) for coroutine in (stop_on_signal().wait(), *work)]
+    warm_ups = [asyncio.create_task(jobs.short.warm_up())] if jobs is not None else []
     servers: list[WebServer] = []
     try:
         servers.append(await WebServer.serve(app, where, has_websockets=False))
         done, _ = await asyncio.wait((servers[0].serving, *tasks), return_when=asyncio.FIRST_COMPLETED)
     finally:
+        tasks += warm_ups
         for task in tasks:
             task.cancel()
         if jobs is not None:

@@ -223,6 +223,18 @@ def test_a_solve_ends_when_its_caller_hangs_up(http):
 
 
 @slow
+async def test_the_first_caller_finds_the_solvers_imported(tmp_path, monkeypatch):
+    monkeypatch.setattr("edgora.allocator.allocd.jobs.short_runner._WARM_UP_DELAY_S", 0)
+    jobs = Jobs(tmp_path)
+    try:
+        await jobs.short.warm_up()
+        loaded = await jobs.short.call(eval, "set(__import__('sys').modules)")
+    finally:
+        await jobs.close()
+    assert {"cvxpy", "edgora.allocator.tcr.problem"} <= loaded
+
+
+@slow
 def test_a_solver_that_ignores_its_deadline_is_ended(tmp_path):
     jobs = Jobs(tmp_path, Limits(request_cpu_s=0.5))
     with allocator(jobs) as http:

@@ -3,13 +3,13 @@
 import asyncio
 import signal
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TypeVar
 
 from edgora.allocator.allocd.child import ChildDied, ChildProcess
 from edgora.allocator.allocd.jobs.process import call_limited, start_child
-from edgora.allocator.allocd.jobs.short_work import JOB_FIX
-from edgora.wire.errors import NotFound, Refused, TooMany, Unavailable
+from edgora.allocator.allocd.jobs.short_work import JOB_FIX, import_solvers
+from edgora.wire.errors import EdgoraError, NotFound, Refused, TooMany, Unavailable
 
 __all__ = ["ShortRunner"]
 
@@ -17,17 +17,17 @@ T = TypeVar("T")
 _MAX_REQUESTS = 8
 _WALL_S = 300.0
 """The limit for a request that gets little of the processor, with its wait for those before it."""
-_IDLE_S = 120.0
+_WARM_UP_DELAY_S = 10.0
+"""A platform that starts has better uses for its cores."""
 
 
 class ShortRunner:
-    """Runs one call at a time. Its process starts with the first call, and ends when none has come for a while."""
+    """Runs one call at a time. Its process stays from call to call, because its imports take seconds."""
 
     def __init__(self, memory_mb: int, cpu_s: float) -> None:
         self._memory_mb, self._cpu_s = memory_mb, cpu_s
         self._child: ChildProcess | None = None
         self._turn = asyncio.Lock()
-        self._idle_timer: asyncio.TimerHandle | None = None
         self._requests = 0
         self._is_closed = False
 
@@ -58,9 +58,9 @@ class ShortRunner:
             raise Refused(error.detail, field=error.field, fix=error.fix) from None
 
     async def _call(self, work: Callable[..., T], arguments: tuple[object, ...]) -> T:
-        if self._idle_timer is not None:
-            self._idle_timer.cancel()
-        child = self._child = self._child or await start_child("requests")
+        if self._child is None or self._child.has_ended:
+            self._child = await start_child("requests")
+        child = self._child
         is_usable = False
         try:
             if self._is_closed:
@@ -73,22 +73,19 @@ class ShortRunner:
             is_usable = True
             return result
         finally:
-            if is_usable:
-                self._idle_timer = asyncio.get_running_loop().call_later(_IDLE_S, self._dismiss)
-            else:
+            if not is_usable:
                 self._child = None
                 await child.kill()
 
-    def _dismiss(self) -> None:
-        if self._child is not None:
-            self._child.close_stdin()
-            self._child = None
+    async def warm_up(self) -> None:
+        """Import the solvers, so that the first caller does not wait for that."""
+        await asyncio.sleep(_WARM_UP_DELAY_S)
+        with suppress(EdgoraError):  # whoever needs what has failed is told then
+            await self.call(import_solvers)
 
     async def close(self) -> None:
         """End the process. Calls that are under way raise Unavailable."""
         self._is_closed = True
-        if self._idle_timer is not None:
-            self._idle_timer.cancel()
         if self._child is not None:
             await self._child.kill()
 

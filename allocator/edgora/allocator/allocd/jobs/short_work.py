@@ -7,13 +7,14 @@ import logging
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from importlib import import_module
 from logging.handlers import BufferingHandler
 from pathlib import Path
 from typing import Annotated, Any, TypeVar
 
 import msgspec
 
-from edgora.allocator import registry
+from edgora.allocator import papers, registry
 from edgora.allocator.allocd.jobs.process import field_prefix, resolve_settings
 from edgora.allocator.allocd.jobs.requests import MAX_REQUEST_OCTETS, Name, Settings, read_request, refuse_paths
 from edgora.allocator.formats.arrays import Seed, StrictStruct
@@ -21,7 +22,7 @@ from edgora.allocator.formats.large_json import members
 from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import Refused, TooLarge
 
-__all__ = ["JOB_FIX", "DrawRequest", "ScoreRequest", "SolveRequest", "draw", "score", "solve"]
+__all__ = ["JOB_FIX", "DrawRequest", "ScoreRequest", "SolveRequest", "draw", "import_solvers", "score", "solve"]
 
 T = TypeVar("T")
 JOB_FIX = 'ask for less, or POST it to /jobs with "kind": "solve" and its "problem"'
@@ -58,6 +59,12 @@ class ScoreRequest(_AboutInstance, frozen=True, kw_only=True):
     """What `edgora score` takes. Without an `instance`, one is drawn with `draw_seed` and the settings `draw`."""
 
     solution: dict[str, Any]
+
+
+def import_solvers() -> None:
+    import_module("cvxpy")
+    for name in papers.names():
+        registry.problem(name)
 
 
 def draw(name: str, body: bytes) -> bytes:
