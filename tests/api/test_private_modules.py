@@ -90,7 +90,7 @@ async def test_a_kernel_is_public_and_stays_so_when_a_release_replaces_it():
     earlier = (Path(__file__).parents[1] / "released" / "matmul_600788a8.wasm").read_bytes()
     async with Platform() as platform:
         client = platform.clients[0]
-        for digest, wasm in zip(kernels.load("matmul").digests, (kernels.load("matmul").wasm, earlier), strict=True):
+        for digest, wasm in zip(kernels.load("matmul").digests, (earlier, kernels.load("matmul").wasm), strict=True):
             path = f"/v1/modules/0x{digest.hex()}"
             await client.put(path, content=wasm)
             assert (await client.get(path)).content == wasm

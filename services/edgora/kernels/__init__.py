@@ -135,7 +135,7 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     example: tuple[tuple[str, int], ...] = ()
     """The arguments with which simulated devices call it, as pairs of name and value."""
     earlier_digests: tuple[str, ...] = ()
-    """Those of its binaries in earlier releases, which give the same results. Ledgers and older clients name them."""
+    """Those of its binaries in earlier releases, oldest first. They give the same results, and ledgers name them."""
 
     def pack(self, values: Mapping[str, Value]) -> bytes:
         """Encode arguments in the kernel's layout. Raises Refused for a missing, unknown or out-of-range argument."""
@@ -196,8 +196,8 @@ class Kernel(NamedTuple):
 
     @property
     def digests(self) -> list[bytes]:
-        """All by which a task can name this kernel: that of this release, and the earlier ones."""
-        return [self.digest, *map(bytes.fromhex, self.manifest.earlier_digests)]
+        """All by which a task can name this kernel, oldest first."""
+        return [*map(bytes.fromhex, self.manifest.earlier_digests), self.digest]
 
 
 def parse_manifest(name: str, file: bytes) -> Manifest:

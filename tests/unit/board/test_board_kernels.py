@@ -17,7 +17,7 @@ def test_all_kernels_are_told_by_the_digest_that_the_ledger_shows() -> None:
     assert list(KERNELS) == list(names())
     for name, kernel in KERNELS.items():
         assert kernel.digest == f"0x{keccak(load(name).wasm).hex()}"
-        assert [kernel.digest, *kernel.earlier_digests] == [f"0x{digest.hex()}" for digest in load(name).digests]
+        assert [*kernel.earlier_digests, kernel.digest] == [f"0x{digest.hex()}" for digest in load(name).digests]
 
 
 @pytest.mark.parametrize("kernel", [k for k in KERNELS.values() if k.file != "json"], ids=lambda k: k.name)

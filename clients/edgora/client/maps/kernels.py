@@ -197,7 +197,8 @@ class KernelWork(Trusting):
             "source": source,
             "servers": servers,
         }
-        self.fingerprint = f"{load(kernel).digest.hex()} {self.is_verified} {lock} {fuel_limit} {seconds}" + (
+        # All binaries of a kernel give the same results, so a map that an earlier release has begun goes on.
+        self.fingerprint = f"{load(kernel).digests[0].hex()} {self.is_verified} {lock} {fuel_limit} {seconds}" + (
             " members" if self.names_members else ""
         )
         self.may_repeat = may_repeat(deadline, lock=lock)
