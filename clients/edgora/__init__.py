@@ -114,9 +114,6 @@ __all__ = [
     "to_kernel_input",
 ]
 
-_HOMES = ("wire.errors", "client", "client.kernels", "wire.market.transactions", "wire.rest")
-"""The modules that export these names, searched in this order: `wire.rest` has a `Result` too."""
-
 if TYPE_CHECKING:
     from edgora.client import (
         AsyncChannel,
@@ -181,15 +178,7 @@ if TYPE_CHECKING:
     )
     from edgora.wire.market.transactions import ResultCode, TaskState
     from edgora.wire.rest import Task
-else:  # with a module `__getattr__`, type checkers would accept any misspelt name
+else:
+    from edgora.lazy_exports import lazy_exports
 
-    def __getattr__(name: str) -> object:
-        if name in __all__:
-            for home in _HOMES:
-                module = import_module(f"edgora.{home}")
-                if name in module.__all__:
-                    return globals().setdefault(name, getattr(module, name))
-        raise AttributeError(f"module 'edgora' has no attribute {name!r}")
-
-    def __dir__() -> list[str]:
-        return sorted({*globals(), *__all__})
+    __getattr__, __dir__ = lazy_exports(globals())

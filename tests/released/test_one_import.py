@@ -34,7 +34,7 @@ def test_an_error_is_imported_without_the_client():
     program = """
 import sys
 import edgora
-assert [name for name in sys.modules if name.startswith(("edgora.", "joblib"))] == []
+assert [name for name in sys.modules if name.startswith(("edgora.", "joblib"))] == ["edgora.lazy_exports"]
 from edgora import Refused
 assert not {"edgora.client", "httpx2", "msgspec"} & sys.modules.keys()
 """

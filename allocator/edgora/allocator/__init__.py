@@ -8,15 +8,11 @@ paper only by name, through `papers`. A new paper derives from `base.BaseProblem
 
 from typing import TYPE_CHECKING
 
+from edgora.lazy_exports import lazy_exports
+
 if TYPE_CHECKING:
     from edgora.allocator.registry import solve
+else:
+    __getattr__, __dir__ = lazy_exports(globals())
 
 __all__ = ["solve"]
-
-
-def __getattr__(name: str) -> object:
-    if name == "solve":
-        from edgora.allocator import registry
-
-        return registry.solve
-    raise AttributeError(f"module 'edgora.allocator' has no attribute {name!r}")

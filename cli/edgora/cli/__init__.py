@@ -38,7 +38,7 @@ COMMAND_MODULES = {
     "chat": "use.generation",
     "transcribe": "use.generation",
     "model": "operate.own_models",  # which adds the operators' verbs to those of use.models
-    "verify": "use.tasks",
+    "verify": "use.verify",
     "tasks": "use.tasks",
     "kernel": "use.kernel",
     "wallet": "use.wallet",

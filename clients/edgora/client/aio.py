@@ -47,6 +47,7 @@ from edgora.client.network.steps import (
     Unreachable,
 )
 from edgora.client.network.surveys import survey_if_due
+from edgora.client.network.urls import node_urls
 from edgora.client.offload.asynchronous import AsyncOffloaded
 from edgora.client.offload.settings import OffloadSettings
 from edgora.client.operations import Items, Operations
@@ -54,7 +55,7 @@ from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program
 from edgora.client.programs.results import Result, fetch_result
 from edgora.client.sharing.calls import SharedCalls
-from edgora.client.shell import Shell, copy_signature, loop_ms, node_urls, request_arguments
+from edgora.client.shell import Shell, copy_signature, loop_ms, request_arguments
 from edgora.client.tasks import fee_bounds, flow
 from edgora.client.tasks.evidence import evidence
 from edgora.client.tasks.lies import look_for_lies

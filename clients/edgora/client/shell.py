@@ -7,7 +7,6 @@ import asyncio
 import inspect
 import logging
 import os
-import re
 import sys
 import threading
 import time
@@ -42,14 +41,14 @@ from edgora.client.network.steps import (
     UnixTime,
     WriteJournal,
 )
+from edgora.client.network.urls import node_urls
 from edgora.client.tasks.journal import Journal, MemoryJournal
 from edgora.client.tasks.stored.database import writing
 from edgora.outbound.clients import ENDLESS
 from edgora.wire.errors import Refused, Unavailable
-from edgora.wire.text import plain
-from edgora.wire.urls import ESCAPE_FIX, HIDDEN, LOCAL_NODES, base_url, shown_url, without_userinfo
+from edgora.wire.urls import LOCAL_NODES, without_userinfo
 
-__all__ = ["Shell", "copy_signature", "loop_ms", "node_urls", "now_ms", "request_arguments"]
+__all__ = ["Shell", "copy_signature", "loop_ms", "now_ms", "request_arguments"]
 
 HttpClient = TypeVar("HttpClient", httpx2.Client, httpx2.AsyncClient)
 Mutex = TypeVar("Mutex", threading.Lock, asyncio.Lock)
@@ -293,20 +292,6 @@ def now_ms() -> int:
 def loop_ms() -> int:
     """Return the running event loop's clock in milliseconds. The asynchronous client's waits pass by this clock."""
     return int(asyncio.get_running_loop().time() * 1000)
-
-
-def node_urls(nodes: str | Sequence[str]) -> list[str]:
-    """Return the base URLs of nodes, also from what a browser shows of one. Raises Refused for other than http(s)."""
-    listed = [nodes] if isinstance(nodes, str) else nodes
-    urls = [base_url(plain(url)) for text in listed for url in re.split(r"(?i)[,;]\s*(?=https?://)", text)]
-    for url in urls or [""]:  # an empty list is refused like an empty URL
-        if not url.startswith(("http://", "https://")):
-            is_host = re.fullmatch(r"[a-zA-Z0-9.-]+\.[a-zA-Z0-9-]+(:\d+)?|[\w-]+:\d+", url)
-            fix = f"give it as https://{url} or http://{url}" if is_host else f"give it as {LOCAL_NODES[0]}"
-            raise Refused(f"node {shown_url(url)!r} is not a URL", field="node", fix=fix)
-        if "@" in url and without_userinfo(url).endswith(f"//{HIDDEN}"):
-            raise Refused("a node's URL is malformed", field="node", fix=ESCAPE_FIX)
-    return urls
 
 
 def request_arguments(step: Http) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 from edgora.cli import app
 from edgora.client import Wallet
 from edgora.client.keys.keystore import load_signing_key, stored_passphrase
-from edgora.client.shell import node_urls
+from edgora.client.network.urls import node_urls
 from edgora.crypto.keys import SealingKey
 from edgora.node.host.process import read_signing_key
 from edgora.wire.errors import Refused

@@ -14,7 +14,7 @@ from typer.core import TyperGroup
 
 from edgora import __version__, cli
 
-START = {"edgora", "edgora.cli"}
+START = {"edgora", "edgora.cli", "edgora.lazy_exports"}
 MESSAGES = START | {"edgora.wire", "edgora.decoding", "edgora.gc_at_start", "edgora.systems", "edgora.container_advice"}
 CLIENT = MESSAGES | {
     f"edgora.{name}"
@@ -56,6 +56,13 @@ def test_the_overview_imports_no_command() -> None:
 def test_a_clients_verb_imports_no_server(verb: str, rooms: set[str]) -> None:
     _, modules = imported(verb, "--help")
     assert {".".join(name.split(".")[:2]) for name in modules if name.startswith("edgora")} <= rooms
+
+
+@pytest.mark.slow
+def test_verify_imports_nothing_of_the_network() -> None:
+    _, modules = imported("verify", "--help")
+    assert "edgora.client.proofs" in modules
+    assert not modules & {"httpx2", "websockets", "edgora.client.sync"}
 
 
 def test_every_verb_is_listed_with_its_module() -> None:

@@ -2,10 +2,9 @@
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import asdict, replace
-from functools import lru_cache
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Annotated, Any
 
 import typer
@@ -14,36 +13,19 @@ from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
 from edgora.cli.output import CommandResult, cli_command, console, print_wrapped, progress
 from edgora.cli.use.costs import telling_gas
 from edgora.cli.use.jobs import ProgramCommand, SubmitOptions, takes_job
+from edgora.cli.use.orders import FILES_SUFFIX
 from edgora.cli.use.programs import build_program, check_out_dir
 from edgora.cli.use.submit import ProofFile, check_writable, kernel_work
 from edgora.cli.use.ue_client import open_client
 from edgora.client import Client, KernelResult, Result
-from edgora.client.tools import (
-    RECORD,
-    Header,
-    NamedProof,
-    Part,
-    TileResults,
-    advertisers,
-    budget_of,
-    format_bytes,
-    format_money,
-    live_sellers,
-    outputs_of,
-    rebuild_outputs,
-    to_kernel_output,
-)
+from edgora.client.tools import NamedProof, advertisers, budget_of, format_bytes, format_money, live_sellers
 from edgora.kernels.bundled import result_suffix
-from edgora.kernels.images import Raster
-from edgora.user_files import read_file
-from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.tasks.inputs import ProgramOutput
-from edgora.wire.tasks.runtimes import RUNTIMES, WASI
+from edgora.wire.errors import Refused
 from edgora.wire.units import shown_price
 
-__all__ = ["app_commands", "differing_files"]
+__all__ = ["app_commands"]
 
-_STDOUT_SUFFIX, _FILES_SUFFIX = ".out", ".files"
+_STDOUT_SUFFIX = ".out"
 _SUFFIX = re.compile(r"\.(?:[A-Za-z][A-Za-z0-9]{0,7}|7z|3[a-z]{2})")
 """What names a file's type. The ends of "Apache-2.0" and "run.17" do not."""
 
@@ -163,45 +145,7 @@ def _save(result: Result | KernelResult, path: Path) -> None:
         return
     path.write_bytes(result.stdout)
     if result.files:
-        result.save(path.with_suffix(_FILES_SUFFIX))
-
-
-def differing_files(folder: Path) -> Callable[[Header, Part, bytes], Iterator[str]]:
-    """Return what compares the results in a proof with those that `edgora map` has saved in `folder`."""
-
-    @lru_cache(1)  # the tiles of a picture mostly follow each other
-    def saved(name: str, kernel: str) -> bytes | None:
-        try:
-            return to_kernel_output(kernel, read_file(folder / name, RUNTIMES[WASI].file_bytes, "out_dir"))
-        except (ValueError, EdgoraError):
-            return None
-
-    def is_same(header: Header, part: Part, name: str, output: bytes) -> bool:
-        if header.form == "module":
-            is_plain = part.document.offer.long is None or not part.document.offer.long.runtime
-            written = ProgramOutput(output) if is_plain else ProgramOutput.unpack(output)
-            beside = PurePosixPath(name).with_suffix(_FILES_SUFFIX)
-            files = (file for file in written.files if file.path != RECORD)
-            expected = [(name, written.stdout), *((f"{beside}/{file.path}", file.content) for file in files)]
-            return written.exit_status != 0 or all(saved(path, "") == content for path, content in expected)
-        whole = saved(name, header.name)
-        if part.tile is None or whole is None:
-            return whole == output
-        picture, (*cuts, height), number = Raster.from_octets(whole), part.tile.cuts, part.tile.number
-        strip = TileResults(part.tile).strip(number, output)
-        rows = picture.rows(cuts[number], cuts[number] + strip.rows)
-        return picture.height == height and list(rebuild_outputs([strip], rows)) == [output]
-
-    def compare(header: Header, part: Part, output: bytes) -> Iterator[str]:
-        if len(part.names) != part.count:
-            raise Refused("the proof names no files, because `edgora map` did not write it", field="out_dir")
-        for name, own in zip(part.names, outputs_of(part, output), strict=True):
-            if not PurePosixPath(name).name or PurePosixPath(name).is_absolute() or ".." in PurePosixPath(name).parts:
-                raise Refused(f"{name!r} is no path inside a folder", field="proof")
-            if own and not is_same(header, part, name, own):  # a run that failed has left no file
-                yield name
-
-    return compare
+        result.save(path.with_suffix(FILES_SUFFIX))
 
 
 def app_commands(app: typer.Typer) -> None:

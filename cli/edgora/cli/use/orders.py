@@ -10,7 +10,12 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 from edgora.wire.text import decode_text
 
-__all__ = ["read_input", "read_module"]
+__all__ = ["FILES_SUFFIX", "MAX_PROOF_BYTES", "read_input", "read_module"]
+
+FILES_SUFFIX = ".files"
+"""That of the folder in which `edgora map` saves what a program wrote for one input."""
+MAX_PROOF_BYTES = 2**28
+"""A proof has some 10 kB for each tile of a picture, and two rows of its pixels."""
 
 
 def read_input(path: Path, field: str, limit: int = RUNTIMES[WASI].file_bytes) -> bytes:

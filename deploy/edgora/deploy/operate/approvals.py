@@ -11,7 +11,7 @@ import httpx2
 import msgspec
 
 from edgora.crypto.sign import SigningKey
-from edgora.decoding import prepared
+from edgora.deploy.operate.answers import decode_answer
 from edgora.deploy.setup.run_folder import read_deployer_key, read_endpoint
 from edgora.node.host.process import read_signing_key
 from edgora.node.view.outbox import VALID_BLOCKS, lane_of
@@ -20,17 +20,15 @@ from edgora.wire import rest
 from edgora.wire.chain.settlement import Voucher
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode, to_u96
-from edgora.wire.errors import OldRules, Refused, RuleRefused, Unavailable
+from edgora.wire.errors import OldRules, RuleRefused, Unavailable
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx, Upgrade
 from edgora.wire.ledger.members import NextMembers
 from edgora.wire.market.terms import RaiseCredit
 from edgora.wire.market.transactions import Admit, VoucherPart
 from edgora.wire.market.votes import Permit, Preference
-from edgora.wire.problems import error_from_response, is_from_stranger
-from edgora.wire.urls import NOT_A_NODE_FIX
 from edgora.wire.versions import rules_trouble
 
-__all__ = ["TIMEOUT_S", "check_rules", "decode_answer", "fund_reward_pool", "request_json", "submit_approval"]
+__all__ = ["TIMEOUT_S", "check_rules", "fund_reward_pool", "request_json", "submit_approval"]
 
 R = TypeVar("R")
 TIMEOUT_S = 30.0
@@ -47,19 +45,6 @@ def request_json(http: httpx2.Client, url: str, response_type: type[R], tx: byte
     except (httpx2.HTTPError, httpx2.InvalidURL) as error:
         raise Unavailable(f"{url}: {describe(error)}", field="node") from None
     return decode_answer(response, url, response_type)
-
-
-def decode_answer(response: httpx2.Response, url: str, response_type: type[R]) -> R:
-    """Return the JSON of a node's response as `response_type`, or raise the error that it holds."""
-    not_a_node = Refused(f"{url} does not answer like a node", field="node", fix=NOT_A_NODE_FIX)
-    if response.status_code >= 300:
-        if is_from_stranger(response.status_code, response.content):
-            raise not_a_node
-        raise error_from_response(response.status_code, response.content, url)
-    try:
-        return msgspec.json.decode(response.content, type=prepared(response_type))
-    except (msgspec.DecodeError, UnicodeDecodeError):
-        raise not_a_node from None
 
 
 def check_rules(info: rest.Info) -> None:

@@ -9,7 +9,7 @@ from typing import TypeVar
 import httpx2
 
 from edgora.client.keys.trust import LaterEpoch, Trust, hex0x, unhex
-from edgora.deploy.operate.approvals import decode_answer
+from edgora.deploy.operate.answers import decode_answer
 from edgora.timeouts import within
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError

@@ -134,8 +134,9 @@ A new body goes into the module of its route, and is exported here. The names an
 the OpenAPI document (tests/api/openapi.json).
 """
 
-from importlib import import_module
 from typing import TYPE_CHECKING
+
+from edgora.lazy_exports import lazy_exports
 
 __all__ = [
     "MAX_INSTANCE_CHARS",
@@ -295,9 +296,6 @@ __all__ = [
     "tolerance_of",
 ]
 
-_HOMES = "shapes papers files ledger tasks platform offers market contract kernels development tolerance work explorer consortium joining"
-"""The modules that export these names, in the order in which they are searched. Each is loaded only when the search reaches it."""
-
 if TYPE_CHECKING:
     from edgora.wire.rest.consortium import Consortium, Permit, Preference, SellerPermit, WalletPermit
     from edgora.wire.rest.contract import Contract, TaskEvidence, evidence_body
@@ -454,16 +452,5 @@ if TYPE_CHECKING:
     )
     from edgora.wire.rest.tolerance import Tolerance, tolerance_of
     from edgora.wire.rest.work import Grant, GrantsProposal, Miner, WorkPage, WorkRound
-else:  # to make all these classes would take a third of the start of a process that needs few of them
-
-    def __getattr__(name: str) -> object:
-        if name in _HOMES.split():
-            return import_module(f"{__name__}.{name}")
-        for home in _HOMES.split() if name in __all__ else ():
-            module = import_module(f"{__name__}.{home}")
-            if name in module.__all__:
-                return globals().setdefault(name, getattr(module, name))
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-    def __dir__() -> list[str]:
-        return sorted({*globals(), *__all__})
+else:
+    __getattr__, __dir__ = lazy_exports(globals())

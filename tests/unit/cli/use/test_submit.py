@@ -14,7 +14,7 @@ from edgora.cli import app
 from edgora.cli.use import timeline
 from edgora.cli.use.maps import _result_names
 from edgora.cli.use.programs import write_stdout
-from edgora.cli.use.tasks import _readings
+from edgora.cli.use.verify import _readings
 from edgora.client import Tell
 from edgora.client.kernels import from_kernel_output
 from edgora.client.proofs import Strip
