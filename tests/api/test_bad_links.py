@@ -263,6 +263,7 @@ async def test_a_login_page_is_named_whether_it_redirects_or_answers_itself():
     assert "HTTP 200: a login page" in said
 
 
+@pytest.mark.slow
 async def test_a_call_waits_for_the_link_for_minutes():
     async with phone(link := usual_link()) as (platform, user):
         link.cut(300, "reset")

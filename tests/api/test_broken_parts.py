@@ -103,6 +103,7 @@ async def test_a_preferred_policy_that_cannot_run(policy, cause, start_allocator
         assert cause in said
 
 
+@pytest.mark.slow
 async def test_a_preferred_policy_that_proposes_nothing():
     async with Platform(params=replace(PARAMS, prefer="qlearning", floor_bps=0)) as platform:
         user = await funded(platform)

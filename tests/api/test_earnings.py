@@ -109,6 +109,7 @@ def test_a_refused_advert_and_a_cause_that_nobody_foresaw(platform: Virtual) -> 
         assert "ZeroDivisionError" in failure(platform, "sales", SELLER)
 
 
+@pytest.mark.slow
 def test_a_server_without_ether_is_not_registered(platform: Virtual) -> None:
     platform.chain.register = mock.AsyncMock(side_effect=Refused("it has no ether", fix="send it 0.2 ether"))
     node = platform.simulated.add_server(SigningKey.derived("poor"))
@@ -157,6 +158,7 @@ def test_an_unpaid_batch_fails_everybody_and_then_stops_the_sales(platform: Virt
     assert not failure(platform, "pay") + failure(platform, "sales")
 
 
+@pytest.mark.slow
 def test_too_few_validators_report_the_chain(platform: Virtual) -> None:
     facts = [duty for node in platform.simulated.nodes for duty in node.duties if duty.name == "chain_facts"]
     for node in (2, 3):

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from api.world import Platform
 from edgora.ports.chain import EndView
 from edgora.wire.chain.facts import ChainFact, EndScheduled
@@ -39,6 +41,7 @@ class End:
         return known and known.ends_at_s
 
 
+@pytest.mark.slow
 async def test_the_next_validator_answers_for_one_that_is_down_and_a_leaver_answers_too() -> None:
     async with Platform() as platform:
         end = End(platform)

@@ -95,6 +95,7 @@ async def test_interrupted_work_whose_result_has_expired_is_computed_again(platf
     assert (result.stdout, opened(platform)) == (b"done", 2)
 
 
+@pytest.mark.slow
 def test_calls_that_wake_up_to_an_expired_shared_task_are_not_paid_again() -> None:
     async def wake_up() -> list[Any]:
         user = real.simulated.user(wrap=Withholds(0, 1, 2, 3, age_s=10**6))

@@ -292,6 +292,7 @@ async def test_a_budget_that_covers_nothing_has_its_own_error(platform, way: Way
     assert (raised.value.code, raised.value.field, opened(platform)) == ("bad_request", "max_cost", 0)
 
 
+@pytest.mark.slow
 async def test_a_result_says_whether_the_budget_has_stopped_it(platform) -> None:
     user = platform.user()
     allowed = (await user.plan(needing())).reserve(LONG // 2)

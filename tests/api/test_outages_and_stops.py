@@ -29,6 +29,7 @@ async def served_user(platform):
     return user
 
 
+@pytest.mark.slow
 async def test_a_call_does_not_wait_for_a_source_that_is_stopping():
     now = asyncio.get_running_loop().time
     async with SimulatedPlatform(runner=lambda _: Worker()) as platform:

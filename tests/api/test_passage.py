@@ -67,6 +67,7 @@ async def test_a_ledger_under_the_working_rules_gets_no_approval():
         assert platform.ordered(Kind.RECONFIG) == []
 
 
+@pytest.mark.slow
 async def test_without_a_quorum_a_node_serves_reads_refuses_tasks_and_makes_no_blocks():
     async with short_of_a_quorum() as platform:
         node, height = platform.clients[0], platform.ledger.head.height

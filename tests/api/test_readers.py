@@ -203,6 +203,7 @@ async def test_a_user_gets_result_and_stderr_without_a_request_to_the_seller():
         assert (quiet.executor, quiet.log, link.to_sellers) == (SELLER, None, [])
 
 
+@pytest.mark.slow
 async def test_a_forged_log_is_not_believed_and_a_lost_one_is_reported(caplog):
     def forge(path, body):
         if path.endswith("/delivery") and body["result"]:

@@ -77,6 +77,7 @@ async def test_a_holder_that_trickles_does_not_keep_a_result_from_the_other_hold
             assert (await platform.clients[other].get(f"/v1/tasks/0x{filed.offer_id.hex()}/result")).status_code == 200
 
 
+@pytest.mark.slow
 async def test_a_silent_holder_does_not_hide_that_another_is_back():
     async def at_first(node, fault):
         async def answer(caller, request):

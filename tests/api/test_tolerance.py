@@ -77,6 +77,7 @@ def test_another_validators_lost_disk_counts_as_a_failure(platform: Virtual, mon
     assert seen_at_node_0(platform) == (-1, "bad", 1)
 
 
+@pytest.mark.slow
 def test_a_validator_that_gives_no_status_is_not_relied_on(platform: Virtual) -> None:
     async def nonsense(scope, receive, send) -> None:
         await send({"type": "http.response.start", "status": 200})
@@ -192,6 +193,7 @@ def test_broken_links_count_and_are_named(platform: Virtual, size: int, cuts: li
     assert all(f"between validators {one} and {other} is broken" in found.sentence for one, other in cuts)
 
 
+@pytest.mark.slow
 def test_the_status_counts_as_the_board_does_and_ends_with_the_worst_news(platform: Virtual, monkeypatch) -> None:
     def last_line() -> str:
         with mock.patch("asyncio.run", platform.run):

@@ -432,6 +432,7 @@ async def test_a_node_hands_a_long_run_over_and_nobody_is_blamed():
         )
 
 
+@pytest.mark.slow
 async def test_a_node_that_leaves_an_audit_of_its_result_open_says_when_it_must_be_back(caplog):
     async with sparing() as platform:
         platform.runners[0].released.set()

@@ -169,6 +169,7 @@ def test_a_damaged_state_is_left_alone(tmp_path: Path) -> None:
     assert state.read_text() == '{"block":'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_cut_off", [False, True])
 async def test_a_chain_that_anvil_itself_has_stored_opens(tmp_path: Path, is_cut_off: bool) -> None:
     """Volumes and run folders of releases up to 0.6.0 have its last state beside the file."""

@@ -19,6 +19,7 @@ def gas(*words: object) -> tuple[int, str]:
     return done.exit_code, done.stdout if "--json" in words else " ".join(done.output.split())
 
 
+@pytest.mark.slow
 @needs_anvil
 def test_a_sweep_has_the_figures_of_the_table_and_names_what_it_leaves_out(tmp_path: Path) -> None:
     code, text = gas("--sweep=tasks=1,5,7", "--sweep=users=1,5", "--out", tmp_path, "--json")

@@ -42,6 +42,7 @@ def test_an_import_by_a_string_is_found(source):
     assert packages_named_in(source) == {"client"}
 
 
+@pytest.mark.slow
 def test_no_package_imports_upwards_by_a_string():
     order = packages_from_the_top()
     assert order.index("client") < order.index("city")

@@ -83,6 +83,7 @@ def test_a_run_fails_at_its_limit(ci):
     assert ("first not run" in said, status) == (True, 1)
 
 
+@pytest.mark.slow
 def test_a_failure_is_printed_at_once_and_a_stopped_run_names_its_test_and_leaves_its_reports(ci, tmp_path):
     tests = "def test_wrong(): assert 6 * 7 == 41\ndef test_hangs(): open('never').read()"
     (tmp_path / "test_it.py").write_text(tests)
@@ -96,6 +97,7 @@ def test_a_failure_is_printed_at_once_and_a_stopped_run_names_its_test_and_leave
     assert ET.parse(tmp_path / "run/ci/tests.xml").find(".//testcase[failure]").get("name") == "test_wrong"
 
 
+@pytest.mark.slow
 def test_an_unexpected_skip_fails_and_a_file_pays_for_its_processes(ci, tmp_path):
     spin = "import time\nwhile time.process_time() < 0.3: pass"
     for name, text in {

@@ -91,6 +91,7 @@ def test_a_lone_task_takes_at_most_eight_blocks_until_it_is_paid(paced, seed):
         assert 6 <= platform.run(use()) <= 8
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("delay_ms", "least_call_ms"), [(QUICK_MS, 0), (SLOW_MS // 2, 300), (SLOW_MS, 700)])
 def test_calls_in_a_row_take_at_most_three_blocks_each(paced, delay_ms, least_call_ms):
     async def use():
@@ -126,6 +127,7 @@ def test_whoever_needs_a_certificate_gets_a_block_at_once(paced):
     assert waited_ms < 200
 
 
+@pytest.mark.slow
 def test_a_reader_that_asks_for_each_new_transaction_keeps_no_ledger_busy(paced):
     async def use():
         async with platform.async_client() as edge, httpx2.AsyncClient(base_url=platform.urls[0]) as http:

@@ -34,6 +34,7 @@ def product_of(result):
     return json.loads(result.content)["c"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("liar", [0, pytest.param(1, marks=pytest.mark.slow)])
 def test_no_lie_of_one_server_reaches_a_default_call(liar):
     with auditing(0) as platform, platform.client() as edge:
@@ -45,6 +46,7 @@ def test_no_lie_of_one_server_reaches_a_default_call(liar):
         assert bool(platform.simulated.ledger.market.server(0).disputed) == (liar == 0)
 
 
+@pytest.mark.slow
 def test_an_operation_loosens_the_defaults_but_not_what_its_client_asks_for():
     cases = [
         ({}, {}, OfferFlag.VERIFY),
@@ -95,6 +97,7 @@ def test_a_task_that_cannot_be_checked_is_refused_before_it_is_signed():
         assert not offers
 
 
+@pytest.mark.slow
 def test_a_deadline_covers_the_check_and_the_paid_result_can_be_fetched_later():
     with Virtual() as platform, platform.client() as edge:
         edge.compute(spin())
@@ -122,6 +125,7 @@ def convicted(platform, edge):
     return task.hex()
 
 
+@pytest.mark.slow
 def test_a_proven_lie_raises_once_at_the_next_call_or_at_the_close():
     with auditing(10_000) as platform:
         with platform.client() as edge:
@@ -149,6 +153,7 @@ def test_a_proven_lie_reaches_one_of_several_calls_that_share_a_task():
         assert sum(isinstance(each, Untrusted) for each in platform.run(use(platform.async_client()))) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", ["verify=false", "channel=true"])
 def test_the_gateway_takes_back_an_answer_that_fails_its_check(query, caplog):
     with auditing(10_000) as platform, platform.gateway() as http:

@@ -109,6 +109,7 @@ def test_around_the_ledger(count, load):
         check(count.sums, CALLS, AROUND_THE_LEDGER[load])
 
 
+@pytest.mark.slow
 def test_a_rest_request_costs_what_a_call_does_and_keeps_its_events(count):
     count(network._Transport, "handle_async_request", lambda *_: {"requests": 1})
     count(SealingKey, "unwrap", lambda *_: {"RSA": 1})
@@ -139,6 +140,7 @@ def test_a_quote_for_many_tiles_fetches_the_servers_once(count):
     assert count.sums["/v1/servers"] == 2, "one list, from f + 1 nodes"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("users", IN_THE_LEDGER)
 def test_in_the_ledger(count, users):
     """Each user's next transaction comes 10 ms after the last one is executed, and two of them are a task."""

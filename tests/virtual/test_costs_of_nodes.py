@@ -20,6 +20,7 @@ async def figures(platform: Distant, node: int, *names: str) -> Counter[str]:
     return Counter({next(iter(sample.labels.values()), sample.name): sample.value for sample in samples})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("n", [4, 7])
 @in_virtual_time
 async def test_a_block_takes_the_messages_of_the_formula(n):

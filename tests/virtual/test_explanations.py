@@ -3,6 +3,8 @@
 from collections import Counter
 from dataclasses import replace
 
+import pytest
+
 from edgora import order_for_kernel
 from edgora.node.host.settings import AdvertSettings
 from virtual import Virtual
@@ -20,6 +22,7 @@ def order_lie(platform, node, wallet, **headers):
     return platform.run(platform.simulated.clients[node].put("/v1/dev/lie", json=order, headers=headers)).status_code
 
 
+@pytest.mark.slow
 def test_each_server_gets_its_one_reason():
     own = {0: {"slots": 1}, 3: {"uplink": 100}}
     adverts = [AdvertSettings(**{"ask": 1 + i, "cores": 1, "slots": 8} | own.get(i, {})) for i in range(4)]
@@ -38,6 +41,7 @@ def test_each_server_gets_its_one_reason():
     }
 
 
+@pytest.mark.slow
 def test_a_server_lies_only_about_the_one_verified_task_that_was_named_and_no_page_can_ask():
     with (
         Virtual() as platform,

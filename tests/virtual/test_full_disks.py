@@ -21,6 +21,7 @@ from virtual.test_gateway import wait_until_ordered
 from virtual.test_gateway_jobs import ASYNC, MATMUL, keyed, product
 
 
+@pytest.mark.slow
 def test_full_nodes_drop_what_they_do_not_owe_then_refuse_and_sell_nothing(monkeypatch):
     free = [2**40]
     monkeypatch.setattr("edgora.adapters.disk.chunk_files.ChunkFiles.free_bytes", lambda _: free[0])

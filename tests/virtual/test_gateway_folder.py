@@ -70,6 +70,7 @@ def test_only_fetched_results_go_before_their_time_also_after_a_restart(gateway,
         assert kept(http) == set()
 
 
+@pytest.mark.slow
 def test_without_room_only_callers_who_wait_are_served_and_nothing_is_lost(gateway, platform, tmp_path):
     with mock.patch.multiple(table, _UNFETCHED_BYTES=4 * 2**14, _KEPT_JOBS=1, _LOADED_JOBS=1), gateway() as http:
         sent = [http.post(RUN, content=body, headers=keyed(body, **ASYNC)) for body in "abc1e"]

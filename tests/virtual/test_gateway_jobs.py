@@ -274,6 +274,7 @@ def test_a_folder_serves_one_gateway_and_one_key(gateway, platform, tmp_path):
         pass
 
 
+@pytest.mark.slow
 def test_jobs_wait_through_an_outage_and_can_be_given_up_during_it(gateway, platform):
     with gateway() as http, ExitStack() as held:
         held.enter_context(platform.runs_held())

@@ -13,6 +13,7 @@ from support.plugins.sizes import sampled
 from virtual.test_gateway_jobs import MATMUL, keyed, product, tasks
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("outage_s", sampled([0, 300]))
 def test_a_waiting_request_with_a_key_learns_why_and_its_job_goes_on(platform, outage_s):
     with platform.gateway() as http:
@@ -37,6 +38,7 @@ def test_a_waiting_request_with_a_key_learns_why_and_its_job_goes_on(platform, o
         assert sum(bool(task["result"]) for task in tasks(platform, http)) == 2
 
 
+@pytest.mark.slow
 def test_without_a_key_only_a_request_that_has_paid_nothing_gets_503(platform):
     with platform.gateway() as http, ThreadPoolExecutor(1) as pool:
         http.post(MATMUL, content=product(1)).raise_for_status()
@@ -99,6 +101,7 @@ def test_a_key_whose_paid_task_is_lost_gets_a_status_that_no_client_retries(plat
             assert (answer.status_code, "new Idempotency-Key" in answer.json()["fix"]) == (410, True)
 
 
+@pytest.mark.slow
 def test_a_full_backlog_leaves_places_for_a_caller_who_waits(platform, monkeypatch):
     monkeypatch.setattr("edgora.gateway.jobs.runner._MOST_IN_BACKGROUND", 40)
     with platform.gateway() as http:

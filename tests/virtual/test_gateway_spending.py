@@ -9,12 +9,15 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
 
+import pytest
+
 from edgora.client import Journal
 from edgora.client.tools import DiskFull
 from virtual.test_gateway import charged, settled_budget, wait_until_ordered
 from virtual.test_gateway_jobs import ASYNC, MATMUL, address, keyed, product, tasks
 
 
+@pytest.mark.slow
 def test_a_restart_does_not_renew_the_limit(platform, tmp_path):
     def gateway(limit):
         return platform.gateway(is_play=True, folder=tmp_path, limit=limit)

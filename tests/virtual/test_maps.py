@@ -81,6 +81,7 @@ def test_a_module_is_packed_and_one_proof_covers_it(platform: Virtual, rich: Wal
     assert "ends early" in edgora("verify", proof, status=2)["error"]["detail"]
 
 
+@pytest.mark.slow
 def test_a_map_that_ran_out_of_money_goes_on_from_its_journal(platform: Virtual, rich: Wallet, tmp_path: Path) -> None:
     items = [{"rounds": 1_000_000, "seed": seed} for seed in range(4)]
     order = order_for_kernel("spin", b"", items[0])  # with its fuel as the limit, each item is a task

@@ -97,6 +97,7 @@ async def test_a_command_that_asks_for_the_description_again_waits_for_no_far_se
         assert now_s() - began_s < 0.06
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_with_a_near_first_node_or_only_one_nothing_is_probed():
     async with user_at(0) as (platform, place, edge):
@@ -160,6 +161,7 @@ def hung(_):
     return None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lie", [withheld, forged, unknown, hung])
 @in_virtual_time
 async def test_a_near_node_that_does_not_deliver_loses_its_user(lie):
@@ -181,6 +183,7 @@ async def test_so_does_one_that_withholds_large_results():
         assert [source == 2 for source in place.sources()[::4]] == [True, False]
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_first_node_that_stalled_at_first_contact_gets_its_user_back_soon():
     async with user_at(0) as (_, place, edge):
@@ -190,6 +193,7 @@ async def test_a_first_node_that_stalled_at_first_contact_gets_its_user_back_soo
         assert place.sources()[-1] == 0
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_near_node_of_another_consortium_is_never_first():
     class Foreign(Tampering):

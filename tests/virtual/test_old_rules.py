@@ -59,6 +59,7 @@ def test_a_client_refuses_new_work_at_once_and_works_after_the_upgrade(held):
         assert edge.run(PROGRAM).ok
 
 
+@pytest.mark.slow
 def test_the_gateway_answers_503_but_lets_a_job_wait_that_may_have_paid(held, monkeypatch):
     platform, upgrade = held
     with platform.gateway(is_play=True) as http:

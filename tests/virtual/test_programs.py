@@ -109,6 +109,7 @@ def with_log(change: Callable[[RunLog], RunLog]) -> AbstractContextManager[objec
     return mock.patch.object(RunLog, "pack", lambda log: pack(change(log)))
 
 
+@pytest.mark.slow
 def test_a_false_log_buys_no_second_attempt(platform: Virtual, rich: Wallet) -> None:
     program = Program(command("(call $say)"))
     with platform.client(rich) as ue, with_log(lambda log: structs.replace(log, memory_wanted=1)):
@@ -302,6 +303,7 @@ def test_a_quote_says_what_a_missed_deadline_can_cost(edgora: Edgora, work: tupl
     assert "past the deadline" in edgora("quote", *work, "--deadline", "600").stdout
 
 
+@pytest.mark.slow
 def test_a_verified_result_has_a_proof_that_shows_it(edgora: Edgora) -> None:
     given = ("--module", "copy.wasm", "--file", "data", "--env", "A=b", "--json")
     kept = ("--out", "stdout", "--out-dir", "results", "--proof", "proof.json")

@@ -53,6 +53,7 @@ def test_a_users_run_that_fails_and_is_interrupted_leaves_nothing(tmp_path: Path
     assert list(home.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_a_node_stops_returns_and_lies_until_it_is_told_not_to() -> None:
     order = replace(own_module(ECHO, b"the truth"), source=2, at_source=True, verify=False)
     with VirtualPlatform("market.audit_bps=0") as platform:

@@ -364,6 +364,7 @@ async def test_a_busy_channel_sends_groups_in_which_each_call_has_its_own_outcom
     assert near.cost == await paid(platform, edge)
 
 
+@pytest.mark.slow
 @on_platform(audit_bps=0)
 async def test_each_call_offers_its_own_price_and_equal_ones_still_share(_platform, edge):
     prices = [0.03, 0.5] * 5

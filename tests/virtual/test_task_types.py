@@ -63,6 +63,7 @@ def test_devices_send_them_to_servers_and_check_the_results(scenario):
     assert ended == dict.fromkeys(("sobel", "hello", "count", "Twirl"), ("SETTLED", "OK", True))
 
 
+@pytest.mark.slow
 def test_a_study_sends_them_too_and_a_setting_changes_a_share(scenario):
     outcome = run_virtual(load(scenario, [*SMALL, "fleet.kernels.hello.wasm=0"]))
     assert {task.workload for task in outcome.tasks} == {"sobel", "count", "Twirl"}

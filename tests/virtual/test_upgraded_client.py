@@ -104,6 +104,7 @@ def test_cancelling_the_named_task_gives_up_all_work_of_its_name(user: User) -> 
         user(lambda edge: edge.cancel(task))
 
 
+@pytest.mark.slow
 def test_other_work_and_work_that_has_ended_or_is_of_this_release_refuse_nothing(user: User) -> None:
     user.under_the_last_release(mapped, is_killed=False)
     user.under_the_last_release(kernel)

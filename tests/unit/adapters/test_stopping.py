@@ -49,6 +49,7 @@ def test_a_duty_whose_clean_up_fails_is_still_stopped():
     assert run_in_virtual_time(start_and_stop()).cancelled()
 
 
+@pytest.mark.slow
 async def test_shielded_work_outlives_its_waiter_and_its_error_is_not_logged(caplog) -> None:
     gc.collect()  # what earlier tests have left
     caplog.clear()

@@ -45,6 +45,7 @@ async def browser() -> AsyncIterator[httpx2.AsyncClient]:
         yield client
 
 
+@pytest.mark.slow
 async def test_every_answer_carries_the_strict_headers(browser: httpx2.AsyncClient) -> None:
     paths = ["/", "/board.json", "/healthz", "/nothing-here", "/static/nothing", "/faults"]
     paths += [f"/static/{file.relative_to(STATIC).as_posix()}" for file in STATIC.rglob("*") if file.is_file()]
@@ -63,6 +64,7 @@ async def test_every_answer_carries_the_strict_headers(browser: httpx2.AsyncClie
         assert "access-control-allow-origin" not in headers, path
 
 
+@pytest.mark.slow
 async def test_files_have_a_type_and_a_validator_that_spares_the_second_load(browser: httpx2.AsyncClient) -> None:
     for path, kind in (
         ("/", "text/html"),
@@ -77,6 +79,7 @@ async def test_files_have_a_type_and_a_validator_that_spares_the_second_load(bro
         assert "content-security-policy" in again.headers
 
 
+@pytest.mark.slow
 async def test_nothing_but_the_page_is_served(browser: httpx2.AsyncClient) -> None:
     for path in (
         "/static/../app.py",
@@ -104,6 +107,7 @@ async def test_a_client_that_takes_it_for_a_node_is_told_of_one(browser: httpx2.
     assert problem["fix"].endswith(f"--node {first['url']}")
 
 
+@pytest.mark.slow
 async def test_it_answers_under_its_own_names_only(browser: httpx2.AsyncClient) -> None:
     for host in ("127.0.0.1:8080", "localhost:8080", "[::1]:8080"):
         assert (await browser.get("/", headers={"Host": host})).status_code == 200

@@ -41,6 +41,7 @@ def test_the_overview_says_what_a_commands_own_help_begins_with() -> None:
     assert {name: " ".join(commands[name,].help.split("\n\n")[0].split()) for name in SUMMARIES} == SUMMARIES
 
 
+@pytest.mark.slow
 def test_no_help_shows_a_python_type_or_leaves_out_a_flag() -> None:
     for path, command in tree(get_command(app)):
         text = screen(*path, "--help")
@@ -51,6 +52,7 @@ def test_no_help_shows_a_python_type_or_leaves_out_a_flag() -> None:
         assert {flag for one in options for flag in one.opts} <= set(re.findall(r"-[\w-]+", text)), path
 
 
+@pytest.mark.slow
 def test_on_a_wide_screen_every_paragraph_is_one_line() -> None:
     for path, command in tree(get_command(app)):
         text = screen(*path, "--help", columns=1000)

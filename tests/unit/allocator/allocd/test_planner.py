@@ -134,6 +134,7 @@ async def test_a_policy_that_overruns_is_ended(workplace: Path, monkeypatch: pyt
     assert "had no answer after 1 s and was ended" in plan.fallback
 
 
+@pytest.mark.slow
 async def test_a_child_stays_for_the_next_plan_unless_a_policy_takes_it_along(workplace: Path) -> None:
     async with aclosing(planner.PlanProcess()) as process:
         told = [

@@ -18,6 +18,7 @@ def psd(factor):
     return factor @ factor.transpose(0, 2, 1)
 
 
+@pytest.mark.slow
 @given(factors, factors)
 def test_the_penalty_bounds_the_gap_everywhere_and_touches_it_where_it_was_made(one, other):
     here, there = psd(one), psd(other)

@@ -37,6 +37,7 @@ def test_hungarian_is_the_best_even_placement(shape):
         assert weight(x, assoc) == pytest.approx(max(weight(x, a) for a in every if even(x, a)))
 
 
+@pytest.mark.slow
 @given(SHAPES)
 def test_nearest_is_as_good_as_hungarian(shape):
     x = drawn(shape)

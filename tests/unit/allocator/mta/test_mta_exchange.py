@@ -42,6 +42,7 @@ def _optimum(table: Table) -> float:
     return float(-found.fun)
 
 
+@pytest.mark.slow
 @given(st.integers(0, 10**6), st.integers(2, 5), st.integers(3, 14))
 def test_with_one_weight_nothing_is_better(seed, n, m):
     table = _table(seed, n, m, [7])

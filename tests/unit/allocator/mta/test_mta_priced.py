@@ -142,6 +142,7 @@ def test_a_plan_that_is_cut_short_leaves_the_other_servers_empty() -> None:
         assert np.array_equal(plan, np.where(np.isin(whole, order[:servers]), whole, -1))
 
 
+@pytest.mark.slow
 def test_it_stops_when_told_and_at_its_limit() -> None:
     instance, asked = draw(1, {"n": 30, "m": 300}), itertools.count()
     found = solve("mta", "priced", instance, time_limit_s=60, stopped=lambda: next(asked) > 20)

@@ -139,6 +139,7 @@ def test_a_logger_may_be_an_argument(script, taken):
     assert [each[0] for each in taken()] == ["given"]
 
 
+@pytest.mark.slow
 def test_a_package_that_imports_logging_late_logs_too(served, script, taken, monkeypatch):
     Path("site-packages").mkdir()
     Path("site-packages/shop.py").write_text("def sell():\n    import logging\n    logging.getLogger('shop').info('x')")

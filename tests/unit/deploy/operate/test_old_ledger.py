@@ -65,6 +65,7 @@ def test_a_vote_is_refused_before_it_is_signed(platform):
         approvals._submit(platform.urls[0], SigningKey.derived("simulated server 0"), Kind.ADMIT, Admit(0, True))
 
 
+@pytest.mark.slow
 def test_a_platform_is_ready_only_once_its_servers_sell(platform, gate):
     said = []
 

@@ -132,6 +132,7 @@ def test_every_key_but_the_scenarios_name_is_tried() -> None:
     assert set(keys_of(Scenario)) == {*VALUES, "name"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("base", "platform"),
     [

@@ -37,6 +37,7 @@ def batches(world: World) -> list[tuple[str, int]]:
     return [(event.reason.code, event.lines) for event in world.events if isinstance(event, BatchFrozen)]
 
 
+@pytest.mark.slow
 def test_each_of_2000_tasks_of_100_users_pays_at_most_1200_gas() -> None:
     world = patient_world()
     end_tasks(world, [world.funded_ue() for _ in range(100)], 2_000)
@@ -72,6 +73,7 @@ def test_the_voucher_of_a_task_far_back_in_the_queue_is_watched() -> None:
     assert batches(world) == [("EXPIRY", 121)]
 
 
+@pytest.mark.slow
 def test_a_batch_is_full_when_no_more_fit_a_block_and_the_rest_follows() -> None:
     world = patient_world()
     report(world, ceiling=300_000)
