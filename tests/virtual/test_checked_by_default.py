@@ -34,7 +34,6 @@ def product_of(result):
     return json.loads(result.content)["c"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("liar", [0, pytest.param(1, marks=pytest.mark.slow)])
 def test_no_lie_of_one_server_reaches_a_default_call(liar):
     with auditing(0) as platform, platform.client() as edge:

@@ -24,6 +24,7 @@ LIFELONG = (
     "edgora-idle-workers",  # ends those that are too many
     "multiprocessing.resource_tracker",
     "multiprocessing.forkserver",
+    "AnyIO worker thread",  # the pool behind Starlette, whose threads end after ten idle seconds
     "tqdm_monitor",
     "the thread patience",
 )

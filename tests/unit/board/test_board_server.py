@@ -45,7 +45,6 @@ async def browser() -> AsyncIterator[httpx2.AsyncClient]:
         yield client
 
 
-@pytest.mark.slow
 async def test_every_answer_carries_the_strict_headers(browser: httpx2.AsyncClient) -> None:
     paths = ["/", "/board.json", "/healthz", "/nothing-here", "/static/nothing", "/faults"]
     paths += [f"/static/{file.relative_to(STATIC).as_posix()}" for file in STATIC.rglob("*") if file.is_file()]
@@ -107,7 +106,6 @@ async def test_a_client_that_takes_it_for_a_node_is_told_of_one(browser: httpx2.
     assert problem["fix"].endswith(f"--node {first['url']}")
 
 
-@pytest.mark.slow
 async def test_it_answers_under_its_own_names_only(browser: httpx2.AsyncClient) -> None:
     for host in ("127.0.0.1:8080", "localhost:8080", "[::1]:8080"):
         assert (await browser.get("/", headers={"Host": host})).status_code == 200
