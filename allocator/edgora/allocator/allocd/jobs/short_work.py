@@ -6,7 +6,7 @@ Each function takes a body and returns an answer as bytes, so that the service p
 import logging
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from importlib import import_module
 from logging.handlers import BufferingHandler
 from pathlib import Path
@@ -62,7 +62,9 @@ class ScoreRequest(_AboutInstance, frozen=True, kw_only=True):
 
 
 def import_solvers() -> None:
-    import_module("cvxpy")
+    for library in ("cvxpy", "numba"):
+        with suppress(ImportError):  # numba is optional
+            import_module(library)
     for name in papers.names():
         registry.problem(name)
 
