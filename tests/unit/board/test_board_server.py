@@ -63,7 +63,6 @@ async def test_every_answer_carries_the_strict_headers(browser: httpx2.AsyncClie
         assert "access-control-allow-origin" not in headers, path
 
 
-@pytest.mark.slow
 async def test_files_have_a_type_and_a_validator_that_spares_the_second_load(browser: httpx2.AsyncClient) -> None:
     for path, kind in (
         ("/", "text/html"),
@@ -78,7 +77,6 @@ async def test_files_have_a_type_and_a_validator_that_spares_the_second_load(bro
         assert "content-security-policy" in again.headers
 
 
-@pytest.mark.slow
 async def test_nothing_but_the_page_is_served(browser: httpx2.AsyncClient) -> None:
     for path in (
         "/static/../app.py",

@@ -71,7 +71,6 @@ async def test_of_two_conditional_changes_one_happens(http: httpx2.AsyncClient) 
         assert (await http.get(path)).content == by_status[200]
 
 
-@pytest.mark.slow
 async def test_the_application_sees_a_head_request_once() -> None:
     app, seen = FastAPI(), []
     app.get("/plain")(lambda: "text")
