@@ -1,5 +1,6 @@
 """The one way to read a file that a user names: within a limit, and as text in whatever encoding it was saved."""
 
+import codecs
 import io
 import os
 from pathlib import Path
@@ -7,13 +8,14 @@ from typing import BinaryIO, Final, cast
 
 from edgora.systems import IS_WINDOWS
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.text import decode_text, detect_encoding, format_bytes
+from edgora.wire.text import decode_text, find_encoding, format_bytes, plain_utf8
 
 __all__ = ["SMALL_FILE_BYTES", "denial_fix", "open_text", "read_file", "read_stream", "read_text"]
 
 SMALL_FILE_BYTES: Final = 2**20
 """The limit for keys, settings and documents of members. The largest of them, a genesis of 64 servers, has a tenth."""
 _PIECE_BYTES: Final = 2**20
+_TEXT_PIECE_BYTES: Final = 2**16
 
 
 def read_file(path: str | os.PathLike[str], limit: int, field: str) -> bytes:
@@ -59,12 +61,29 @@ def read_text(path: str | os.PathLike[str], field: str, limit: int = SMALL_FILE_
     return decode_text(read_file(path, limit, field), str(path), field)
 
 
-def open_text(file: BinaryIO) -> io.TextIOWrapper:
-    """Decode a file that is too large to hold. Bytes that are no text become U+FFFD."""
-    buffered = io.BufferedReader(cast("io.RawIOBase", file))
-    mark, encoding = detect_encoding(buffered.peek(4))
-    buffered.read(len(mark))
-    return io.TextIOWrapper(buffered, encoding, errors="replace")
+def open_text(file: BinaryIO, what: str = "the file", field: str = "$") -> io.TextIOWrapper:
+    """Decode a file that is too large to hold. Reading raises Refused if it is no text."""
+    return io.TextIOWrapper(cast("BinaryIO", _Utf8Stream(file, what, field)), "utf-8")
+
+
+class _Utf8Stream(io.BufferedIOBase):
+    """A file as UTF-8. Its encoding is that of its first piece which is not ASCII, however late that comes."""
+
+    def __init__(self, file: BinaryIO, what: str, field: str) -> None:
+        self._file, self._what, self._field, self._encoding = file, what, field, "ascii"
+
+    def readable(self) -> bool:
+        return True
+
+    def read1(self, _size: int = -1, /) -> bytes:
+        piece = self._file.read(_TEXT_PIECE_BYTES)
+        while not piece[-2:].isascii() and len(piece) < _PIECE_BYTES and (more := self._file.read(4)):
+            piece += more  # until it ends between two characters, whatever the encoding
+        if self._encoding == "ascii":
+            # Published data has names in other code pages. Latin-1 garbles those, but keeps them apart.
+            self._encoding = find_encoding(piece, self._what, self._field, ("latin_1",))
+            self._decoder = codecs.getincrementaldecoder(self._encoding)("backslashreplace")
+        return plain_utf8(self._decoder.decode(piece, final=not piece).encode(), self._what, self._field)
 
 
 def _too_large(what: str, has: str, limit: int, field: str) -> TooLarge:

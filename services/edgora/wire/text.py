@@ -1,10 +1,10 @@
-"""Text as people save and type it. This is the only module that detects the encoding of a file.
+"""Text as people save and type it. A library finds the encoding of a file, and only this module asks it.
 
 Editors on Windows write UTF-8 with a byte order mark (BOM), UTF-16 or a code page. macOS and Linux write plain UTF-8.
 The local locale is ignored, because the file may come from another machine.
 """
 
-import codecs
+import math
 import re
 import tomllib
 import unicodedata
@@ -21,25 +21,21 @@ __all__ = [
     "as_utf8",
     "check_json_depth",
     "decode_text",
-    "detect_encoding",
+    "find_encoding",
     "format_bytes",
+    "format_ms",
     "parse_decimal",
     "parse_json",
     "parse_toml",
     "plain",
+    "plain_utf8",
     "three_digits",
     "with_line_number",
 ]
 
 T = TypeVar("T")
 
-_BOMS: Final = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # must come before UTF-16 LE, whose BOM is a prefix of this one
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
+_ENCODINGS: Final = ("ascii", "utf_8", "utf_16", "utf_32", "cp1252")
 _PIECE: Final = 2**16
 _END_MARKS: Final = "\0\x1a"
 """0x1a is the end-of-file mark of DOS."""
@@ -60,14 +56,17 @@ _GROUPED: Final = r"[1-9]\d{0,2}(?P<mark>[ ,.'_])\d{3}(?:(?P=mark)\d{3})*"
 _NUMBER: Final = rf"(?P<whole>\d{{0,30}}|{_GROUPED})(?:(?P<point>[.,])(?P<fraction>\d{{0,30}}))?(?P<power>e[+-]?\d\d?)?"
 
 
-def detect_encoding(beginning: bytes) -> tuple[bytes, str]:
-    """Return a file's byte order mark, which may be empty, and its encoding, from its first four bytes."""
-    for mark, encoding in _BOMS:
-        if beginning.startswith(mark):
-            return mark, encoding
-    if beginning[:1] == b"\0":  # in UTF-16, one of the two bytes of an ASCII character is zero
-        return b"", "utf-16-be"
-    return b"", "utf-16-le" if beginning[1:2] == b"\0" else "utf-8"
+def find_encoding(data: bytes, what: str, field: str = "$", others: tuple[str, ...] = ()) -> str:
+    """Return the first of our encodings, or of the `others`, in which all of `data` is valid. Raises Refused."""
+    from charset_normalizer import from_bytes
+
+    # The library gets no sample to judge by, because it finds `€5` in UTF-8 less likely than its bytes in another encoding.
+    match = from_bytes(
+        data, cp_isolation=[*_ENCODINGS, *others], steps=1, chunk_size=1, threshold=math.inf, preemptive_behaviour=False
+    ).best()
+    if match is None:
+        raise Refused(f"{what} is not text in UTF-8, UTF-16 or Windows-1252", field=field, fix="save it as UTF-8")
+    return match.encoding
 
 
 def decode_text(data: bytes, what: str, field: str = "$") -> str:
@@ -75,47 +74,25 @@ def decode_text(data: bytes, what: str, field: str = "$") -> str:
 
     Raises Refused. In the error, `what` names the file and `field` names the argument that supplied it.
     """
-    return _decoded(data, what, field).replace("\r\n", "\n").replace("\r", "\n").rstrip(_END_MARKS)
-
-
-def _decoded(data: bytes, what: str, field: str) -> str:
-    bom, encoding = detect_encoding(data[:4])
-    try:
-        text = data[len(bom) :].decode(encoding)
-    except UnicodeDecodeError as error:
-        if encoding != "utf-8" or b"\0" in data:
-            raise Refused(f"{what} is not text: {error}", field=field, fix="save it as UTF-8") from None
-        try:
-            text = data[len(bom) :].decode("cp1252")
-        except UnicodeDecodeError as cp1252_error:
-            line = data.count(b"\n", 0, cp1252_error.start) + 1
-            raise Refused(
-                f"{what}, line {line}: byte 0x{data[cp1252_error.start]:02x} is neither UTF-8 nor of the code page 1252",
-                field=field,
-                fix="save it as UTF-8",
-            ) from None
-    return text
+    return as_utf8(data, what, field).decode()
 
 
 def as_utf8(data: bytes, what: str, field: str = "$") -> bytes:
     """Like `decode_text`, but return UTF-8. With one emoji in it, a `str` would be four times as large."""
-    bom, encoding = detect_encoding(data[:4])
-    if encoding == "utf-8" and _is_utf8(data):
-        data = data[len(bom) :]
-    else:
-        text = _decoded(data, what, field)  # `encode` reserves four bytes for each character
+    if (encoding := find_encoding(data, what, field)) not in {"ascii", "utf_8"}:
+        text = data.decode(encoding)  # `encode` reserves four bytes for each character
         data = b"".join(text[start : start + _PIECE].encode() for start in range(0, len(text), _PIECE))
         del text
-    return data.replace(b"\r\n", b"\n").replace(b"\r", b"\n").rstrip(_END_MARKS.encode())
+    return plain_utf8(data, what, field).replace(b"\r\n", b"\n").replace(b"\r", b"\n")
 
 
-def _is_utf8(data: bytes) -> bool:
-    try:
-        for _ in codecs.iterdecode((data[start : start + _PIECE] for start in range(0, len(data), _PIECE)), "utf-8"):
-            pass
-    except UnicodeDecodeError:
-        return False
-    return True
+def plain_utf8(data: bytes, what: str, field: str) -> bytes:
+    """Return UTF-8 without the marks at its beginning and end. Raises Refused for zero bytes, which no text has."""
+    data = data.removeprefix("\ufeff".encode()).rstrip(_END_MARKS.encode())
+    if b"\0" in data:
+        detail = f"{what} is not text, or is UTF-16 without a byte order mark: it has zero bytes"
+        raise Refused(detail, field=field, fix="save it as UTF-8")
+    return data
 
 
 def parse_toml(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
@@ -207,6 +184,14 @@ def format_bytes(count: int) -> str:
         if count >= size:
             return f"{three_digits(count / size)} {unit}"
     return f"{count} bytes"
+
+
+def format_ms(ms: int) -> str:
+    """Format a duration, such as 250 ms, 1.5 s, 3.12 min or 2.08 h."""
+    for unit, size, least in (("h", 3_600_000, 2), ("min", 60_000, 2), ("s", 1000, 1)):
+        if ms >= least * size:
+            return f"{three_digits(ms / size)} {unit}"
+    return f"{max(0, ms)} ms"
 
 
 def three_digits(number: float) -> str:

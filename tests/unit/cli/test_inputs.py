@@ -20,7 +20,7 @@ from edgora.node.host.process import read_signing_key
 from edgora.wire.errors import Refused
 
 SECRET, ADDRESS = "22" * 32, "1563915e194d8cfba1943570603f7606a3115508"
-ENCODINGS = ("utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32", "cp1252")
+ENCODINGS = ("utf-8", "utf-8-sig", "utf-16", "utf-32", "cp1252")
 SAYS_ANSWER = """(module (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
   (memory (export "memory") 1) (data (i32.const 0) "\\08\\00\\00\\00\\07\\00\\00\\00answer\\n")
   (func (export "_start") (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 80)))))"""
