@@ -13,7 +13,9 @@ client = document["project"]["dependencies"]
 asked = [package for extra in sys.argv[1:] for package in extras[extra]]
 lists = {
     "node": client + extras["node"] + extras["chain"] + asked,
-    "fleet": client + asked + ["numpy", *(package for package in extras["node"] if package.startswith("wasmtime"))],
+    "fleet": client
+    + asked
+    + ["numpy", *(package for package in extras["node"] if package.startswith(("wasmtime", "cachetools")))],
     "gateway": [package for package in extras["models"] if package.startswith(("numpy", "onnx"))],
     "native": extras["models"] + extras["audio"] + extras["native"],
     "chat": extras["chat"],

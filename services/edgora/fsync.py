@@ -1,17 +1,22 @@
-"""The one way to flush a file to the disk, for nodes, clients and tools alike.
+"""The one way to flush a file to the disk and to replace it atomically, for nodes, clients and tools alike.
 
 Linux has fdatasync. macOS lacks it, and its fsync leaves data in the drive's cache; F_FULLFSYNC flushes that cache too.
 """
 
 import errno
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import BinaryIO
 
-from edgora.systems import IS_WINDOWS
+from edgora.systems import IS_WINDOWS, when_not_in_use
 
 if not IS_WINDOWS:
     import fcntl
 
-__all__ = ["UNSUPPORTED", "full_fsync_command", "sync"]
+__all__ = ["UNSUPPORTED", "atomic_file", "full_fsync_command", "sync", "sync_directory", "write_atomically"]
 
 UNSUPPORTED = frozenset((errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY))
 """The errors by which a file system says that it lacks a call."""
@@ -35,3 +40,46 @@ def sync(descriptor: int, *, only_data: bool = False) -> None:
         os.fdatasync(descriptor)
     else:
         os.fsync(descriptor)
+
+
+def sync_directory(path: Path) -> None:
+    """Flush a folder's entries to the disk. Only then does a new name in it survive a power cut."""
+    if IS_WINDOWS:  # it cannot open a folder
+        return
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        sync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+@contextmanager
+def atomic_file(path: Path, *, mode: int | None = None, flush: bool = True, suffix: str = "") -> Iterator[BinaryIO]:
+    """Yield a draft that replaces `path` if the block succeeds. A link is replaced, and not followed.
+
+    `mode` holds whatever the umask is. Without `flush`, a power cut may leave the file damaged.
+    The draft has a random, hidden name. A file's only writer may name it by a `suffix` instead, so that the next write
+    removes what a killed process has left.
+    """
+    draft = path.with_name(path.name + suffix if suffix else f".{os.urandom(8).hex()}.new")
+    try:
+        with open(draft, "wb" if suffix else "xb", opener=partial(os.open, mode=mode or 0o666)) as file:
+            if mode is not None:
+                with suppress(OSError):  # a network drive may have no modes
+                    os.chmod(draft if IS_WINDOWS else file.fileno(), mode)  # noqa: PTH101 - others may swap a name
+            yield file
+            if flush:
+                file.flush()
+                sync(file.fileno())
+        when_not_in_use(lambda: draft.replace(path))
+    except BaseException as error:
+        with suppress(OSError):
+            draft.unlink()
+        if isinstance(error, OSError) and error.filename == str(draft):  # the user knows no such file
+            raise OSError(error.errno, error.strerror, str(path)) from None
+        raise
+
+
+def write_atomically(path: Path, data: bytes, *, mode: int | None = None, flush: bool = True, suffix: str = "") -> None:
+    with atomic_file(path, mode=mode, flush=flush, suffix=suffix) as file:
+        file.write(data)

@@ -22,6 +22,8 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar, cast
 
+from edgora.systems import lock_file
+
 __all__ = ["COMPILED", "compiled"]
 
 P = ParamSpec("P")
@@ -73,11 +75,8 @@ def _compile_in_one_process(dispatcher: Any) -> None:
 
 
 def _await_lock(descriptor: int) -> None:
-    import fcntl  # Windows lacks it, and runs no platform
-
     for _ in range(10 * _COMPILING_S):
-        with suppress(BlockingIOError):
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        if lock_file(descriptor, wait=False):
             return
         time.sleep(0.1)
 

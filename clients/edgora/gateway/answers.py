@@ -18,6 +18,7 @@ from edgora.gateway.jobs.job import unix_ms
 from edgora.gateway.jobs.preferences import Preferences
 from edgora.gateway.problems import cancelled, ending, problem_of, problem_response
 from edgora.gateway.spool import Folder
+from edgora.wire.encoding.event_frames import event_frame
 from edgora.wire.errors import NoQuorum
 from edgora.wire.rest import Problem
 
@@ -209,7 +210,7 @@ async def event_stream(job: GatewayJob, last: int) -> AsyncIterator[bytes]:
         events = await job.events_after(last, _KEEP_ALIVE_S)
         for event in events:
             data = msgspec.json.encode({"stage": event.stage, "sentence": event.sentence})
-            yield b"id: %d\ndata: %b\n\n" % (event.id, data)
+            yield event_frame(data, id=event.id)
             last = event.id
         if not events:
             yield b":\n\n"

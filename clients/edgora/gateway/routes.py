@@ -17,7 +17,6 @@ from edgora.gateway.jobs import JobPlan, JobRequest, Jobs
 from edgora.gateway.jobs.preferences import PreferencesFromHeaders
 from edgora.gateway.options import KernelOption, ListQuery, RunOptions, kernel_options
 from edgora.gateway.programs import kernel_work, only_file, program_work
-from edgora.gateway.scripts import read_script
 from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE, Folder
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
@@ -140,8 +139,6 @@ def router(jobs: Jobs, catalogue: Catalogue, models: "Models") -> APIRouter:
                     await models.check_upload(entry, catalogue.of_kinds("weights"))
                 elif kind != "weights":
                     await asyncio.to_thread(Program, path)
-                    if kind == "script":
-                        await asyncio.to_thread(read_script, path)
             catalogue.add(entry)
         return _program_body(entry)
 

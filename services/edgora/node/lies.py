@@ -27,16 +27,17 @@ from functools import partial
 from pathlib import Path
 
 import msgspec
+from cachetools import FIFOCache
 
 from edgora.adapters.system_clock import SystemClock
 from edgora.compute.limits import RunResult
 from edgora.crypto.results import SealedOutput
 from edgora.crypto.seal import ContentKey, Envelope
 from edgora.crypto.sign import SigningKey
+from edgora.fsync import write_atomically
 from edgora.market.model.rules import Pairs, Table, greedy, instance_digest, plan_value, round_table
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.records import InputRecord
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.runs.task_run import RunOutcome, TaskRunner
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member
@@ -104,13 +105,7 @@ class LieFile:
         if lie is None:
             self._path.unlink(missing_ok=True)
             return
-        _write_atomically(self._path, lie + "\n")
-
-
-def _write_atomically(path: Path, text: str) -> None:
-    temporary = path.with_suffix(".new")
-    temporary.write_text(text)
-    temporary.replace(path)
+        write_atomically(self._path, f"{lie}\n".encode(), flush=False)
 
 
 def parse_lie(word: str) -> Lie | None:
@@ -144,7 +139,7 @@ class SkewedClock(SystemClock):
 
 def set_clock_offset(lie_file: Path, offset_ms: int) -> None:
     """Set the clock offset of a running node. An offset of 0 restores the correct time."""
-    _write_atomically(_clock_file(lie_file), f"{offset_ms}\n")
+    write_atomically(_clock_file(lie_file), f"{offset_ms}\n".encode(), flush=False)
 
 
 def _clock_file(lie_file: Path) -> Path:
@@ -164,7 +159,7 @@ class EquivocatingLinks:
 
     def __init__(self, links: Transport, key: SigningKey, domain: Domain, chosen: ActiveLie) -> None:
         self._links, self._key, self._domain, self._active_lie = links, key, domain, chosen
-        self._forged = BoundedMap[tuple[int, int, int], Header](_KEPT_HEADERS)
+        self._forged = FIFOCache[tuple[int, int, int], Header](_KEPT_HEADERS)
         """The forged header that was sent, by (peer, view, height)."""
 
     @property
@@ -342,12 +337,12 @@ class FalseSeals(TaskRunner):
     Whatever the active lie, it reports what `false_outputs` has for an account as the output of its next verified task.
     """
 
-    false_outputs: BoundedMap[bytes, bytes]
+    false_outputs: FIFOCache[bytes, bytes]
 
     def __init__(self, active_lie: ActiveLie, genesis: Genesis, keys: ContentKeys, runner: Runner) -> None:
         super().__init__(genesis, keys, runner)
         self._active_lie = active_lie
-        self.false_outputs = BoundedMap(_KEPT_ORDERS)
+        self.false_outputs = FIFOCache(_KEPT_ORDERS)
 
     def _paid(self, record: InputRecord, key: ContentKey, result: RunResult) -> RunOutcome:
         offer = record.offer

@@ -6,10 +6,11 @@ codes and states, so users cannot increase the label cardinality.
 A node has two halves. The consensus process commits blocks. The API process applies them and serves these metrics.
 """
 
-from collections import OrderedDict, defaultdict
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
 import msgspec
+from cachetools import FIFOCache
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
 from prometheus_client.exposition import generate_latest
 
@@ -114,7 +115,7 @@ class NodeMetrics:
         self._pending_counts = defaultdict[tuple[Counter, tuple[str, ...]], int](int)
         """The counter increments since the last scrape. Updating the counters for each block would be slower."""
         self._stage_histograms = {kind: self._stage_seconds.labels(stage) for kind, stage in _STAGES.items()}
-        self._opened_ms: OrderedDict[bytes, int] = OrderedDict()
+        self._opened_ms = FIFOCache[bytes, int](_MAX_TRACKED)
         """When each unfinished task was opened, by offer id."""
         self._labelled_policies: set[str] = set()
         self._height = 0
@@ -145,8 +146,6 @@ class NodeMetrics:
         match event:
             case market_events.TaskOpened():
                 self._opened_ms[event.offer_id] = time_ms
-                if len(self._opened_ms) > _MAX_TRACKED:
-                    self._opened_ms.popitem(last=False)
             case market_events.ResultFiled():
                 self._count(self._results, ResultCode(event.code).name)
             case market_events.TaskSettled():

@@ -1,10 +1,10 @@
 """Logs one line for each stage of a task whose source is this server: the server that its client uploaded to."""
 
 import logging
-from collections import OrderedDict
 from collections.abc import Callable, Iterable
 
 import msgspec
+from cachetools import FIFOCache
 
 from edgora.telemetry.tracing import STALE_MS
 from edgora.wire.market import events
@@ -22,7 +22,7 @@ class TaskLog:
 
     def __init__(self, server: int, now_ms: Callable[[], int]) -> None:
         self._server, self._now_ms = server, now_ms
-        self._own_tasks: OrderedDict[bytes, None] = OrderedDict()
+        self._own_tasks = FIFOCache[bytes, None](_MAX_TRACKED)
         """The offer ids of this source's unfinished tasks, as an ordered set."""
 
     def observe_block(self, timed_events: Iterable[tuple[int, msgspec.Struct]]) -> None:
@@ -33,8 +33,6 @@ class TaskLog:
         for time_ms, event in timed_events:
             if isinstance(event, events.TaskOpened) and event.offer.source == self._server:
                 self._own_tasks[event.offer_id] = None
-                if len(self._own_tasks) > _MAX_TRACKED:
-                    self._own_tasks.popitem(last=False)
             if getattr(event, "offer_id", None) in self._own_tasks and self._now_ms() - time_ms <= STALE_MS:
                 self._log_event(event)
 

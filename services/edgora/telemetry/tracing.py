@@ -12,11 +12,10 @@ span and no context to propagate.
 """
 
 import logging
-from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
@@ -33,8 +32,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Exporter", "LedgerSpans", "TraceSettings", "client_span", "from_environment", "open_tracing"]
 
-K = TypeVar("K")
-V = TypeVar("V")
 _log = logging.getLogger("edgora.trace")
 _TRACE_KINDS: Final = ("off", "otlp", "file")
 DEFAULT_ENDPOINT: Final = "http://127.0.0.1:4318"
@@ -203,9 +200,11 @@ class LedgerSpans:
     """
 
     def __init__(self, sink: Tracing, server: int, now_ms: Callable[[], int]) -> None:
+        from cachetools import FIFOCache  # a bare client imports this module, and lacks the library
+
         self._sink, self._server, self._now_ms = sink, server, now_ms
-        self._tasks: OrderedDict[bytes, _TaskTimes] = OrderedDict()
-        self._rounds: OrderedDict[int, tuple[int, list[bytes]]] = OrderedDict()
+        self._tasks = FIFOCache[bytes, _TaskTimes](_MAX_TRACKED)
+        self._rounds = FIFOCache[int, tuple[int, list[bytes]]](_MAX_TRACKED)
         """The opening time of each open round and the ids of our tasks in it, by round number."""
 
     @property
@@ -232,7 +231,7 @@ class LedgerSpans:
                 self._track(event.offer_id, time_ms)
             case market_events.RoundOpened():
                 own_tasks = [task.offer_id for task in event.instance.tasks if task.offer_id in self._tasks]
-                _put_bounded(self._rounds, event.instance.round, (time_ms, own_tasks))
+                self._rounds[event.instance.round] = time_ms, own_tasks
             case market_events.RoundClosed():
                 self._report_round(time_ms, event)
             case market_events.TaskFinal() if event.offer_id in self._tasks:
@@ -253,7 +252,7 @@ class LedgerSpans:
 
     def _track(self, task: bytes, begin_ms: int) -> None:
         if task not in self._tasks:
-            _put_bounded(self._tasks, task, _TaskTimes(begin_ms))
+            self._tasks[task] = _TaskTimes(begin_ms)
 
     def _report_round(self, time_ms: int, event: market_events.RoundClosed) -> None:
         opened_ms, own_tasks = self._rounds.pop(event.round, (time_ms, []))
@@ -289,9 +288,3 @@ class LedgerSpans:
     def _report(self, span: Span) -> None:
         if self._now_ms() - span.end_ms <= STALE_MS:
             self._sink.span(span)
-
-
-def _put_bounded(table: "OrderedDict[K, V]", key: K, value: V) -> None:
-    table[key] = value
-    while len(table) > _MAX_TRACKED:
-        table.popitem(last=False)

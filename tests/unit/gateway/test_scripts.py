@@ -1,43 +1,15 @@
-"""An upload is refused for its syntax only if no Python of the servers would take it."""
+"""The gateway judges a script's first imports, and leaves its syntax to the servers."""
 
 import io
 import zipfile
 
 import pytest
 
-from edgora.compute.runtimes.installed.python.build import RECIPE
 from edgora.gateway.scripts import read_script
 from edgora.gateway.scripts.imports import check_imports
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.environments import Environment
 from support.platforms.gateways import gateway
-
-VALID_IN_3_14 = (
-    "type Pair[T] = tuple[T, T]",
-    "x = 1; type \\\n A = int",
-    "def first[T](items: list[T]) -> T: ...",
-    "class Box[T = int]: ...",
-    "try: pass\nexcept ValueError, KeyError: pass",
-    "try: pass\nexcept* (ValueError), KeyError: pass",
-    'd = {"a": 1}; print(f"{d["a"]}")',
-    "print(f'{1 +\n 2}')",
-    """print(f"{'\\n'.join('ab')}")""",
-    "print(f'''{'''a'''}''')",
-    "x = t'{1}'",
-    "a\u200d = a\u30fb = 1",
-)
-NEVER_VALID = (
-    "print 'hello'",
-    "x = f'{1}'  # type A = int\nif x\n    pass",
-    "try: pass\nexcept (ValueError, KeyError) as error: print(error",
-    "def f():\nreturn 1",
-    "return 1",
-    "await f()",
-    "f(a=1, a=2)",
-    "def f(a, a): pass",
-    "nonlocal x",
-    "print('a)",
-)
 
 
 def packed(**sources):
@@ -47,13 +19,10 @@ def packed(**sources):
     return file.getvalue()
 
 
-def test_only_a_certain_syntax_error_is_refused():
-    assert "3.14" in repr(RECIPE), "a newer Python has further syntax and modules"
+def test_the_syntax_is_left_to_the_run():
     with gateway(["http://127.0.0.1:1"]) as http:
-        for source in (*VALID_IN_3_14, packed(__main__="pass", unused="print 1")):
+        for source in ("x = t'{1}'", "print 'hello'", "(" * 500, packed(__main__="print 1")):
             assert http.put("/v1/programs/a.py", content=source).status_code == 201, source
-        for source in (*NEVER_VALID, packed(__main__="print 1")):
-            assert "syntax error in line" in http.put("/v1/programs/a.py", content=source).text, source
 
 
 def test_the_fix_names_an_environment_that_has_all_the_imports(tmp_path):

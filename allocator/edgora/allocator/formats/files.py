@@ -6,11 +6,10 @@ optimisation problems, positive quantities must lie within 1e-15 .. 1e15. No pro
 underflow, so solvers need not guard against that.
 """
 
-import os
 import re
 import tempfile
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO, Literal, TypeVar
@@ -18,11 +17,11 @@ from typing import Any, BinaryIO, Literal, TypeVar
 import msgspec
 import numpy as np
 
+from edgora import fsync
 from edgora.allocator.formats.arrays import FieldRule, Ints, Seed, Settings, checked_array
 from edgora.allocator.formats.large_json import decode_in_pieces, is_object, members, refuse_long_names
 from edgora.allocator.formats.spreadsheets import parquet_to_csv, read_csv
 from edgora.decoding import prepared
-from edgora.fsync import sync
 from edgora.wire.encoding.exact_json import MAX_EXACT
 from edgora.wire.errors import Refused
 from edgora.wire.json_values import LARGE_BYTES
@@ -278,23 +277,9 @@ def write_json(value: object) -> bytes:
     return msgspec.json.encode(value) + b"\n"
 
 
-@contextmanager
-def atomic_file(path: Path) -> Iterator[BinaryIO]:
-    """Yield a temporary file. When the block succeeds, fsync the file and atomically rename it to `path`."""
-    if path.exists() and not path.is_file():  # a device or a pipe: nothing to replace
-        with path.open("wb") as device:
-            yield device
-        return
-    path = path.resolve()  # keep a symlink and replace its target
-    temporary = path.with_name(f".{path.name}.{os.getpid()}.tmp")  # several runs may write to one folder
-    try:
-        with temporary.open("wb") as file:
-            yield file
-            file.flush()
-            sync(file.fileno())
-        temporary.replace(path)
-    finally:
-        temporary.unlink(missing_ok=True)
+def atomic_file(path: Path) -> AbstractContextManager[BinaryIO]:
+    """Open an output that a user has named. A link is followed, and a device or a pipe is written directly."""
+    return path.open("wb") if path.exists() and not path.is_file() else fsync.atomic_file(path.resolve())
 
 
 def write_atomically(path: Path, data: bytes) -> None:

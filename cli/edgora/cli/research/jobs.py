@@ -19,6 +19,7 @@ from edgora.cli.output import CommandResult, announce_server, build_table, cli_c
 from edgora.cli.research.allocate import ProblemName, Seed, Settings, settings_of
 from edgora.cli.research.learning import LearnableProblem, seed_range
 from edgora.decoding import prepared
+from edgora.fsync import atomic_file
 from edgora.user_files import read_file
 from edgora.wire.errors import EdgoraError, NoRoute, Refused, Unavailable
 from edgora.wire.problems import error_from_response, or_no_route
@@ -313,17 +314,11 @@ def _response_error(allocator: str, status: int, content: bytes) -> EdgoraError:
 def _download(allocator: str, job: str, name: str, out: Path) -> Path:
     """Download one file into `out` atomically, and return its path. Raises EdgoraError or OSError."""
     path = out / Path(name).name
-    temporary = path.with_name(f".{path.name}.part")
-    try:
-        with (
-            _stream_request(allocator, "GET", f"/jobs/{job}/files/{name}", endless=True) as reply,
-            temporary.open("wb") as file,
-        ):
-            for chunk in reply.iter_bytes():
-                file.write(chunk)
-        temporary.replace(path)
-    finally:
-        temporary.unlink(missing_ok=True)
+    with (
+        _stream_request(allocator, "GET", f"/jobs/{job}/files/{name}", endless=True) as reply,
+        atomic_file(path, flush=False) as file,
+    ):
+        file.writelines(reply.iter_bytes())
     if progress.is_terminal:
         progress.print(f"{path}")
     return path

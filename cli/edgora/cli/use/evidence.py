@@ -8,6 +8,7 @@ import msgspec
 from edgora.cli.output import CommandResult
 from edgora.client import Client
 from edgora.client.tools import ProofDocument, unhex, with_payment
+from edgora.fsync import write_atomically
 from edgora.wire import rest
 
 __all__ = ["add_to_proof", "describe"]
@@ -26,9 +27,7 @@ def add_to_proof(
     """Rewrite a proof file with the payment of its task, or of each tile."""
     found = [client.evidence(unhex(document.task), patience_ms) for document in documents]
     paid = [with_payment(client.trust, *pair) for pair in zip(documents, found, strict=True)]
-    draft = file.resolve().with_name(f"{file.name}.new")  # a full disk must not cost the only copy of the salt
-    draft.touch(file.stat().st_mode)
-    draft.write_bytes(msgspec.json.format(msgspec.json.encode(paid if len(paid) > 1 else paid[0])))
-    draft.replace(file.resolve())
+    text = msgspec.json.format(msgspec.json.encode(paid if len(paid) > 1 else paid[0]))
+    write_atomically(file.resolve(), text, mode=file.stat().st_mode & 0o777)  # it has the only copy of the salt
     lines = [*map(describe, found), f"{file} now proves the payment too"]
     return CommandResult(found if len(found) > 1 else found[0], "\n".join(lines))

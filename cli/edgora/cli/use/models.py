@@ -12,6 +12,7 @@ import typer
 from edgora.cli.options import parse_pairs
 from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.client.tools import format_bytes, format_ms, hex0x, locate, require_libraries
+from edgora.fsync import atomic_file
 from edgora.wire.errors import Refused
 from edgora.wire.extras import install_command
 
@@ -206,9 +207,8 @@ def model_save(
             raise Refused(f"{target} is there already", field="FILE.onnx", fix="remove it, or save to another folder")
     for target, path in reversed(copies.items()):
         target.parent.mkdir(parents=True, exist_ok=True)
-        unfinished = target.with_name(f"{target.name}.part")
-        shutil.copyfile(path, unfinished)
-        unfinished.replace(target)
+        with path.open("rb") as original, atomic_file(target, flush=False, suffix=".part") as copy:
+            shutil.copyfileobj(original, copy)
     document = {"files": [str(target) for target in copies], "bytes": file.size, "digest": hex0x(file.digest)}
     inputs, outputs = (", ".join(map(str, infos)) for infos in (file.inputs, file.outputs))
     return CommandResult(document, f"{out}, {format_bytes(file.size)}: ({inputs}) -> ({outputs})")

@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path, PureWindowsPath
 
-from edgora.systems import when_not_in_use
+from edgora.fsync import write_atomically
 from edgora.wire.errors import Refused
 
 __all__ = ["checked_path", "has_content", "is_start_of", "is_unsafe", "replace_file", "save_files", "update_file"]
@@ -68,11 +68,7 @@ def is_unsafe(part: str) -> bool:
 
 def replace_file(target: Path, content: bytes) -> None:
     """Put a new file in the place of an old one. It is never half written, and a hard link keeps the old content."""
-    draft = _draft(target, content)
-    try:
-        when_not_in_use(lambda: draft.replace(target))
-    finally:
-        draft.unlink(missing_ok=True)
+    write_atomically(target, content, mode=_mode(target), flush=False)
 
 
 def update_file(target: Path, content: bytes) -> None:
@@ -82,7 +78,8 @@ def update_file(target: Path, content: bytes) -> None:
             log.write(memoryview(content)[log.tell() :])
         return
     with target.open("r+b") as file:
-        draft = _draft(target, content)  # if the process is killed below, the whole content is still there
+        draft = target.with_name(f".edgora-{secrets.token_hex(8)}")
+        write_atomically(draft, content, mode=_mode(target), flush=False)  # it survives a kill below
         try:
             file.write(content)
             file.truncate()
@@ -104,16 +101,5 @@ def is_start_of(path: Path, content: bytes) -> bool:
         return all(content.startswith(block, number * _BLOCK_BYTES) for number, block in blocks)
 
 
-def _draft(target: Path, content: bytes) -> Path:
-    """Write a hidden file beside `target`, with the same permissions."""
-    draft = target.with_name(f".edgora-{secrets.token_hex(8)}")
-    mode = target.stat().st_mode & 0o777 if target.exists() else None
-    try:
-        with open(draft, "xb", opener=partial(os.open, mode=0o666 if mode is None else mode)) as file:
-            file.write(content)
-        if mode is not None:  # whatever the umask is
-            draft.chmod(mode)
-    except BaseException:
-        draft.unlink(missing_ok=True)
-        raise
-    return draft
+def _mode(path: Path) -> int | None:
+    return path.stat().st_mode & 0o777 if path.exists() else None

@@ -16,6 +16,7 @@ import msgspec
 
 from edgora.client.keys.keystore import import_wallet, is_keystore, stored_passphrase
 from edgora.client.keys.wallet import Wallet
+from edgora.fsync import write_atomically
 from edgora.systems import when_not_in_use
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode
@@ -145,6 +146,4 @@ class Pins:
     def write(self) -> None:
         """Replace the file atomically, so that a concurrent reader or a crashed process never sees it half written."""
         self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        temporary = self._path.with_suffix(f".{os.getpid()}")
-        temporary.write_bytes(msgspec.json.format(msgspec.json.encode(self.genesis_ids)))
-        when_not_in_use(lambda: temporary.replace(self._path))
+        write_atomically(self._path, msgspec.json.format(msgspec.json.encode(self.genesis_ids)), flush=False)

@@ -9,7 +9,6 @@ from functools import cached_property
 from hashlib import sha256
 from pathlib import Path
 from typing import Any, NamedTuple
-from uuid import uuid4
 
 import httpx2
 import huggingface_hub
@@ -19,6 +18,7 @@ from huggingface_hub.utils.tqdm import tqdm
 
 from edgora.client.models.cards import DEFAULTS, cache_folder
 from edgora.decoding import prepared
+from edgora.fsync import write_atomically
 from edgora.outbound.clients import describe, http_client
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
@@ -113,8 +113,7 @@ class Repository:
         with suppress(OSError):  # a cache that is read-only still serves with a network
             for path in map(self._note_path, {self._revision, listing.commit}):
                 path.parent.mkdir(parents=True, exist_ok=True)
-                (part := path.with_name(uuid4().hex)).write_bytes(msgspec.json.encode(listing))
-                part.replace(path)
+                write_atomically(path, msgspec.json.encode(listing), flush=False)
         return listing
 
     def _note_path(self, revision: str) -> Path:

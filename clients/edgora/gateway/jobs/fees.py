@@ -6,6 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from cachetools import FIFOCache
+
 from edgora.client import AsyncClient
 from edgora.client.tools import Payment, look_up_payments
 from edgora.gateway.jobs.job import GatewayJob
@@ -53,7 +55,7 @@ class _Split:
 class JobFees:
     def __init__(self, client: AsyncClient) -> None:
         self._client = client
-        self._splits: dict[bytes, _Split] = {}
+        self._splits = FIFOCache[bytes, _Split](_KEPT_PAYMENTS)
         self._rests_until_s = -math.inf
 
     async def look_up(self, jobs: Iterable[GatewayJob]) -> None:
@@ -90,8 +92,6 @@ class JobFees:
     def _note(self, task: bytes, payment: Payment | None) -> None:
         if payment is not None:
             self._splits.setdefault(task, _Split(payment))
-        if len(self._splits) > _KEPT_PAYMENTS:
-            del self._splits[next(iter(self._splits))]
 
 
 def _charged(job: GatewayJob) -> dict[bytes, int]:

@@ -7,6 +7,7 @@ from typing import Any
 
 from edgora.client import ChatReply
 from edgora.gateway.openai_api.requests import AS_IT_IS, ChatProtocol, TextRequest, honoured, schema_of, server_event
+from edgora.wire.encoding.event_frames import event_frame
 from edgora.wire.errors import Refused
 
 __all__ = ["ChatCompletion", "TextCompletion"]
@@ -62,7 +63,7 @@ class _Completion(ChatProtocol):
         yield server_event(self._with_choice(reply, **fields))
         if self.asked.stream_options.include_usage:
             yield server_event({**self._head, "choices": [], "usage": _usage(reply)})
-        yield b"data: [DONE]\n\n"
+        yield event_frame(b"[DONE]")
 
 
 class ChatCompletion(_Completion):

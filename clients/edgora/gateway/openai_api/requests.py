@@ -10,6 +10,7 @@ from pydantic import BaseModel
 from edgora.client import ChatReply
 from edgora.gateway.fields import NullAsAbsent
 from edgora.gateway.options import Limits
+from edgora.wire.encoding.event_frames import event_frame
 from edgora.wire.errors import Refused
 
 __all__ = ["AS_IT_IS", "ChatProtocol", "TextRequest", "cost_fields", "honoured", "schema_of", "server_event"]
@@ -127,4 +128,4 @@ def schema_of(form: Mapping[str, Any], field: str) -> object:
 
 
 def server_event(data: object, name: str = "") -> bytes:
-    return (f"event: {name}\n".encode() if name else b"") + b"data: %b\n\n" % msgspec.json.encode(data)
+    return event_frame(msgspec.json.encode(data), name)

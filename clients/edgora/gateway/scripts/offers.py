@@ -1,13 +1,10 @@
 """What the servers offer to a script, as far as the gateway's client has listed it."""
 
-import sys
 from collections.abc import Mapping
 
 from edgora.client import AsyncClient
-from edgora.client.tools import SANDBOX
 from edgora.gateway.scripts.imports import check_imports, fix_for_import
 from edgora.gateway.scripts.source import Script
-from edgora.wire.errors import Refused
 from edgora.wire.tasks.environments import approved_environments
 
 __all__ = ["check_script", "fix_for_failure"]
@@ -15,18 +12,10 @@ __all__ = ["check_script", "fix_for_failure"]
 
 async def check_script(client: AsyncClient, script: Script, files: list[str], runtime: str) -> None:
     """Raise Refused if an upload is sure to fail in `runtime`. `files` are the names of those that it is given."""
-    if not (script.first_imports or script.local_error):
+    if not script.first_imports:
         return
     await client.most_fuel()  # this has the client list the servers, unless it just has
-    engines = _engines(client)
-    environments = approved_environments(engines)
-    check_imports(script, files, runtime, environments)
-    chosen = [each for each in environments if runtime in {"native", each.name}]
-    classes = [name for name in engines if any(each.has_class(name) for each in chosen)]
-    minor = sys.version_info.minor
-    if script.local_error and classes and all(f"/cp3{minor}-" in name for name in classes):
-        detail = f"the runtime {runtime} has Python 3.{minor}, in which {script.local_error}"
-        raise Refused(detail, field="runtime", fix=f"correct that line, or use runtime={SANDBOX} for Python 3.14")
+    check_imports(script, files, runtime, approved_environments(_engines(client)))
 
 
 def fix_for_failure(client: AsyncClient, stderr: str, runtime: str) -> str:

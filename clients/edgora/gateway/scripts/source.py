@@ -8,7 +8,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
-from edgora.gateway.scripts.syntax import parse
+from edgora.wire.quiet_parsing import QUIET_FILE, quietly
 
 __all__ = ["Script", "module_names", "read_script"]
 
@@ -22,12 +22,10 @@ class Script(NamedTuple):
     """The top-level modules that it imports before anything that could end it, or change where modules are found."""
     own_modules: frozenset[str] = frozenset()
     """Those in its archive."""
-    local_error: str = ""
-    """A syntax error in the gateway's version of Python, which may be none in a later one."""
 
 
 def read_script(path: Path) -> Script:
-    """Raises Refused for a syntax error. Like Python, this goes by the content and not by the suffix."""
+    """Like Python, this goes by the content and not by the suffix."""
     try:
         found = path.stat()
         return _read(path, found.st_mtime_ns, found.st_size)
@@ -37,19 +35,20 @@ def read_script(path: Path) -> Script:
 
 @lru_cache(maxsize=256)
 def _read(path: Path, _modified_ns: int, _size: int) -> Script:
-    own, name = frozenset[str](), path.name
+    own = frozenset[str]()
     if zipfile.is_zipfile(path):
         with zipfile.ZipFile(path) as archive, archive.open("__main__.py") as main:
             if {"__main__.pyc", "__main__/__init__.py"} & set(archive.namelist()):  # Python looks at these first
-                return Script(name)
+                return Script(path.name)
             own, source = module_names(archive.namelist()), main.read(_MAX_SOURCE_BYTES + 1)
-        name += "/__main__.py"
     else:
         with path.open("rb") as file:
             source = file.read(_MAX_SOURCE_BYTES + 1)
-    parsed = parse(source, name) if len(source) <= _MAX_SOURCE_BYTES else ""
-    if isinstance(parsed, str):
-        return Script(path.name, local_error=parsed)
+    try:
+        with quietly():
+            parsed = ast.parse(source if len(source) <= _MAX_SOURCE_BYTES else b"", QUIET_FILE)
+    except (SyntaxError, MemoryError):  # the servers' Python may have a newer grammar, or a deeper stack
+        return Script(path.name)
     return Script(path.name, tuple(_first_imports(parsed.body)), own)
 
 

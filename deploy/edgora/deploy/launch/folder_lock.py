@@ -4,7 +4,6 @@ Two files are locked. Only `edgora up` holds `up.lock`. Every process that it st
 only `processes.lock` is held, its holders must be orphaned processes of this folder.
 """
 
-import fcntl
 import os
 import signal
 import time
@@ -13,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from edgora.adapters.child_group import ChildGroup
+from edgora.systems import lock_file
 from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["FolderLock"]
@@ -31,7 +31,7 @@ class FolderLock:
         """
         folder.mkdir(parents=True, exist_ok=True)
         self._up_lock = _open(folder / "up.lock")
-        if not _try_lock(self._up_lock):
+        if not lock_file(self._up_lock, wait=False):
             pid = _read_id(self._up_lock)
             raise Refused(
                 f"`edgora up` runs {folder} already: process {pid}",
@@ -40,7 +40,7 @@ class FolderLock:
             )
         _write_id(self._up_lock, os.getpid())
         self._processes_lock = _open(folder / "processes.lock")
-        if not _try_lock(self._processes_lock):
+        if not lock_file(self._processes_lock, wait=False):
             report(f"stopping what an earlier `edgora up` left running in {folder}")
             _stop_holders(self._processes_lock, folder)
         self.group = ChildGroup(self._processes_lock)
@@ -55,14 +55,6 @@ class FolderLock:
 def _open(path: Path) -> int:
     """Open or create a lock file, and return its descriptor."""
     return os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
-
-
-def _try_lock(file: int) -> bool:
-    try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True
 
 
 def _read_id(file: int) -> int:
@@ -85,7 +77,7 @@ def _stop_holders(file: int, folder: Path) -> None:
                 os.killpg(group, stop_signal)
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
-            if _try_lock(file):
+            if lock_file(file, wait=False):
                 return
             time.sleep(0.05)
     raise Unavailable(f"processes {group} that an earlier `edgora up` left in {folder} do not end", field="folder")

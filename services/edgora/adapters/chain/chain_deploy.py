@@ -6,7 +6,6 @@ when it runs again, and every node checks it at every start.
 """
 
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -16,6 +15,7 @@ from edgora.contracts import ContractParameters, expected_code, initcode, releas
 from edgora.contracts.sources import require_fresh
 from edgora.crypto.sign import SigningKey
 from edgora.decoding import prepared
+from edgora.fsync import write_atomically
 from edgora.ports.chain import Chain
 from edgora.user_files import read_text
 from edgora.wire.chain.settlement import market_address
@@ -165,11 +165,7 @@ async def check_deployment(chain: Chain, deployment: Deployment) -> None:
 def write_deployment(path: Path, deployment: Deployment) -> None:
     """Write the deployment file atomically, so that a reader never sees a partial file."""
     text = msgspec.json.format(msgspec.json.encode(deployment), indent=2)
-    temporary = path.with_name(path.name + ".new")
-    temporary.write_bytes(text + b"\n")
-    with suppress(OSError):  # a network drive may have no modes
-        temporary.chmod(0o644)  # the other founders read it, whatever our umask
-    temporary.replace(path)
+    write_atomically(path, text + b"\n", mode=0o644, flush=False)  # the other founders read it, whatever our umask
 
 
 def read_deployment(path: Path) -> Deployment:

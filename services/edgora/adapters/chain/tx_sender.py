@@ -13,6 +13,8 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Protocol, cast
 
+from cachetools import FIFOCache
+
 from edgora.adapters.chain.json_rpc import DEFAULT_TRIES, NonceLost, NonceTaken, Unclassified, Underpriced
 from edgora.adapters.chain.transactions import FEE_FIELDS, TxFields, max_gas_price, signed_transaction
 from edgora.crypto.sign import SigningKey
@@ -63,7 +65,7 @@ class PaidReverts:
     """
 
     def __init__(self) -> None:
-        self._calls: dict[bytes, tuple[float, int, str]] = {}
+        self._calls = FIFOCache[bytes, tuple[float, int, str]](_REMEMBERED_REVERTS)
         """By the call's hash: when its pause ends, how often it has reverted, and with which error."""
 
     def check(self, call: Mapping[str, str]) -> None:
@@ -77,8 +79,6 @@ class PaidReverts:
         name = _call_hash(call)
         _, count, _ = self._calls.pop(name, (0.0, 0, ""))
         self._calls[name] = time.monotonic() + _FIRST_PAUSE_S * (2**count - 1), count + 1, rule
-        if len(self._calls) > _REMEMBERED_REVERTS:
-            del self._calls[next(iter(self._calls))]
 
     def forget(self, call: Mapping[str, str]) -> None:
         self._calls.pop(_call_hash(call), None)

@@ -15,6 +15,7 @@ from typing import Any
 from edgora.adapters.disk.damage import DamageGuard, readable_rows, rebuild_if_damaged
 from edgora.adapters.disk.durable import write_file
 from edgora.adapters.disk.sqlite_files import open_database
+from edgora.fsync import write_atomically
 from edgora.ports.blobs import StorageArea, Stored
 
 __all__ = ["DEFAULT_QUOTA", "BlobFiles"]
@@ -115,9 +116,7 @@ class BlobFiles:
         if durable:
             write_file(path, data)
         else:
-            temporary = path.with_name(path.name + ".new")
-            temporary.write_bytes(data)
-            temporary.replace(path)
+            write_atomically(path, data, flush=False, suffix=".new")
         self._delete_row(area, key)
 
     def get(self, area: StorageArea, key: bytes) -> bytes | None:

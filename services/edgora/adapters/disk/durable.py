@@ -3,31 +3,14 @@
 import os
 from pathlib import Path
 
-from edgora.fsync import UNSUPPORTED, full_fsync_command, sync
-from edgora.systems import IS_WINDOWS, when_not_in_use
+from edgora.fsync import UNSUPPORTED, full_fsync_command, sync_directory, write_atomically
 
-__all__ = ["describe_durability", "preallocate", "sync_directory", "write_file"]
-
-
-def sync_directory(path: Path) -> None:
-    """Flush a folder's entries to the disk."""
-    if IS_WINDOWS:  # it cannot open a folder
-        return
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        sync(descriptor)
-    finally:
-        os.close(descriptor)
+__all__ = ["describe_durability", "preallocate", "write_file"]
 
 
 def write_file(path: Path, content: bytes) -> None:
     """Atomically create or replace a file with mode 0600. The file is durable when this returns."""
-    temporary = path.with_name(path.name + ".new")
-    with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-        file.write(content)
-        file.flush()
-        sync(file.fileno())
-    when_not_in_use(lambda: temporary.replace(path))
+    write_atomically(path, content, mode=0o600, suffix=".new")
     sync_directory(path.parent)
 
 

@@ -5,8 +5,9 @@ Two of them lie in the node's home, beside its keys, so that they outlast the lo
 
 from pathlib import Path
 
-from edgora.adapters.disk.durable import sync_directory, write_file
+from edgora.adapters.disk.durable import write_file
 from edgora.adapters.disk.wal_files import is_log_complete, mark_log_complete
+from edgora.fsync import sync_directory
 
 __all__ = ["OBSERVER", "VoteMarks"]
 

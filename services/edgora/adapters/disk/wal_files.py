@@ -6,17 +6,17 @@ segment is created or deleted. After a write or sync fails, `WalFiles` refuses a
 is unknown until the next start reads it.
 """
 
-import fcntl
 import os
 import threading
 from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from edgora.adapters.disk.durable import preallocate, sync_directory, write_file
-from edgora.fsync import sync
+from edgora.adapters.disk.durable import preallocate, write_file
+from edgora.fsync import sync, sync_directory
 from edgora.ledger.storage.wal import SEGMENT_OCTETS, Write, scan
 from edgora.ports.store import Unrepairable
+from edgora.systems import lock_file
 from edgora.wire.errors import Broken, Conflict
 from edgora.wire.ledger.pbft import WalRecord
 
@@ -56,15 +56,13 @@ class DataDirectory:
         path.mkdir(parents=True, exist_ok=True)
         self.path = path
         self._lock_descriptor = os.open(path / "lock", os.O_RDWR | os.O_CREAT, 0o600)
-        try:
-            fcntl.flock(self._lock_descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
+        if not lock_file(self._lock_descriptor, wait=False):
             holder_pid = os.pread(self._lock_descriptor, 32, 0).decode(errors="replace").strip()
             os.close(self._lock_descriptor)
             raise Conflict(
                 f"data directory {path} is in use by process {holder_pid or 'unknown'}",
                 fix="one validator key runs once: stop the other process, never copy a data directory to a second node",
-            ) from None
+            )
         os.ftruncate(self._lock_descriptor, 0)
         os.pwrite(self._lock_descriptor, str(os.getpid()).encode(), 0)
 

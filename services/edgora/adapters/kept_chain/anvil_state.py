@@ -1,12 +1,11 @@
 """The file in which a development chain outlasts anvil: anvil's own JSON document, without old blocks."""
 
 import json
-import os
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from edgora.fsync import UNSUPPORTED, sync
+from edgora.fsync import UNSUPPORTED, sync_directory, write_atomically
 
 __all__ = ["prepare_state", "write_state"]
 
@@ -16,20 +15,12 @@ _NEWEST_BLOCKS = 80
 
 def write_state(path: Path, document: bytes) -> None:
     """Replace the file, so that a kill or a power cut leaves either the old state or the new one. Raises OSError."""
-    draft = path.with_name(f"{path.name}.draft")
-    with draft.open("wb") as file:
-        file.write(document)
-        file.flush()
-        sync(file.fileno())
-    draft.replace(path)
-    folder = os.open(path.parent, os.O_RDONLY)
+    write_atomically(path, document, suffix=".draft")
     try:
-        sync(folder)
+        sync_directory(path.parent)
     except OSError as error:
         if error.errno not in UNSUPPORTED:
             raise
-    finally:
-        os.close(folder)
 
 
 def prepare_state(path: Path, kept_blocks: int) -> int | None:

@@ -10,7 +10,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
-from edgora.node.limits.bounded_map import BoundedMap
+from cachetools import FIFOCache
+
 from edgora.node.view.archive import decode_event
 from edgora.node.view.archive_records import BatchRecord, ChainReceipt, TransferRecord
 from edgora.node.view.follower import EVENTS_PER_READ, AppliedBlock
@@ -52,9 +53,9 @@ class Receipts:
         self._member, self._chain = member, chain
         self._archive = member.follower.archive
         self.says = "no batch was looked up yet"
-        self._wanted = BoundedMap[_Subject, asyncio.Event](_MAX_WANTED)
+        self._wanted = FIFOCache[_Subject, asyncio.Event](_MAX_WANTED)
         """The queue: for each subject, an event that is set after its look-up."""
-        self._retries = BoundedMap[_Subject, tuple[float, int]](_MAX_WANTED)
+        self._retries = FIFOCache[_Subject, tuple[float, int]](_MAX_WANTED)
         """When a subject's look-up last failed, and the seconds until another may follow."""
         self._asked: set[_Subject] = set()
         """The transfers in the queue that a client has asked for."""

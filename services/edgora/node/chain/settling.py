@@ -16,12 +16,13 @@ import logging
 from collections.abc import Sequence
 from contextlib import suppress
 
+from cachetools import FIFOCache
+
 from edgora.market.duties import SettlementDuty, refundable_locks, settlement_duty
 from edgora.market.model.records import BatchRecord, Lock
 from edgora.node.chain.facts import ChainFacts
 from edgora.node.chain.rollback import fatal_loss_fix
 from edgora.node.duties.turns import Turns
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.archive import CACHED_RECORDS
 from edgora.node.view.member import Member, wait_at_most
 from edgora.node.view.proofs import Proofs
@@ -59,7 +60,7 @@ class Settle:
         self.says = "no batch waits"
         """What this duty is doing, for the node's health report."""
         self._alarm = member.follower.wakeup_on(BatchFrozen, BatchCertified, BatchClosed)
-        self.gas_used = BoundedMap[int, int](CACHED_RECORDS)
+        self.gas_used = FIFOCache[int, int](CACHED_RECORDS)
         """The gas used by each recent settlement that this node sent, by batch id."""
         self.too_large = b""
         """The hash of the last batch that the Ethereum node refused to take. `GasMeter` acts on it."""

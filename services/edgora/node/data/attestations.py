@@ -12,9 +12,10 @@ from collections import defaultdict
 from contextlib import suppress
 from functools import partial
 
+from cachetools import FIFOCache
+
 from edgora.crypto.sign import recover
 from edgora.node.data.peers import Peers
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.follower import AppliedBlock, SignedHeaders
 from edgora.node.view.member import Member
 from edgora.ports.store import StoredBlock
@@ -48,12 +49,12 @@ class Attestations:
     def __init__(self, member: Member, peers: Peers) -> None:
         self._member, self._peers = member, peers
         self.says = "no result has been attested"
-        self._signatures = defaultdict[int, BoundedMap[int, bytes]](partial(BoundedMap, _KEPT_HEIGHTS))
+        self._signatures = defaultdict[int, FIFOCache[int, bytes]](partial(FIFOCache, _KEPT_HEIGHTS))
         """By server and height. They are checked only when they are needed."""
-        self._certified = BoundedMap[int, SignedHeaders](_KEPT_HEIGHTS)
+        self._certified = FIFOCache[int, SignedHeaders](_KEPT_HEIGHTS)
         self._uncertified: list[AppliedBlock] = []
         """The executed blocks whose results no header certifies yet. The ledger's window bounds their number."""
-        self._told = BoundedMap[int, set[int]](_KEPT_HEIGHTS)
+        self._told = FIFOCache[int, set[int]](_KEPT_HEIGHTS)
         """The sources that were sent our signature, by height."""
         self._sending: asyncio.TaskGroup | None = None
         self._changed = asyncio.Event()

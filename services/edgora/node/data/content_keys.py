@@ -7,10 +7,11 @@ it, and when the task runs, so recent keys are cached in memory. They are never 
 import asyncio
 from collections.abc import Sequence
 
+from cachetools import FIFOCache
+
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.seal import ContentKey, resolve_content_key, wrapped_key_for
 from edgora.node.data.records import InputRecord
-from edgora.node.limits.bounded_map import BoundedMap
 
 __all__ = ["ContentKeys"]
 
@@ -28,7 +29,7 @@ class ContentKeys:
         """The retired keys, by the digest of their public key."""
         self.used_retired = set[bytes]()
         """The digests of the retired keys that were used since the `OldKeyCleanup` duty last cleared this set."""
-        self._unwrapped = BoundedMap[bytes, bytes | None](CACHED_KEYS)
+        self._unwrapped = FIFOCache[bytes, bytes | None](CACHED_KEYS)
         """Content keys by their wrapped form. None if unwrapping failed."""
 
     async def unwrap(self, record: InputRecord) -> ContentKey:

@@ -3,9 +3,10 @@
 import asyncio
 import contextlib
 
+from cachetools import FIFOCache
+
 from edgora.node.data.attestations import Attestations
 from edgora.node.data.bulk import Bulk
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view import resources
 from edgora.node.view.archive import TaskRecord
 from edgora.node.view.follower import BLOCK_WAIT_S, AppliedBlock, Follower
@@ -43,7 +44,7 @@ class Deliveries:
     ) -> None:
         self._attestations = attestations
         self._follower, self._queries, self._proofs, self._bulk = follower, queries, proofs, bulk
-        self._wakeups = BoundedMap[bytes, asyncio.Event](MAX_AWAITED)
+        self._wakeups = FIFOCache[bytes, asyncio.Event](MAX_AWAITED)
         follower.listen(self._on_block)
 
     async def sealed_result(self, record: TaskRecord) -> rest.SealedResult:

@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 import msgspec
+from cachetools import FIFOCache
 
 from edgora.crypto.results import is_reference
 from edgora.crypto.seal import Envelope, SealError, SharedKey
@@ -24,7 +25,6 @@ from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.directory import Directory
 from edgora.node.data.peers import MAX_SEALED_RESULT, decode_request
 from edgora.node.data.records import InputRecord, ResultRecord, held_log
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.member import Member
 from edgora.node.view.past_blocks import history_for_peer
 from edgora.ports.blobs import StorageArea
@@ -92,17 +92,17 @@ class PeerAnswers:
         self.take_attestation: Callable[[int, peer.Attestation], None] = lambda _server, _attestation: None
         self.file_head: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
         self.self_test: Callable[[peer.TestedPart], Awaitable[peer.Timing]] = _no_self_test
-        self._shared_keys = BoundedMap[bytes, SharedKey](CACHED_KEYS)
+        self._shared_keys = FIFOCache[bytes, SharedKey](CACHED_KEYS)
         """The keys shared with other servers, by the digest of the other server's RSA key."""
-        self._incoming_results = BoundedMap[tuple[bytes, int], bytearray](MAX_INCOMING)
+        self._incoming_results = FIFOCache[tuple[bytes, int], bytearray](MAX_INCOMING)
         """Partly received results, by (offer id, executor)."""
-        self._announced_ms = BoundedMap[tuple[bytes, bytes], int](MAX_INCOMING)
+        self._announced_ms = FIFOCache[tuple[bytes, bytes], int](MAX_INCOMING)
         """When each of the latest results was first named to us, by (offer id, cipher digest)."""
-        self._held_digests = BoundedMap[tuple[bytes, int], set[bytes]](_COUNTED_TASKS)
+        self._held_digests = FIFOCache[tuple[bytes, int], set[bytes]](_COUNTED_TASKS)
         """The cipher digests of the copies that are held, by (offer id, executor)."""
-        self._outgoing_inputs = BoundedMap[tuple[bytes, int], InputRecord](MAX_OUTGOING)
+        self._outgoing_inputs = FIFOCache[tuple[bytes, int], InputRecord](MAX_OUTGOING)
         """Inputs that are being sent, by (offer id, caller)."""
-        self._outgoing_results = BoundedMap[tuple[bytes, int], tuple[bytes, int, bytes]](MAX_OUTGOING)
+        self._outgoing_results = FIFOCache[tuple[bytes, int], tuple[bytes, int, bytes]](MAX_OUTGOING)
         """Results that are being sent, by (offer id, caller): (sealed result, result code, result digest)."""
 
     async def answer(self, caller: int, data: bytes) -> bytes:

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable
 
+from cachetools import LRUCache
 from msgspec import structs
 
 from edgora.crypto.seal import ContentKey, Envelope
 from edgora.crypto.snippets import apply_keystream
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.wire.tasks.snippets import Snippets, put_back, snippet_id
 
 __all__ = ["SnippetCache"]
@@ -19,17 +19,14 @@ class SnippetCache:
     """The most recently used snippets of all users, in memory. A client sends again what is lost."""
 
     def __init__(self) -> None:
-        self._contents = BoundedMap[bytes, bytes](_CAPACITY)
+        self._contents = LRUCache[bytes, bytes](_CAPACITY)
 
     def keep(self, content: bytes) -> None:
         self._contents[snippet_id(content)] = content
 
     def find(self, ids: Iterable[bytes]) -> dict[bytes, bytes]:
         """Return the contents of those snippets that are here, by their ids."""
-        found = {each: self._contents[each] for each in ids if each in self._contents}
-        for each in found:
-            self._contents.move_to_end(each)
-        return found
+        return {each: self._contents[each] for each in ids if each in self._contents}
 
     def complete(self, short: Envelope, key: ContentKey, snippets: Snippets) -> Envelope:
         """Return the envelope as its client sealed it, and keep the snippets that it brings. Raises WireError."""

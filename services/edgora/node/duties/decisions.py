@@ -12,10 +12,10 @@ from heapq import merge
 from itertools import count
 
 import msgspec
+from cachetools import FIFOCache
 
 from edgora.decoding import prepared
 from edgora.node.duties.duty import consume
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.member import Member
 from edgora.node.view.tallies import RunningTally
 from edgora.ports.bus import DECISIONS_TOPIC, Bus
@@ -46,12 +46,12 @@ class DecisionLog:
     def __init__(self, member: Member, bus: Bus, journal: Journal | None = None) -> None:
         self._member, self._bus, self._journal = member, bus, journal
         self.says = "no algorithm has told of a decision yet"
-        self._by_paper = BoundedMap[str, deque[tuple[int, rest.Decision]]](MAX_PAPERS)
+        self._by_paper = FIFOCache[str, deque[tuple[int, rest.Decision]]](MAX_PAPERS)
         self._numbers = count(1)
-        self._tallies = BoundedMap[tuple[object, ...], RunningTally](_MOST_TALLIES)
-        self._uncounted = BoundedMap[tuple[object, ...], rest.Decision](_MOST_UNCOUNTED)
+        self._tallies = FIFOCache[tuple[object, ...], RunningTally](_MOST_TALLIES)
+        self._uncounted = FIFOCache[tuple[object, ...], rest.Decision](_MOST_UNCOUNTED)
         """Those of which the ledger has yet to say whether they count. A newer proposal replaces its author's older one."""
-        self.followed = BoundedMap[str, rest.FollowedChoice](MAX_TASKS)
+        self.followed = FIFOCache[str, rest.FollowedChoice](MAX_TASKS)
         """By task id: what a fleet says that the task followed."""
         self._is_unsaved = asyncio.Event()
         self._restore()
@@ -136,8 +136,7 @@ class DecisionLog:
 
     def _count(self, decision: rest.Decision) -> None:
         key = _tally_key(decision)
-        tally = self._tallies.setdefault(key, RunningTally())
-        self._tallies.move_to_end(key)
+        tally = self._tallies[key] = self._tallies.pop(key, None) or RunningTally()  # it becomes the newest
         # The ledger takes one proposal for each number, whereas fleets count their slots and plans anew.
         if decision.proposer is None or tally.newest is None or tally.newest.number != decision.number:
             tally.add(decision)

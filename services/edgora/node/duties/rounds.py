@@ -13,12 +13,12 @@ import asyncio
 import logging
 
 import msgspec
+from cachetools import FIFOCache
 
 from edgora.decoding import prepared
 from edgora.market.duties import proposal_for
 from edgora.market.reasons import skipped_sentence
 from edgora.node.duties.duty import consume
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member
 from edgora.ports.bus import Answer, Bus, LongRoundRequest, Proposed, RoundRequest, Skipped, answers_topic, rounds_topic
@@ -61,7 +61,7 @@ class Rounds:
         """The filings in flight. The event loop keeps only weak references to its tasks."""
         self._proposed: tuple[int, set[bytes]] = (0, set())
         """The number of the latest round for which we had proposals, and their payloads. Used to drop duplicates."""
-        self.skipped = BoundedMap[int, list[Skipped]](MAX_ROUNDS)
+        self.skipped = FIFOCache[int, list[Skipped]](MAX_ROUNDS)
         """For each round, the policies of this node that made no proposal, and why."""
         member.follower.listen(self._on_block)
 

@@ -2,12 +2,11 @@
 
 import os
 import stat
-import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from edgora.fsync import sync
+from edgora.fsync import write_atomically
 
 __all__ = ["as_owner_of", "make_common_folder", "write_public"]
 
@@ -24,20 +23,7 @@ def _make_public_folder(folder: Path) -> None:
 def write_public(path: Path, data: bytes) -> None:
     """Write a file that all can read, whatever the umask. It appears whole, and replaces a link without following it."""
     _make_public_folder(path.parent)
-    try:
-        descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=".", suffix=".new")
-    except OSError as error:
-        raise OSError(error.errno, error.strerror, str(path)) from None
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            with suppress(OSError):
-                os.fchmod(descriptor, 0o644)
-            file.write(data)
-            file.flush()
-            sync(descriptor)
-        Path(temporary).replace(path)
-    finally:
-        Path(temporary).unlink(missing_ok=True)
+    write_atomically(path, data, mode=0o644)
 
 
 def make_common_folder(folder: Path) -> None:

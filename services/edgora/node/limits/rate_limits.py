@@ -5,7 +5,8 @@ Only the buckets of the MAX_KEYS most recently used keys are kept. The caller su
 
 from collections.abc import Callable
 
-from edgora.node.limits.bounded_map import BoundedMap
+from cachetools import FIFOCache
+
 from edgora.wire.errors import TooMany
 
 __all__ = ["MAX_KEYS", "TokenBuckets"]
@@ -19,7 +20,7 @@ class TokenBuckets:
     def __init__(self, rate: int, burst: int, clock_s: Callable[[], float], name: str) -> None:
         """`name` says in error messages what is counted, such as "requests"."""
         self._rate, self._burst, self._clock, self._name = rate, burst, clock_s, name
-        self._buckets = BoundedMap[str | bytes, tuple[float, float]](MAX_KEYS)
+        self._buckets = FIFOCache[str | bytes, tuple[float, float]](MAX_KEYS)
         """By key: (number of tokens, time of the last update)."""
 
     def take(self, key: str | bytes, count: int = 1) -> None:

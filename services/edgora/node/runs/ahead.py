@@ -14,9 +14,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from math import inf
 
+from cachetools import FIFOCache
+
 from edgora.market.duties import RunDuty, likely_run
 from edgora.node.data.bulk import Bulk
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.runs.task_run import TaskRunner
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
@@ -87,7 +88,7 @@ class GuessLimits:
         """The account of each open guess, by offer id."""
         self._repaid_ms = 0
         """When the time that wrong guesses have used will have been made up for."""
-        self._paused_ms = BoundedMap[bytes, int](_REMEMBERED)
+        self._paused_ms = FIFOCache[bytes, int](_REMEMBERED)
         """By account or offer id, until when it gets no guess."""
 
     def take(self, offer_id: bytes, ue: bytes) -> bool:

@@ -16,9 +16,10 @@ import logging
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from cachetools import FIFOCache
+
 from edgora.market.duties import RunDuty
 from edgora.node.duties.duty import consume
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.member import Member
 from edgora.ports.bus import Bus, Shares, shares_topic
 from edgora.wire.encoding.codec import decode
@@ -79,7 +80,7 @@ class Pacing:
         self._member, self._bus, self._default_speed = member, bus, default_speed
         self.says = "no shares received: every task runs " + ("as advertised" if enforces else "as fast as it can")
         """The status line of this duty in /v1/status."""
-        self.paces = BoundedMap[bytes, Pace](MAX_PACES)
+        self.paces = FIFOCache[bytes, Pace](MAX_PACES)
         """The pace of each recent task, by offer id."""
         self._shares = Shares(node=member.index, issued_ms=0, until_ms=0, shares=())
         """The newest message. This first one is empty and has expired."""

@@ -3,9 +3,10 @@
 import asyncio
 from collections.abc import Callable
 
+from cachetools import FIFOCache
+
 from edgora.crypto.sign import SigningKey
 from edgora.node.chain.deposits import deposit_unless
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.limits.rate_limits import TokenBuckets
 from edgora.node.serving.idempotency import IdempotencyKeys
 from edgora.node.view.resources import hex_of, unhex
@@ -49,7 +50,7 @@ class Faucet:
         self._journal = journal
         self._idempotency_keys = IdempotencyKeys("faucet", journal)
         self._topping_up = asyncio.Lock()
-        self._payments = BoundedMap[bytes, asyncio.Task[Mined | None]](_REMEMBERED_ORDERS)
+        self._payments = FIFOCache[bytes, asyncio.Task[Mined | None]](_REMEMBERED_ORDERS)
 
     def _checked(self, order: rest.FaucetOrder) -> tuple[int, bytes]:
         wei, address = int(order.wei), unhex(order.address, "address")
@@ -112,14 +113,14 @@ class Positions:
     def __init__(self, now_ms: Callable[[], int] = lambda: 0) -> None:
         """Without a clock, no device falls silent."""
         self._now_ms = now_ms
-        self._positions = BoundedMap[str, tuple[rest.Position, int]](MAX_POSITIONS)
+        self._positions = FIFOCache[str, tuple[rest.Position, int]](MAX_POSITIONS)
         """Each with the time of its report."""
-        self._parts = BoundedMap[str, rest.PaperPart](MAX_PARTS)
+        self._parts = FIFOCache[str, rest.PaperPart](MAX_PARTS)
 
     def update(self, report: rest.PositionReport) -> rest.PositionList:
         for position in report.items:
+            self._positions.pop(position.ue, None)  # the list is in the order of the reports
             self._positions[position.ue] = position, self._now_ms()
-            self._positions.move_to_end(position.ue)
         for part in report.parts:
             self._parts[part.paper] = part
         return self.list()

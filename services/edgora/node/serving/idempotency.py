@@ -2,7 +2,8 @@
 
 from functools import cached_property
 
-from edgora.node.limits.bounded_map import BoundedMap
+from cachetools import FIFOCache
+
 from edgora.ports.journal import Journal
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict
@@ -40,8 +41,8 @@ class IdempotencyKeys:
         self._count += 1
 
     @cached_property
-    def _requests(self) -> BoundedMap[bytes, bytes]:
-        requests = BoundedMap[bytes, bytes](IDEMPOTENCY_KEYS)
+    def _requests(self) -> FIFOCache[bytes, bytes]:
+        requests = FIFOCache[bytes, bytes](IDEMPOTENCY_KEYS)
         if self._journal is not None:
             for record in sorted(filter(None, map(self._journal.get, map(self._slot, range(IDEMPOTENCY_KEYS))))):
                 requests[record[8:40]] = record[40:]

@@ -3,8 +3,9 @@
 import asyncio
 from collections.abc import Callable
 
+from cachetools import FIFOCache
+
 from edgora.node.data.peers import Peers
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view import resources
 from edgora.node.view.archive import TaskRecord
 from edgora.node.view.member import Member
@@ -42,7 +43,7 @@ class Progresses:
     ) -> None:
         """`own_progress` answers for this server's runs, or raises NotFound."""
         self._member, self._queries, self._peers, self._own_progress = member, queries, peers, own_progress
-        self._asked = BoundedMap[tuple[bytes, int], tuple[int, asyncio.Task[peer.Progress]]](_CACHED_TASKS)
+        self._asked = FIFOCache[tuple[bytes, int], tuple[int, asyncio.Task[peer.Progress]]](_CACHED_TASKS)
         """The newest question to an executor and its time, by offer id and executor."""
 
     async def of_task(self, record: TaskRecord) -> rest.TaskProgress:

@@ -8,14 +8,15 @@ import asyncio
 from collections.abc import AsyncIterator
 
 import msgspec
+from cachetools import FIFOCache
 
 from edgora.market.model.records import FINISHED
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.limits.fair_share import FairShare
 from edgora.node.view import resources
 from edgora.node.view.archive import ArchivedEvent, decode_event
 from edgora.node.view.follower import Follower
 from edgora.ports.store import StoredEvent
+from edgora.wire.encoding.event_frames import event_frame
 
 __all__ = ["EventStreams"]
 
@@ -36,7 +37,7 @@ class EventStreams:
         self._follower = follower
         self.stream_limit = FairShare(most, "event streams")
         """The route in `api.events` holds one place of this limit while its stream is open."""
-        self._encoded = BoundedMap[int, bytes](CACHED_FRAMES)
+        self._encoded = FIFOCache[int, bytes](CACHED_FRAMES)
         self._closed = asyncio.Event()
 
     @property
@@ -68,9 +69,7 @@ class EventStreams:
         """Yield the events so far with an id above `after`, each as its ledger time and its canonical encoding."""
         while events := self._read_events(after, EVENTS_PER_READ):
             after = events[-1].id
-            yield b"".join(
-                b"id: %d\ndata: %d %s\n\n" % (one.id, one.time_ms, one.data.hex().encode()) for one in events
-            )
+            yield b"".join(event_frame(f"{one.time_ms} {one.data.hex()}".encode(), id=one.id) for one in events)
 
     async def of_task(self, offer_id: bytes, after: int) -> AsyncIterator[bytes]:
         """Yield a task's events with an id above `after`, until it is finished. `offer_id` is the task's id."""
@@ -106,6 +105,6 @@ class EventStreams:
         frame = self._encoded.get(item.id)
         if frame is None:
             body = resources.event(ArchivedEvent(item.id, item.height, item.time_ms, decode_event(item.data)))
-            frame = b"id: %d\nevent: %s\ndata: %s\n\n" % (item.id, body.type.encode(), _encoder.encode(body))
+            frame = event_frame(_encoder.encode(body), body.type, item.id)
             self._encoded[item.id] = frame
         return frame

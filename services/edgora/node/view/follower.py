@@ -21,6 +21,8 @@ from dataclasses import replace
 from itertools import chain, groupby
 from typing import NamedTuple, cast
 
+from cachetools import FIFOCache
+
 from edgora.ledger.config import params_of
 from edgora.ledger.effects import SnapshotImage
 from edgora.ledger.execution.mirror import MirrorExecutor
@@ -28,7 +30,6 @@ from edgora.ledger.execution.state_tree import FrozenState
 from edgora.market.machine import Market
 from edgora.market.model.records import Server
 from edgora.market.obstacles import with_causes
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.node.view.archive import Archive, ArchivedEvent, decode_event
 from edgora.node.view.archive_records import TaskRecord
 from edgora.node.view.gap_repair import note_gap
@@ -97,7 +98,7 @@ class Follower:
         """The number of restarts from a snapshot after a state transfer."""
         self._listeners: list[Callable[[AppliedBlock], None]] = []
         self._receipt_waiters: dict[bytes, list[asyncio.Future[Receipt]]] = {}
-        self._kept_states = BoundedMap[int, FrozenState](KEPT_STATES)
+        self._kept_states = FIFOCache[int, FrozenState](KEPT_STATES)
         self._height_changed = asyncio.Event()
         self._wakeups: dict[type[Event], list[tuple[Callable[[Event], bool], asyncio.Event]]] = {}
         self.certified_height = 0
@@ -443,7 +444,7 @@ class Follower:
             if (signed := self.signed_headers_from(header.height)) is None:
                 continue
             stored = self.store.block(header.exec_height)
-            newest_kept = next(reversed(self._kept_states), 0)
+            newest_kept = max(self._kept_states, default=0)
             if stored is not None and header.exec_height > newest_kept:
                 self._keep_state(stored)
             state = self._kept_states.get(header.exec_height)

@@ -2,8 +2,9 @@
 
 from collections.abc import Sequence
 
+from cachetools import FIFOCache
+
 from edgora.ledger.effects import SnapshotImage
-from edgora.node.limits.bounded_map import BoundedMap
 from edgora.ports.store import BlockReader, Changes, StoredBlock, StoredEvent
 from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.ledger.blocks import Certificate, Header
@@ -21,13 +22,13 @@ class RecentBlocks:
 
     def __init__(self, store: BlockReader) -> None:
         self._store = store
-        self._blocks = BoundedMap[int, StoredBlock](CACHED_BLOCKS)
-        self._tx_positions = BoundedMap[bytes, tuple[int, int]](CACHED_TXS)
+        self._blocks = FIFOCache[int, StoredBlock](CACHED_BLOCKS)
+        self._tx_positions = FIFOCache[bytes, tuple[int, int]](CACHED_TXS)
 
     def remember(self, stored: StoredBlock) -> None:
         height = stored.block.header.height
-        if height - 1 not in self._blocks:
-            self._blocks.clear()  # the cached heights must be contiguous
+        if height - 1 not in self._blocks or height in self._blocks:
+            self._blocks.clear()  # the cached heights must be contiguous, and in order
         self._blocks[height] = stored
         for receipt in stored.receipts:
             if receipt.code not in NOT_EXECUTED:  # `place_of` finds only executed ones, not a duplicate, for example
@@ -43,7 +44,7 @@ class RecentBlocks:
         # Test `first - 1`, so that a query for the block after the newest is also answered here, with no headers.
         if first - 1 not in self._blocks:
             return self._store.headers(first, last)
-        newest = next(reversed(self._blocks))
+        newest = next(iter(self._blocks)) + len(self._blocks) - 1
         return [self._blocks[height].block.header for height in range(first, min(last, newest) + 1)]
 
     def newest_heights(self, at_most: int, limit: int) -> Sequence[int]:

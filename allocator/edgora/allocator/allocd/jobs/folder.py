@@ -13,7 +13,6 @@ process may still be writing its checkpoint.
 """
 
 import contextlib
-import fcntl
 import os
 import secrets
 import shutil
@@ -27,6 +26,7 @@ from edgora.adapters.disk.durable import sync_directory
 from edgora.allocator.allocd.jobs.requests import JOB_ID_PATTERN, File, Job, JobEvent
 from edgora.allocator.formats.files import write_atomically, write_json
 from edgora.decoding import prepared
+from edgora.systems import lock_file
 from edgora.wire.errors import Broken, NotFound, Refused, Unavailable
 
 __all__ = ["Folder", "exclusive", "folders"]
@@ -159,10 +159,6 @@ def exclusive(path: Path, *, wait: bool) -> Iterator[IO[bytes]]:
     locks the root of all job folders.
     """
     with path.open("ab") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
-        except BlockingIOError:
-            raise Refused(
-                f"another allocator serves {path.parent}", field="--jobs", fix="choose another folder"
-            ) from None
+        if not lock_file(file.fileno(), wait=wait):
+            raise Refused(f"another allocator serves {path.parent}", field="--jobs", fix="choose another folder")
         yield file

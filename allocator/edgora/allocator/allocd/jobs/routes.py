@@ -50,6 +50,7 @@ from edgora.node.api.routes.events import SSE_MEDIA_TYPE, resume_from
 from edgora.node.api.routes.known_query import KNOWN_QUERY
 from edgora.node.api.routes.lists import page_if_asked
 from edgora.node.api.routes.parameters import Cursor, OptionalLimit
+from edgora.wire.encoding.event_frames import event_frame
 from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import Refused
 
@@ -225,7 +226,7 @@ async def _sse_frames(events: AsyncIterator[JobEvent | None]) -> AsyncIterator[b
         if event is None:
             yield b": still here\n\n"  # an SSE comment, as a keepalive
         else:
-            yield b"id: %d\nevent: %s\ndata: %s\n\n" % (event.id, event.type.encode(), msgspec.json.encode(event))
+            yield event_frame(msgspec.json.encode(event), event.type, event.id)
 
 
 def _refusal(error: Refused, body: bytes) -> Response:

@@ -9,18 +9,18 @@ configuration (`ENGINE`) has its own subfolder.
 
 import hashlib
 import os
-import tempfile
 import threading
 import time
-from collections import OrderedDict
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 import msgspec
+from cachetools import FIFOCache, LRUCache
 
 from edgora.compute.runtimes.classic.engine import ENGINE
+from edgora.fsync import write_atomically
 from edgora.wire.encoding.codec import U16, decode, encode
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import WireError
@@ -32,7 +32,6 @@ __all__ = ["Artifact", "ArtifactCache", "evict_files"]
 _REFUSALS: Final = 1024
 """The number of bad modules whose error is cached."""
 _CHECKSUM_BYTES: Final = 32
-_TEMP_SUFFIX: Final = ".part"
 _MAX_TEMP_AGE_S: Final = 600
 """A temporary file that is older than this many seconds is left over from a crash."""
 
@@ -57,10 +56,9 @@ class ArtifactCache:
 
     def __init__(self, octets: int, folder: Path | None = None, folder_octets: int = 2**30) -> None:
         """Keep at most `octets` bytes in memory, and at most `folder_octets` bytes in `folder`."""
-        self._memory_limit, self._folder_limit = octets, folder_octets
-        self._in_memory: OrderedDict[bytes, Artifact] = OrderedDict()
-        self._memory_used = 0
-        self._bad_modules: OrderedDict[bytes, str] = OrderedDict()  # the error message, by digest
+        self._folder_limit = folder_octets
+        self._in_memory = LRUCache[bytes, Artifact](octets, lambda artifact: len(artifact.code))
+        self._bad_modules = FIFOCache[bytes, str](_REFUSALS)  # the error message, by digest
         self._build_locks: dict[bytes, threading.Lock] = {}
         self._lock = threading.Lock()
         self._folder = None if folder is None else folder / keccak(ENGINE.encode()).hex()[:16]
@@ -72,9 +70,7 @@ class ArtifactCache:
         with self._lock:
             if digest in self._bad_modules:
                 raise BadModule(self._bad_modules[digest])
-            artifact = self._in_memory.get(digest)
-            if artifact is not None:
-                self._in_memory.move_to_end(digest)
+            if (artifact := self._in_memory.get(digest)) is not None:
                 return artifact
         artifact = self._load_file(digest)
         if artifact is not None:
@@ -101,8 +97,6 @@ class ArtifactCache:
         except BadModule as error:
             with self._lock:
                 self._bad_modules[digest] = error.detail
-                while len(self._bad_modules) > _REFUSALS:
-                    self._bad_modules.popitem(last=False)
             raise
         self._store_in_memory(digest, artifact)
         self._save_file(digest, artifact)
@@ -110,13 +104,8 @@ class ArtifactCache:
 
     def _store_in_memory(self, digest: ModuleDigest, artifact: Artifact) -> None:
         with self._lock:
-            if digest in self._in_memory or len(artifact.code) > self._memory_limit:
-                return
-            self._in_memory[digest] = artifact
-            self._memory_used += len(artifact.code)
-            while self._memory_used > self._memory_limit:
-                _, evicted = self._in_memory.popitem(last=False)
-                self._memory_used -= len(evicted.code)
+            if len(artifact.code) <= self._in_memory.maxsize:
+                self._in_memory[digest] = artifact
 
     def _load_file(self, digest: ModuleDigest) -> Artifact | None:
         if self._folder is None:
@@ -136,13 +125,9 @@ class ArtifactCache:
         """Write the file atomically. Ignore errors: a missing file only means that the module is compiled again."""
         if self._folder is None:
             return
-        try:
-            with tempfile.NamedTemporaryFile(dir=self._folder, suffix=_TEMP_SUFFIX, delete=False) as file:
-                file.write(_with_checksum(encode(artifact)))
-            Path(file.name).replace(self._folder / digest.hex())
+        with suppress(OSError):
+            write_atomically(self._folder / digest.hex(), _with_checksum(encode(artifact)), mode=0o600, flush=False)
             evict_files(self._folder, self._folder_limit)
-        except OSError:
-            return
 
 
 def evict_files(folder: Path, limit: int, *, spare: str | None = None) -> None:

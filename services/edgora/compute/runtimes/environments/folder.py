@@ -23,6 +23,7 @@ from edgora.compute.runtimes.environments.lock import Lock, read_lock
 from edgora.compute.runtimes.environments.warm import Warm
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.stop import Stop
+from edgora.fsync import write_atomically
 from edgora.outbound.environment import child_environment
 from edgora.wire.errors import NotFound, Refused, Unavailable
 from edgora.wire.tasks.environments import SCIENCE
@@ -73,8 +74,7 @@ class EnvironmentFolder:
             report("choosing versions")
             lines = f"# import: {' '.join(science.imports)} *", *_resolved(wanted, packages), ""
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.with_suffix(".new").write_text("\n".join(lines))
-            path.with_suffix(".new").replace(path)
+            write_atomically(path, "\n".join(lines).encode(), flush=False)
         return path
 
     def install(self, lock: Lock, report: Callable[[str], None] = lambda _: None) -> None:

@@ -1,6 +1,5 @@
 """The folder of one task. It is in memory, so that no plaintext reaches a disk. A task cannot make links in it."""
 
-import fcntl
 import io
 import os
 import secrets
@@ -14,6 +13,7 @@ from typing import Final
 import msgspec
 import psutil
 
+from edgora.systems import lock_file
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.inputs import TEMP_FOLDER, OutputFile
 
@@ -39,12 +39,11 @@ class ScratchSpace:
             )
         for other in _MEMORY.glob(f"{_PREFIX}*"):  # what a killed service has left
             with suppress(OSError), (other / "lock").open() as lock:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                if other.lstat().st_uid == os.getuid():
+                if lock_file(lock.fileno(), wait=False) and other.lstat().st_uid == os.getuid():
                     _remove(other)
         self.path = Path(tempfile.mkdtemp(prefix=_PREFIX, dir=_MEMORY))
         self._lock = (self.path / "new").open("w")
-        fcntl.flock(self._lock, fcntl.LOCK_EX)
+        lock_file(self._lock.fileno())
         (self.path / "new").rename(self.path / "lock")
 
     def close(self) -> None:

@@ -7,7 +7,6 @@ code/                 machine code. It is always compiled here, because a peer's
 """
 
 import os
-import tempfile
 from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Final
@@ -17,6 +16,7 @@ from edgora.compute.runtimes.installed.recipes import RECIPES
 from edgora.compute.runtimes.wasi.code_cache import exclusive
 from edgora.compute.runtimes.wasi.runtime import WasiRuntime
 from edgora.compute.stop import Stop
+from edgora.fsync import write_atomically
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule, module_digest
 
@@ -110,11 +110,4 @@ def _default_path() -> Path:
 
 def _replace(path: Path, content: bytes) -> None:
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with tempfile.NamedTemporaryFile(dir=path.parent, suffix=".part", delete=False) as file:
-        part = Path(file.name)
-        try:
-            file.write(content)
-            file.flush()  # no more than that: what a power loss damages fails its digest, and is made again
-            part.replace(path)
-        finally:
-            part.unlink(missing_ok=True)
+    write_atomically(path, content, mode=0o600, flush=False)  # a damaged file fails its digest, and is made again

@@ -10,13 +10,13 @@ import os
 import re
 import threading
 import time
-from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from importlib import resources
 from typing import Final, NamedTuple
 
+from cachetools import FIFOCache
 from msgspec import structs
 
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
@@ -61,7 +61,7 @@ class PythonRuntime(InstalledRuntime):
     def __init__(self, builds: BuildsInUse | None, snapshots: Snapshots) -> None:
         super().__init__(PYTHON, builds)
         self._snapshots = snapshots
-        self._made = OrderedDict[bytes, _Imports]()
+        self._made = FIFOCache[bytes, _Imports](_MOST_RECORDS)
         self._lock = threading.Lock()
 
     def run(
@@ -81,7 +81,8 @@ class PythonRuntime(InstalledRuntime):
         code, key = folder.wasi.code_path(build.digest), snapshot_key(build.digest, imports, files)
         progress.stage = "running"
         with self._snapshots.use(key) as snapshot:
-            made = self._made.get(key)
+            with self._lock:
+                made = self._made.get(key)
             if made is None or not made.would_repeat(limits) or (made.gives_snapshot and snapshot.file is None):
                 own_limits = replace(until(end_s, limits), output_octets=_PRINTED_BYTES)
                 made = self._make(
@@ -111,8 +112,6 @@ class PythonRuntime(InstalledRuntime):
                         snapshot.keep(file, result.memory_pages)
                     if is_whole and result.log.exit_status is not None:  # the fuel of a fault is rounded by its limit
                         self._made[key] = made
-                    if len(self._made) > _MOST_RECORDS:
-                        self._made.popitem(last=False)
         except OSError as error:
             raise Unavailable(f"the imports cannot be kept: {error.strerror}") from None
         return made

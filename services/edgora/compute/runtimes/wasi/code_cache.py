@@ -4,14 +4,12 @@ The folder holds code that will be executed, so only the node may have write acc
 each module once. A damaged file counts as missing.
 """
 
-import fcntl
 import os
 import shutil
 import tempfile
 import threading
 import time
 import weakref
-from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cached_property
@@ -19,12 +17,14 @@ from pathlib import Path
 from typing import Final
 
 import wasmtime
+from cachetools import FIFOCache, LRUCache
 
 from edgora.compute.runtimes.classic.cache import evict_files
 from edgora.compute.runtimes.wasi.compiler import PORTABLE_MARK, OverLimits, is_intact
 from edgora.compute.runtimes.wasi.engine import engine_id, shared_engine
 from edgora.compute.runtimes.wasi.execution import Code
 from edgora.compute.stop import Stop, Stopped
+from edgora.systems import lock_file
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.tasks.module import BadModule
 
@@ -50,8 +50,8 @@ class CodeCache:
     def __init__(self, folder: Path | None, folder_bytes: int, *, portable: bool = False) -> None:
         self._mark = PORTABLE_MARK if portable else ""
         self._parent, self._folder_bytes = folder, folder_bytes
-        self._loaded: OrderedDict[bytes, Code] = OrderedDict()
-        self._refusals: OrderedDict[bytes, tuple[type[EdgoraError], str, str | None]] = OrderedDict()
+        self._loaded = LRUCache[bytes, Code](_LOADED)
+        self._refusals = FIFOCache[bytes, tuple[type[EdgoraError], str, str | None]](_REFUSALS)
         self._lock = threading.Lock()
 
     @cached_property
@@ -98,9 +98,6 @@ class CodeCache:
     def _keep(self, digest: bytes, code: Code) -> Code:
         with self._lock:
             self._loaded[digest] = code
-            self._loaded.move_to_end(digest)
-            if len(self._loaded) > _LOADED:
-                self._loaded.popitem(last=False)
         return code
 
     def _make(self, digest: bytes, path: Path, make: Callable[[Path], None]) -> Code:
@@ -112,8 +109,6 @@ class CodeCache:
         except (BadModule, OverLimits) as error:
             with self._lock:
                 self._refusals[digest] = type(error), error.detail, error.fix
-                if len(self._refusals) > _REFUSALS:
-                    self._refusals.popitem(last=False)
             raise
         finally:
             part.unlink(missing_ok=True)
@@ -135,9 +130,8 @@ def exclusive(path: Path, stop: Stop) -> Iterator[None]:
     while not stop.asked:
         with path.open("ab") as file:
             held = False
-            with suppress(BlockingIOError, FileNotFoundError):
-                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                held = os.path.samestat(os.fstat(file.fileno()), path.stat())  # its last holder may have removed it
+            with suppress(FileNotFoundError):  # its last holder may have removed it
+                held = lock_file(file.fileno(), wait=False) and os.path.samestat(os.fstat(file.fileno()), path.stat())
             if held:
                 try:
                     yield
