@@ -6,7 +6,9 @@ from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
-from edgora.user_files import read_text
+from edgora.tables.names import name_key
+from edgora.tables.reader import Table
+from edgora.user_files import SMALL_FILE_BYTES
 from edgora.wire.chain.settlement import (
     MAX_GAS,
     MAX_LINES,
@@ -89,11 +91,14 @@ def write_csv(path: Path, gas: Mapping[BatchSize, int]) -> None:
 
 def read_csv(path: Path) -> dict[BatchSize, int]:
     """Read what `write_csv` wrote. Raises Refused."""
-    rows = csv.DictReader(read_text(path, "--check").splitlines())
-    try:
-        gas = {BatchSize(*(int(row[key]) for key in BatchSize._fields)): int(row["gas"]) for row in rows}
-    except (KeyError, TypeError, ValueError, csv.Error):
-        gas = {}
+    table, names = Table(path, str(path), "--check", SMALL_FILE_BYTES), (*BatchSize._fields, "gas")
+    gas = {}
+    if start := next((start for start in table.head() if {*names} <= {*map(name_key, start.cells)}), None):
+        table.begin(start)
+        columns = [list(map(name_key, start.cells)).index(name) for name in names]
+        for line, cells in table.rows():
+            *size, used = (round(table.number(cells[index], line, index, least=0)) for index in columns)
+            gas[BatchSize(*size)] = used
     if not gas or min(gas.values()) <= 0:
         detail = f"{path} is no table with whole numbers under tasks, users, validators and gas"
         raise Refused(detail, field="--check", fix="give the gas.csv of `edgora gas --sweep ... --out DIR`")

@@ -7,9 +7,6 @@
 
 A list fills its column, and a scalar fills only the first row. A field of `params` has the heading `params.NAME`. A
 matrix takes several columns: `gain[0]`, `gain[1]` and so on. `edgora draw PROBLEM --out FILE.csv` writes an example.
-
-The reader accepts commas, semicolons or tabs as separators, decimal commas, marks between thousands, headings in any
-letter case, and title lines above the headings. A column of remarks and a last row of totals are skipped with a warning.
 """
 
 import csv
@@ -18,22 +15,30 @@ import io
 import logging
 import math
 import re
-from collections.abc import Callable, Collection, Mapping, Sequence
-from functools import cache, partial
+from collections.abc import Collection, Mapping, Sequence
 from itertools import zip_longest
 from typing import Any
 
 import msgspec
 
-from edgora.allocator.formats.names import name_key
-from edgora.allocator.formats.numerals import column_marks, is_totals_row, readings, usual_mark
+from edgora.tables.names import name_key
+from edgora.tables.numerals import to_float
+from edgora.tables.reader import ARCHIVES, Table
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.extras import install_command
 
-__all__ = ["detect_separator", "parquet_to_csv", "read_csv", "to_csv", "with_decimal_point"]
+__all__ = ["MAX_FILE_BYTES", "PACKED", "as_csv", "read_csv", "to_csv"]
 
+MAX_FILE_BYTES = 2**29
+"""The limit for an instance or a solution. The largest instance has 20 million numbers of 20 characters."""
+PACKED = (b"PAR1", *ARCHIVES)
+"""How Parquet, gzip and workbooks begin."""
 _log = logging.getLogger(__name__)
-_REMARKS = re.compile(r"(note|remark|comment|description)s?", re.IGNORECASE)
+_REMARKS = re.compile(r"(.*[ _])?(note|remark|comment|description)s?|(task[ _]?)?(name|label|id)|task", re.IGNORECASE)
+_PROSE = re.compile(
+    r"(?!(yes|no|not|never|only|true|false)\b)(?=.*[^\W\d]{3})(?![\d.,]+ )\S+ .+", re.IGNORECASE | re.DOTALL
+)
+"""Several words that begin neither with a number nor with an answer."""
 _IMPLIED_FIELDS = ("problem", "version")  # each has only one allowed value, so it needs no column
 _MAX_PARQUET_CELLS = 50_000_000
 """A small file can hold billions of equal cells. The largest instance has 20 million."""
@@ -61,15 +66,16 @@ def to_csv(document: Mapping[str, Any]) -> str:
     return text.getvalue()
 
 
-def read_csv(text: str, kind: type[Any], what: str) -> dict[str, Any]:
-    """Convert CSV text to a JSON-like document for the Struct `kind`.
+def read_csv(data: bytes, kind: type[Any], what: str) -> dict[str, Any]:
+    """Convert a table to a JSON-like document for the Struct `kind`.
 
     `what` names the file in error messages. Raises Refused naming line, column and fix.
     """
-    separator, rows = _read_rows(text, what)
+    data = data.encode() if isinstance(data, str) else data
+    table = Table(as_csv(data, what), what, "$", MAX_FILE_BYTES)
     field_types = {field.encode_name: msgspec.inspect.type_info(field.type) for field in msgspec.structs.fields(kind)}
-    heading_row = next((index for index, (_, cells) in enumerate(rows) if _is_heading(cells, field_types)), None)
-    if heading_row is None:
+    start = next((start for start in table.head() if _is_heading(start.cells, field_types)), None)
+    if start is None:
         detail = f"{what} is neither a JSON document nor a table: no line names its columns"
         raise Refused(detail, field="$", fix=f"name them as the fields: {', '.join(field_types)}")
     absent: dict[str, Any] = {"seed": None, "params": {}}  # for a hand-written table, which no seed has drawn
@@ -81,13 +87,14 @@ def read_csv(text: str, kind: type[Any], what: str) -> dict[str, Any]:
         for name, info in field_types.items()
         if name in required and isinstance(info, msgspec.inspect.LiteralType)
     }
-    heading_line, headings = rows[heading_row]
-    where = f"{what}, line {heading_line}"
-    body = _without_totals(rows[heading_row + 1 :], headings, field_types, what)
+    table.begin(start)
+    headings, where = table.headings, table.where(start.line)
+    texts = [name for name, kind in field_types.items() if msgspec.inspect.StrType in _leaves(kind)]
+    body = list(table.rows([position for position, heading in enumerate(headings) if _match_name(heading, texts)]))
     seen = set()
     # The columns of a matrix are appended to its rows, so they are taken in the order of their indices.
     for position, heading in sorted(enumerate(headings), key=lambda column: _matrix_column(column[1]) or 0):
-        column = [(line, cells[position] if position < len(cells) else "") for line, cells in body]
+        column = [(line, cells[position]) for line, cells in body]
         while column and not column[-1][1]:  # drop the empty cells at the end
             column.pop()
         if not column:
@@ -102,13 +109,8 @@ def read_csv(text: str, kind: type[Any], what: str) -> dict[str, Any]:
         if target in seen:
             raise Refused(f"{where}: there are two columns {heading}", field=heading, fix="leave one out")
         seen.add(target)
-        if _holds_names(field_types[name]):
-            parse: Callable[[str, str], int | float | str] = partial(_parse_name, heading=heading)
-        else:
-            own, every = (cell for _, cell in column), (cell for _, cells in body for cell in cells)
-            marks = cache(partial(column_marks, own, every, separator))
-            parse = partial(_parse_cell, heading=heading, separator=separator, marks=marks)
-        values = [parse(cell, f"{what}, line {line}: {heading}") for line, cell in column]
+        leaves = _leaves(field_types[name], param)
+        values = [_parse_cell(table, cell, line, position, leaves) for line, cell in column]
         if matrix_column is not None:
             matrix = document.setdefault(name, [[] for _ in values])
             if len(values) != len(matrix):
@@ -123,80 +125,24 @@ def read_csv(text: str, kind: type[Any], what: str) -> dict[str, Any]:
     return document
 
 
-def _without_totals(
-    rows: Sequence[tuple[int, list[str]]],
-    headings: Sequence[str],
-    field_types: Mapping[str, msgspec.inspect.Type],
-    what: str,
-) -> Sequence[tuple[int, list[str]]]:
-    """Leave out the rows of totals at the end. Raises Refused for one among the others, or one that may be a task."""
-    texts = [name for name, kind in field_types.items() if _holds_names(kind)]
-    named = [position for position, heading in enumerate(headings) if _match_name(heading, texts)]
-    labelled = [index for index, (_, cells) in enumerate(rows) if is_totals_row(cells)]
-    others = [cells for _, cells in rows if not is_totals_row(cells)] if labelled else []
-    sums = _column_sums(others)
-
-    def names_of(index: int) -> list[str]:
-        cells = rows[index][1]
-        return [cells[position] for position in named if position < len(cells) and cells[position]]
-
-    # Beside another name, `sum` may be a task, so such a row must add up in every column.
-    doubtful = {index for index in labelled if not all(is_totals_row([name]) for name in names_of(index))}
-    totals = {index for index in labelled if _adds_up(rows[index][1], sums, in_all=index in doubtful)}
-    end = len(rows)
-    while end - 1 in totals:
-        end -= 1
-        _log.warning("%s, line %d is skipped as a row of totals", what, rows[end][0])
-    for index in (index for index in labelled if index < end):
-        line, names = rows[index][0], names_of(index)
-        if index in totals:
-            raise Refused(f"{what}, line {line} is a row of totals among the others", field="$", fix="remove the row")
-        if names and index not in doubtful:
-            detail = f"{what}, line {line} is called {names[0]!r}, but does not add up the other rows"
-            raise Refused(detail, field="$", fix="remove it if it is a row of totals, or else give it another name")
-    return rows[:end]
-
-
-def _column_sums(rows: Sequence[Sequence[str]]) -> list[list[float]]:
-    """Return each column's sum and mean, with either decimal mark."""
-    found = []
-    for column in zip_longest(*rows, fillvalue=""):
-        numbers = [each for each in map(readings, filter(None, column)) if each]
-        sums = [sum(_number(each.get(mark) or min(each.values())) for each in numbers) for mark in ".,"]
-        found.append([*sums, *(total / len(numbers) for total in sums)] if numbers else [])
-    return found
-
-
-def _number(text: str) -> float:
-    return float(text) if re.match(r"[-+]?\.?\d", text) else math.nan
-
-
-def _adds_up(cells: Sequence[str], sums: Sequence[Sequence[float]], *, in_all: bool) -> bool:
-    """Whether all numbers of a row, or else most, are their column's sum or mean. A spreadsheet shows those rounded."""
-    matches = [
-        any(math.isclose(_number(text), total, rel_tol=0.005) for text in found.values() for total in totals)
-        for cell, totals in zip(cells, sums, strict=False)
-        if cell and (found := readings(cell))
-    ]
-    return all(matches) or (not in_all and 2 * sum(matches) > len(matches))
-
-
-def _holds_names(kind: msgspec.inspect.Type) -> bool:
-    """Whether a field takes any text, or a list of texts."""
+def _leaves(kind: msgspec.inspect.Type, param: str = "") -> set[type]:
+    """Return the kinds of the single values that a field takes, or its entry `param`."""
     if isinstance(kind, msgspec.inspect.UnionType):
-        return any(map(_holds_names, kind.types))
+        return {leaf for each in kind.types for leaf in _leaves(each)}
     if isinstance(kind, msgspec.inspect.CollectionType):
-        return _holds_names(kind.item_type)
-    return isinstance(kind, msgspec.inspect.StrType)
+        return _leaves(kind.item_type)
+    if isinstance(kind, msgspec.inspect.StructType):
+        return next((_leaves(field.type) for field in kind.fields if field.encode_name == param), {type(kind)})
+    return {type(kind)}
 
 
 def _is_remarks(heading: str, cells: Sequence[str], names: Collection[str]) -> bool:
-    """Whether a column is called so or holds words. Numbers, or a heading like a field's, may be a misspelt field."""
+    """Whether a column is called so or holds prose. Numbers and single words, such as `no`, could change the problem."""
     if _REMARKS.fullmatch(heading):
         return _match_name(heading, names) is None
     if difflib.get_close_matches(_field_name(heading).casefold(), [name.casefold() for name in names], 1, cutoff=0.75):
         return False
-    return not any(re.fullmatch(r"[-+.,]*\d[-+\d.,eE ]*", cell) for cell in cells)
+    return all(map(_PROSE.fullmatch, filter(None, cells)))
 
 
 def _parse_heading(
@@ -217,11 +163,14 @@ def _parse_heading(
     # A field's exact name can be wrong too, such as `params` without `.NAME`. Do not suggest it as its own fix.
     similar = difflib.get_close_matches(prefix.casefold(), set(field_types) - {heading}, 1)
     fix = f"perhaps {similar[0]}" if similar else f"fields are {', '.join(field_types)}"
+    fix += "; if it does not change the problem, call it `note`"
     raise Refused(f"{where}: {heading} is not a field", field=heading, fix=fix)
 
 
-def parquet_to_csv(data: bytes, what: str) -> str:
-    """Convert a Parquet file to CSV text for `read_csv`."""
+def as_csv(data: bytes, what: str) -> bytes:
+    """Convert a Parquet file to CSV, and return any other file as it is."""
+    if not data.startswith(b"PAR1"):
+        return data
     try:
         from pyarrow import ArrowException, parquet
     except ImportError:
@@ -239,31 +188,7 @@ def parquet_to_csv(data: bytes, what: str) -> str:
         raise Refused(f"{what} is not a complete Parquet file: {error}", field="$") from None
     text = io.StringIO()
     csv.writer(text).writerows([columns, *zip(*columns.values(), strict=True)])
-    return text.getvalue()
-
-
-def detect_separator(text: str) -> str:
-    """Detect the cell separator of CSV text. A first line such as Excel's `sep=;` takes precedence."""
-    declared = re.match(r"sep=(.)\r?\n", text)
-    if declared:
-        return declared[1]
-    sample = text[:20_000]
-    separator = max("\t;,", key=sample.count)
-    if separator == "," and sample.count(";") * 3 > sample.count(","):
-        return ";"  # that many semicolons separate the cells, so the commas are decimal commas
-    return separator
-
-
-def _read_rows(text: str, what: str) -> tuple[str, list[tuple[int, list[str]]]]:
-    """Return the separator, and the non-empty rows as (line number, cells)."""
-    separator = detect_separator(text)
-    reader = csv.reader(io.StringIO(text), delimiter=separator)
-    try:
-        rows = [(reader.line_num, [cell.strip() for cell in cells]) for cells in reader]
-    except csv.Error as error:
-        detail = f"{what} is neither a JSON document nor a table: line {reader.line_num}: {error}"
-        raise Refused(detail, field="$") from None
-    return separator, [(line, cells) for line, cells in rows if any(cells)]
+    return text.getvalue().encode()
 
 
 def _match_name(heading: str, names: Collection[str]) -> str | None:
@@ -290,47 +215,29 @@ def _matrix_column(heading: str) -> int | None:
     return None if match is None else int(match[1])
 
 
-def _parse_name(cell: str, where: str, heading: str) -> int | float | str:
-    """A whole number stays one, because tasks and servers are then taken in ascending order."""
+def _parse_cell(table: Table, cell: str, line: int, column: int, leaves: set[type]) -> int | float | str:
     if not cell:
-        raise Refused(f"{where} has an empty cell between values", field=heading)
-    number = re.fullmatch(r"([-+]?\d{1,19})([.,]0+)?", cell)
-    return cell if number is None else int(number[1])
-
-
-def _parse_cell(
-    cell: str, where: str, heading: str, separator: str, marks: Callable[[], set[str]]
-) -> int | float | str:
-    """`marks` returns the decimal marks of the cell's column, which tell what `1,250` means."""
-    if not cell:
-        raise Refused(f"{where} has an empty cell between values", field=heading)
-    text = with_decimal_point(cell, separator)
-    numbers = {} if cell.isdecimal() else readings(cell)
-    if len(set(numbers.values())) == 1:
-        text = next(iter(numbers.values()))
-    elif numbers and len(marks()) == 1:
-        text = numbers[min(marks())]
-    elif numbers and usual_mark(separator) not in cell:
-        detail = f"{where} is {cell!r}, which may be {' or '.join(numbers.values())}"
-        raise Refused(detail, field=heading, fix="write it without thousands marks")
-    try:
-        number = float(text)
-    except ValueError:
-        if cell[:1].isdigit() or cell[:1] in "+-":
-            detail = f"{where} is {cell!r:.60}, which is not a number"
-            raise Refused(detail, field=heading, fix="write only the number, without a unit") from None
+        heading = table.headings[column]
+        raise Refused(f"{table.where(line)}: {heading} has an empty cell between values", field=heading)
+    if msgspec.inspect.StrType in leaves:
+        # A whole number stays one, because tasks and servers are then taken in ascending order.
+        whole = re.fullmatch(r"([-+]?\d{1,19})([.,]0+)?", cell)
+        return cell if whole is None else int(whole[1])
+    text = table.plain(cell, line, column)
+    if math.isnan(number := to_float(text)):
+        if leaves <= {msgspec.inspect.IntType, msgspec.inspect.FloatType, msgspec.inspect.NoneType}:
+            raise table.refusal(cell, line, column, "is not a number", "write only a number, without a unit")
         return cell
     if text.lstrip("+-").isdecimal() and abs(number) <= 2**63:
         return int(text)  # exact: a long seed has more digits than a float
     return int(number) if number.is_integer() and abs(number) < 2**53 else number  # floats are exact below 2^53
 
 
-def with_decimal_point(cell: str, separator: str) -> str:
-    """Replace a decimal comma in the cell with a point."""
-    return cell.replace(",", ".") if separator != "," and cell.count(",") == 1 and "." not in cell else cell
-
-
 def _axes(kind: msgspec.inspect.Type) -> int:
     """Return the number of axes: 0 for a scalar, 1 for a list, 2 for a matrix."""
     union = kind.types if isinstance(kind, msgspec.inspect.UnionType) else (kind,)
     return max((1 + _axes(t.item_type) for t in union if isinstance(t, msgspec.inspect.CollectionType)), default=0)
+
+
+def parquet_to_csv(data: bytes, what: str) -> str:
+    return as_csv(data, what).decode()

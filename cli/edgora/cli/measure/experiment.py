@@ -27,6 +27,7 @@ from edgora.cli.research.learning import seed_range
 from edgora.cli.research.papers import limit_to_one_thread
 from edgora.cli.waiting import retry_until_available
 from edgora.wire.errors import Refused
+from edgora.wire.text import format_ms
 from edgora.wire.urls import shown_url
 
 if TYPE_CHECKING:
@@ -283,18 +284,10 @@ def _progress_reporter(status: Status) -> "Callable[[SweepProgress], None]":
 
     def report(update: "SweepProgress") -> None:
         nonlocal last_printed
-        line = f"{update.done:,} of {update.total:,} pieces, {_format_duration(update.left_s)} left"
+        line = f"{update.done:,} of {update.total:,} pieces, {format_ms(1000 * round(update.left_s))} left"
         status.update(line)
         if not progress.is_terminal and time.monotonic() - last_printed >= _LOG_INTERVAL_S:
             last_printed = time.monotonic()
             progress.print(line, highlight=False)
 
     return report
-
-
-def _format_duration(seconds: float) -> str:
-    minutes, remainder_s = divmod(round(seconds), 60)
-    hours, minutes = divmod(minutes, 60)
-    if hours:
-        return f"{hours} h {minutes} min"
-    return f"{minutes} min {remainder_s} s" if minutes else f"{remainder_s} s"

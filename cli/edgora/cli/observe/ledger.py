@@ -8,10 +8,11 @@ from typing import Annotated
 import typer
 
 from edgora.cli.observe.ledger_model import Diagnosis, diagnose
-from edgora.cli.observe.top_model import format_duration, format_tokens, short_hex
+from edgora.cli.observe.top_model import format_tokens, short_hex
 from edgora.cli.observe.top_source import NodePoller, query_nodes
 from edgora.cli.options import TIMEOUT_S, NodeUrls, Timeout
 from edgora.cli.output import CommandResult, build_table, cli_command
+from edgora.client.tools import format_ms
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 
@@ -87,7 +88,7 @@ def ledger_blocks(
     rows = [
         (
             f"{block.height:,}",
-            format_duration(max(0, info.time_ms - block.time_ms)),
+            format_ms(max(0, info.time_ms - block.time_ms)),
             _server_id(block, block.proposer),
             ", ".join(f"{count} {kind}" for kind, count in block.kinds.items()) or "-",
             block.refused or "-",
@@ -142,7 +143,7 @@ def ledger_work(
             ", ".join(f"{grant.server}: {grant.power}" for grant in work_round.grants),
             work_round.policy if work_round.proposer is None else f"{work_round.policy}, by {work_round.proposer}",
             "open" if work_round.winner is None else work_round.winner,
-            "-" if work_round.took_ms is None else format_duration(work_round.took_ms),
+            "-" if work_round.took_ms is None else format_ms(work_round.took_ms),
             ", ".join(map(str, work_round.orphans)) or "-",
             "-" if work_round.published is None else work_round.published,
         )

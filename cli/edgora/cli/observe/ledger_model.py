@@ -7,8 +7,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
-from edgora.cli.observe.top_model import StatusProbe, format_duration
+from edgora.cli.observe.top_model import StatusProbe
 from edgora.cli.output import sanitise
+from edgora.client.tools import format_ms
 from edgora.wire import rest
 from edgora.wire.troubles import Trouble
 
@@ -105,7 +106,7 @@ def diagnose(nodes: Sequence[StatusProbe], found: rest.Tolerance) -> Diagnosis:
     last_block = f"Block {newest.committed_height:,} is the last one."
     stalled = "No block can be ordered"
     if newest.pool_txs:
-        stalled += f", and transactions have been waiting for {format_duration(newest.waiting_since_ms)}"
+        stalled += f", and transactions have been waiting for {format_ms(newest.waiting_since_ms)}"
     fix: str | None = None
     if len(voting) < quorum:
         sentence = f"{stalled}: {len(voting)} of {len(rows)} validators can vote, {quorum} are needed. {last_block}"
@@ -138,7 +139,7 @@ def diagnose(nodes: Sequence[StatusProbe], found: rest.Tolerance) -> Diagnosis:
 
 def _describe_cause(row: ValidatorRow) -> str:
     where = f" ({row.url})" if row.url else ""
-    heard = "" if row.heard_ms is None else f"; last heard {format_duration(row.heard_ms)} ago"
+    heard = "" if row.heard_ms is None else f"; last heard {format_ms(row.heard_ms)} ago"
     return f"validator {row.index}{where}: {row.says}{heard}"
 
 

@@ -30,7 +30,6 @@ __all__ = [
     "StatusProbe",
     "TaskRow",
     "VoterRow",
-    "format_duration",
     "format_tokens",
     "json_document",
     "round_rows",
@@ -120,20 +119,6 @@ class Picture(msgspec.Struct, frozen=True, kw_only=True):
 def short_hex(hexadecimal: str) -> str:
     """Abbreviate a hex digest to "0x" and eight digits."""
     return sanitise(hexadecimal[:10])
-
-
-def format_duration(ms: int) -> str:
-    """Format a duration compactly, such as 250ms, 1.5s, 3m07 or 2h05."""
-    if ms < 0:
-        return "0ms"
-    if ms < 1_000:
-        return f"{ms}ms"
-    if ms < 60_000:
-        return f"{ms / 1000:.1f}s"
-    minutes = ms // 60_000
-    if minutes < 60:
-        return f"{minutes}m{ms // 1000 % 60:02d}"
-    return f"{minutes // 60}h{minutes % 60:02d}"
 
 
 def format_tokens(wei: str | int) -> str:

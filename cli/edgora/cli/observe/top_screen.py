@@ -20,7 +20,6 @@ from edgora.cli.observe.top_model import (
     Picture,
     RoundRow,
     ServerRow,
-    format_duration,
     format_tokens,
     round_rows,
     server_rows,
@@ -29,6 +28,7 @@ from edgora.cli.observe.top_model import (
     voter_rows,
 )
 from edgora.cli.output import format_gwei, sanitise
+from edgora.client.tools import format_ms
 from edgora.wire import rest
 from edgora.wire.tasks.classes import short_name
 from edgora.wire.units import shown_price
@@ -182,9 +182,7 @@ def _tasks_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
     recent_tasks = picture.lately
     under_way = task_rows(picture.under_way, now_ms)
     ended = task_rows((task for task in recent_tasks if task.state in ENDED), now_ms)
-    waiting = f"{len(under_way)} under way" + (
-        f", oldest since {format_duration(under_way[0].age_ms)}" if under_way else ""
-    )
+    waiting = f"{len(under_way)} under way" + (f", oldest since {format_ms(under_way[0].age_ms)}" if under_way else "")
     yield _title(Panel.TASKS, f"{waiting}; {len(ended)} of the newest {len(recent_tasks)} have ended")
     if not under_way and not ended:
         yield Text("no task yet: `edgora submit FILE --kernel sobel` makes one", style="dim")
@@ -193,7 +191,7 @@ def _tasks_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
         (
             short_hex(row.id),
             Text(row.state, style=_STATE_STYLES.get(row.state, "red" if row.state in ENDED else "magenta")),
-            format_duration(row.age_ms),
+            format_ms(row.age_ms),
             row.kernel,
             f"{row.source}>{'?' if row.executor is None else row.executor}",
             f"{row.fuel_limit:,}",
@@ -264,7 +262,7 @@ def _ledger_panel(picture: Picture, narrow: bool) -> Iterable[RenderableType]:
             str(row.index),
             Text("primary" if row.primary else "backup") if row.connected else Text("silent", style="bold red"),
             "yes" if row.voted else "no",
-            "-" if row.heard_ms is None else format_duration(row.heard_ms),
+            "-" if row.heard_ms is None else format_ms(row.heard_ms),
             f"{row.height:,}",
             str(row.view),
             row.waits_for,

@@ -13,7 +13,6 @@ from typing import Annotated
 import typer
 
 from edgora.cli.local_defaults import IfNeeded, announced
-from edgora.cli.observe.top_model import format_duration
 from edgora.cli.options import LOCAL_RPC_URL, GenesisId, KeyFile, NodeUrls, RpcUrl, nodes_or_local
 from edgora.cli.output import CommandResult, build_table, cli_command, print_wrapped, progress
 from edgora.cli.use.end_notice import warn_if_contract_ends
@@ -29,7 +28,7 @@ from edgora.cli.use.payments import (
 from edgora.cli.use.refunds import refund_locks
 from edgora.cli.use.ue_client import open_client, open_wallet, published_block
 from edgora.client import Client
-from edgora.client.tools import Pins, edgora_home, export_wallet, import_wallet, other_region_address
+from edgora.client.tools import Pins, edgora_home, export_wallet, format_ms, import_wallet, other_region_address
 from edgora.wire import rest
 from edgora.wire.chain.coins import format_ether, parse_address, parse_wei
 from edgora.wire.consortium.genesis import Genesis
@@ -161,7 +160,7 @@ def wallet_deposit(
         payment = contract.transact(f"deposit for 0x{ue.hex()}", "depositFor", ue, wei=wei, yes=yes, remember=True)
         account = contract.run(contract.chain.account(ue))
         lag_s = client.get("/v1/info", rest.Info).chain_lag_s
-        progress.print(f"it counts once its block is deep enough: on this chain after {format_duration(1000 * lag_s)}")
+        progress.print(f"it counts once its block is deep enough: on this chain after {format_ms(1000 * lag_s)}")
         total_deposits = account.balance + account.spent
         timeout_s = _MIN_DEPOSIT_WAIT_S + 2 * lag_s
         try:

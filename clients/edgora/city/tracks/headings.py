@@ -1,23 +1,21 @@
 """Finds the columns of a table of positions: by their headings, by the scenario's `columns`, or by a published layout."""
 
-import csv
 import re
 from collections.abc import Mapping, Sequence
 from typing import Literal, NamedTuple
 
-from edgora.allocator.formats.spreadsheets import detect_separator
 from edgora.city.tracks.points import DEGREES, FIELD, METRES
+from edgora.tables import quantities
+from edgora.tables.reader import HeadLine, Table
 from edgora.wire.errors import Refused
 
-__all__ = ["HEAD_LINES", "SECONDS", "Columns", "Role", "Table", "find_table", "name_and_unit"]
+__all__ = ["SECONDS", "Columns", "Layout", "Role", "find_layout", "name_and_unit"]
 
 Role = Literal["who", "time", "date", "x", "y", "latitude", "longitude"]
 Columns = Mapping[Role, str | int]
 """A heading, or a number from 1. An empty text says that there is no such column."""
 
-HEAD_LINES = 20
-"""The headings must appear within this many lines."""
-SECONDS = {"s": 1.0, "ms": 1e-3, "us": 1e-6, "ns": 1e-9, "min": 60.0, "h": 3600.0, "d": 86_400.0}
+SECONDS = {unit: float(size) for unit, size in quantities.SECONDS.items()}
 _SPELLINGS = {
     "m": "meter metre", "km": "kilometer kilometre", "ft": "feet", "mi": "mile", DEGREES: "deg degree °",
     "s": "sec second", "ms": "msec milli millisecond", "us": "μs usec micro microsecond",
@@ -40,10 +38,8 @@ _T_DRIVE = re.compile(r"\d+,2008-02-\d\d \d\d:\d\d:\d\d,[\d.]+,[\d.]+\s*")
 _GEOLIFE_TITLE_LINES = 6
 
 
-class Table(NamedTuple):
-    layout: str
-    separator: str
-    lines_above: int
+class Layout(NamedTuple):
+    name: str
     headings: Sequence[str]
     """Empty if the file has none."""
     groups: Sequence[Mapping[Role, int]]
@@ -67,22 +63,23 @@ def name_and_unit(heading: str) -> tuple[str, str]:
     return ("time", "ms") if name in _IN_MS else (name, _UNITS.get(unit, unit))
 
 
-def find_table(head: Sequence[str], columns: Columns, file: str) -> Table:
-    """`head` has the file's first lines. Raises Refused."""
-    if head and head[0].startswith("Geolife trajectory") and not columns:
-        return Table("Geolife", ",", _GEOLIFE_TITLE_LINES, (), [{"latitude": 0, "longitude": 1, "date": 5, "time": 6}])
-    if head and _T_DRIVE.fullmatch(head[0]) and not columns:
-        return Table("T-Drive", ",", 0, (), [{"who": 0, "time": 1, "longitude": 2, "latitude": 3}])
-    for separator in dict.fromkeys((detect_separator("".join(head)), *",;\t ")):
-        for above, line in enumerate(head):
-            cells = next(csv.reader([line.lstrip("# ")], delimiter=separator, skipinitialspace=True), [])
-            if group := _group(cells, columns):
-                if re.fullmatch(r"[-+\d.,eE ]+", cells[group.get("x", group.get("longitude", 0))]):
-                    return Table("a table", separator, above, (), [group])
-                return Table("a table", separator, above + 1, cells, [group, *_further_groups(cells, group)])
+def find_layout(table: Table, columns: Columns) -> Layout:
+    """Begin the table at its headings or its first row. Raises Refused."""
+    first, file = "".join(table.first_lines[:1]), table.name
+    if first.startswith("Geolife trajectory") and not columns:
+        table.begin(HeadLine(_GEOLIFE_TITLE_LINES + 1, [""] * 7, ","), has_headings=False)
+        return Layout("Geolife", (), [{"latitude": 0, "longitude": 1, "date": 5, "time": 6}])
+    if _T_DRIVE.fullmatch(first) and not columns:
+        table.begin(next(table.head()), has_headings=False)
+        return Layout("T-Drive", (), [{"who": 0, "time": 1, "longitude": 2, "latitude": 3}])
+    for start in table.head():
+        if group := _group(start.cells, columns):
+            is_row = re.fullmatch(r"[-+\d.,eE ]+", start.cells[group.get("x", group.get("longitude", 0))])
+            table.begin(start, has_headings=not is_row)
+            return Layout("a table", table.headings, [group, *_further_groups(table.headings, group)])
     if named := [column for column in columns.values() if column != ""]:
         detail = f"{file} has no line with a position and the columns {', '.join(map(repr, named))}"
-        raise Refused(detail, field=f"{FIELD}.columns", fix=f"it begins with {''.join(head[:1]).strip()[:100]!r}")
+        raise Refused(detail, field=f"{FIELD}.columns", fix=f"it begins with {first.strip()[:100]!r}")
     fix = "begin it with a line such as `user,time,x,y`, or give columns = { who = 1, time = 2, latitude = 3, longitude = 4 }"
     raise Refused(f"{file} has no line that names columns of positions", field=FIELD, fix=fix)
 

@@ -1,10 +1,8 @@
 """Reads a file or a folder of positions, whatever its layout, into tracks in seconds and metres."""
 
-import gzip
 import math
-import zlib
 from array import array
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,8 +14,9 @@ from edgora.city.tracks.markup import read_xml
 from edgora.city.tracks.movements import is_ns2, read_bonnmotion, read_ns2
 from edgora.city.tracks.points import DEGREES, FIELD, METRES, Found, PlaceRow, Rows
 from edgora.city.tracks.tables import read_table
+from edgora.tables.reader import Table, read_whole
 from edgora.wire.errors import Refused
-from edgora.wire.text import decode_text, three_digits
+from edgora.wire.text import three_digits
 
 __all__ = ["MAX_BYTES", "PlaceTable", "Tracks", "project", "read_place_table", "read_tracks"]
 
@@ -65,8 +64,9 @@ class PlaceTable(NamedTuple):
     in_degrees: bool
     rows: list[list[PlaceRow]]
     """Those of each place."""
-    headings: tuple[str, ...]
-    """Those of the rows' cells."""
+    table: Table
+    unread: Mapping[int, str]
+    """As `Found.unread`."""
     skipped: int
     """The rows without a position."""
 
@@ -87,7 +87,7 @@ def read_tracks(
     if path.is_dir():
         found = _read_folder(path, columns or {}, time_unit_s)
     else:
-        found = _read_file(path, _read_text(path), columns or {}, time_unit_s)
+        found = _read_file(path, columns or {}, time_unit_s)[0]
     tracks = [np.array(values).reshape(-1, 3) for values in found.rows.values()]
     if not tracks:
         raise Refused(f"{path} has no positions", field=FIELD, fix="name a file with at least one")
@@ -140,7 +140,8 @@ def read_tracks(
 def read_place_table(path: Path, columns: Columns, unit: str | None) -> PlaceTable:
     """Raises Refused."""
     placed: list[PlaceRow] = []
-    found = read_table(_read_text(path), str(path), {"who": "", "time": "", "date": "", **columns}, placed=placed)
+    table = _open(path)
+    found = read_table(table, {"who": "", "time": "", "date": "", **columns}, placed=placed)
     rows = [np.array(values).reshape(-1, 3) for values in found.rows.values()]
     if not rows:
         raise Refused(f"{path} has no positions", field=FIELD, fix="name a file with at least one")
@@ -150,7 +151,7 @@ def read_place_table(path: Path, columns: Columns, unit: str | None) -> PlaceTab
     for row in placed:
         by_place.get(row.place, []).append(row)
     distinct, skipped = np.array(list(by_place)) * METRES.get(unit, 1.0), found.skipped + len(placed) - len(places)
-    return PlaceTable(distinct, unit == DEGREES, list(by_place.values()), found.unread, skipped)
+    return PlaceTable(distinct, unit == DEGREES, list(by_place.values()), table, found.unread, skipped)
 
 
 def project(places: Floats, origin: tuple[float, float]) -> Floats:
@@ -160,16 +161,23 @@ def project(places: Floats, origin: tuple[float, float]) -> Floats:
     return track[:, 1:]
 
 
-def _read_file(path: Path, text: str, columns: Columns, time_unit_s: float | None) -> Found:
-    is_xml, is_bonnmotion = text.lstrip().startswith("<"), ".movements" in path.name.lower()
+def _open(path: Path) -> Table:
+    return Table(path, str(path), FIELD, MAX_BYTES, has_comments=True)
+
+
+def _read_file(path: Path, columns: Columns, time_unit_s: float | None) -> tuple[Found, int]:
+    """Also return the length of the file's text."""
+    text = read_whole(path, str(path), FIELD, MAX_BYTES)
+    is_xml, is_bonnmotion, size = text.lstrip().startswith("<"), ".movements" in path.name.lower(), len(text)
     if not (is_xml or is_bonnmotion or is_ns2(text)):
-        return read_table(text, str(path), columns, time_unit_s)
+        del text
+        return read_table(_open(path), columns, time_unit_s), size
     if time_unit_s:
         detail = f"time_unit is {time_unit_s:g} s, but the format of {path} fixes the unit"
         raise Refused(detail, field=f"{FIELD}.time_unit", fix="leave it out")
     if columns:
         raise Refused(f"{path} is no table, so it has no columns", field=f"{FIELD}.columns", fix="leave them out")
-    return (read_xml if is_xml else read_ns2 if is_ns2(text) else read_bonnmotion)(text, str(path))
+    return (read_xml if is_xml else read_ns2 if is_ns2(text) else read_bonnmotion)(text, str(path)), size
 
 
 def _read_folder(folder: Path, columns: Columns, time_unit_s: float | None) -> Found:
@@ -179,12 +187,12 @@ def _read_folder(folder: Path, columns: Columns, time_unit_s: float | None) -> F
     rows: Rows = {}
     whole, size, stored = Found(rows, "", None), 0, sum(path.stat().st_size for path in files)
     for path in files:
-        size += len(text := _read_text(path))
+        found, length = _read_file(path, columns, time_unit_s)
+        size += length
         if max(size, stored) > MAX_BYTES:
             raise Refused(
                 f"{folder} has more than {MAX_BYTES >> 20} MiB", field=FIELD, fix="keep the files that you need"
             )
-        found = _read_file(path, text, columns, time_unit_s)
         if whole.layout and (found.layout, found.unit) != (whole.layout, whole.unit):
             raise Refused(
                 f"{path} has another layout or unit than {files[0]}", field=FIELD, fix="move one of them away"
@@ -251,28 +259,9 @@ def _summary(path: Path, found: Found, tracks: Sequence[Floats], *, has_times: b
         "if each row is a person, add a column `user`" * (not has_times and len(tracks) == 1 and len(metres) > 0),
         'such speeds are unusual: if its times are not seconds, give time_unit, such as "ms"' * bool(is_odd),
         f"rows without a position: {found.skipped:,}" * bool(found.skipped),
-        f"columns not read: {', '.join(map(repr, found.unread)):.200}" * bool(found.unread),
+        f"columns not read: {', '.join(map(repr, found.unread.values())):.200}" * bool(found.unread),
     )
     return "; ".join(filter(None, parts))
-
-
-def _read_text(path: Path) -> str:
-    try:
-        with path.open("rb") as file:
-            is_gzipped = file.read(2) == b"\x1f\x8b"
-            file.seek(0)
-            data = (gzip.GzipFile(fileobj=file) if is_gzipped else file).read(MAX_BYTES + 1)
-    except (OSError, EOFError, zlib.error) as error:
-        detail = f"{path} cannot be read: {getattr(error, 'strerror', None) or error}"
-        raise Refused(detail, field=FIELD, fix="name a CSV or GPX file") from None
-    if len(data) > MAX_BYTES:
-        raise Refused(f"{path} has more than {MAX_BYTES >> 20} MiB", field=FIELD, fix="keep the hours that you need")
-    if data.startswith(b"PK\x03\x04"):
-        raise Refused(f"{path} is a workbook or a ZIP archive", field=FIELD, fix="save it as CSV, or unpack it")
-    try:
-        return decode_text(data, str(path), FIELD)
-    except Refused:  # an old code page. It can only affect names, which merely tell tracks apart
-        return data.decode("latin-1")
 
 
 def _to_metres(tracks: Sequence[Floats], origin: tuple[float, float] | None) -> None:

@@ -6,8 +6,8 @@ from typing import NamedTuple
 import numpy as np
 
 from edgora.allocator.formats.arrays import Floats, Ints
-from edgora.allocator.formats.names import name_key
 from edgora.city.tracks.points import LEAST_UNIX_S
+from edgora.tables.names import check_spellings, name_key
 from edgora.wire.errors import Refused
 
 __all__ = ["NOBODY", "Recording", "find_senders", "on_tracks_clock", "recordings_of"]
@@ -58,8 +58,10 @@ def find_senders(cells: Sequence[str], ues: int, recordings: Sequence[Recording]
     # If tracks are named as their phones are numbered, the phones without a track of their own have names too.
     is_numbered = all(name == str(found[0]) for name, found in alike.items())
     numbers = {str(ue): [ue] for ue in range(ues) if is_numbered}
-    phones = {}
+    phones, spellings = {}, {name_key(name): name for name in exact}
     for cell, named in matches.items():
+        if named and cell not in exact:
+            check_spellings(spellings[name_key(cell)], cell, file, _FIELD)
         if len(found := named or numbers.get(name_key(cell), [])) != 1:
             files = " and ".join(recording.file for recording in recordings)
             fix = (

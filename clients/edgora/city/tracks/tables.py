@@ -1,97 +1,75 @@
 """Reads a table of positions, as spreadsheets, loggers and traffic simulators write it."""
 
-import csv
-import io
+import logging
 import math
 import re
 from array import array
 from collections.abc import Mapping, Sequence
-from itertools import chain, islice
 from typing import NoReturn
 
 import numpy as np
 
 from edgora.allocator.formats.arrays import Floats
-from edgora.allocator.formats.names import name_key
-from edgora.allocator.formats.spreadsheets import with_decimal_point
-from edgora.city.tracks.headings import HEAD_LINES, SECONDS, Columns, Role, Table, find_table, name_and_unit
-from edgora.city.tracks.points import (
-    CLOCK,
-    DEGREES,
-    FIELD,
-    LEAST_UNIX_S,
-    METRES,
-    Found,
-    PlaceRow,
-    Rows,
-    after_midnights,
-    number,
-    seconds,
-)
+from edgora.city.tracks.headings import SECONDS, Columns, Layout, Role, find_layout, name_and_unit
+from edgora.city.tracks.points import DEGREES, FIELD, LEAST_UNIX_S, METRES, Found, PlaceRow, Rows, largest
+from edgora.tables.names import check_spellings, name_key
+from edgora.tables.reader import Table
+from edgora.tables.times import CLOCK, after_midnights
 from edgora.wire.errors import Refused
 
 __all__ = ["read_table"]
 
+_log = logging.getLogger(__name__)
 _NUMBER = re.compile(r"[-+]?(\d{1,30}\.?\d*|\.\d+)([eE][-+]?\d\d?)?")
 _LIKE_A_TIME = re.compile(r".*(time|date|zeit|epoch|step|frame|tick|slot|second|minute|hour|edat)s?|time(?!zone).*")
 _LIKE_A_NAME = re.compile(
     r"(user|person|agent|subject|participant|individual|driver|car|taxi|bus|veh|ped|traj|trip|object).*"
 )
-_ERROR_CELL = re.compile(r"#([A-Z/0]+[!?]|N/A)")
-"""What a spreadsheet writes for a formula that failed. It begins like a comment."""
 _SINCE_1970 = frozenset(("", "utc", "unix", "epoch"))
-_SUMS = frozenset(("total", "grand total", "sum", "average", "mean"))
 _JUMP_FACTOR = 3
 """A column tells people apart if the steps within each of its values are so many times shorter."""
 
 
 def read_table(
-    text: str, file: str, columns: Columns, time_unit_s: float | None = None, placed: list[PlaceRow] | None = None
+    table: Table, columns: Columns, time_unit_s: float | None = None, placed: list[PlaceRow] | None = None
 ) -> Found:
     """Raises Refused, also if a column that would be left out looks like that of the people or of the times.
 
     Each row with a position is added to `placed`.
     """
-    lines = io.StringIO(text, newline="")
-    head = list(islice(lines, HEAD_LINES))
-    try:
-        table = find_table(head, columns, file)
-        said = table.unit_of("time")
-        if time_unit_s and SECONDS.get(said, time_unit_s) != time_unit_s:
-            detail = f"time_unit is {time_unit_s:g} s, but {file} gives its times in {said}"
-            raise Refused(detail, field=f"{FIELD}.time_unit", fix="leave it out")
-        reader = _Reader(table, time_unit_s)
-        rows = csv.reader(chain(head[table.lines_above :], lines), delimiter=table.separator, skipinitialspace=True)
-        for cells in rows:
-            reader.add(cells, f"{file}, line {table.lines_above + rows.line_num}")
-            if placed is not None and reader.place:
-                others = tuple(cells[index] if index < len(cells) else "" for index in reader.unread)
-                placed.append(PlaceRow(table.lines_above + rows.line_num, reader.place, others, table.separator))
-    except csv.Error as error:
-        raise Refused(f"{file} cannot be read: {error}", field=FIELD, fix="name a CSV or GPX file") from None
-    unread, tracks = tuple(table.headings[index] for index in reader.unread), reader.tracks
-    if not {"time", "date"} & {*table.groups[0], *columns}:
-        for heading in unread:
+    file, layout = table.name, find_layout(table, columns)
+    said = layout.unit_of("time")
+    if time_unit_s and SECONDS.get(said, time_unit_s) != time_unit_s:
+        detail = f"time_unit is {time_unit_s:g} s, but {file} gives its times in {said}"
+        raise Refused(detail, field=f"{FIELD}.time_unit", fix="leave it out")
+    reader = _Reader(table, layout, time_unit_s)
+    for line, cells in table.rows(has_free_end=not table.headings or len(table.headings) - 1 in reader.unread):
+        reader.add(cells, line)
+        if placed is not None and reader.place:
+            placed.append(PlaceRow(line, reader.place, cells))
+    unread, tracks = {index: table.headings[index] for index in reader.unread}, reader.tracks
+    if not {"time", "date"} & {*layout.groups[0], *columns}:
+        for heading in unread.values():
             if _LIKE_A_TIME.fullmatch(name_and_unit(heading)[0]):
                 raise _question(file, heading, "time", "may be the time")
     if "who" not in columns and reader.labels is not None and tracks:
         points = np.concatenate(list(tracks.values())).reshape(-1, 3)
-        for heading, labels in zip(unread, reader.labels, strict=True):
+        for heading, labels in zip(unread.values(), reader.labels, strict=True):
             if _tells_apart(heading, np.array(labels), points):
                 raise _question(file, heading, "who", "seems to tell people apart")
         is_numbered = all(any(map(str.isdigit, key.partition(" ")[2])) for key in tracks)
         if is_numbered and (np.diff(points[:, 0]) > 0).all():  # ids that each occur once count the points of one track
             tracks = {"": array("d", points.ravel())}
     if "who" not in columns:
-        _check_names(file, tracks)
-    unit = DEGREES if "latitude" in table.groups[0] else table.unit_of("x")
+        _join_spellings(file, tracks)
+    unit = DEGREES if "latitude" in layout.groups[0] else layout.unit_of("x")
     for axis in reader.axes:
-        said = table.unit_of(axis)
+        said = layout.unit_of(axis)
         if said.startswith("rad") or (axis in {"x", "y"} and (said != unit or said not in {"", DEGREES, *METRES})):
             detail = f"{file} gives {axis} in {said or 'no unit'!r}"
             raise Refused(detail, field=FIELD, fix=f"give both axes in one of {', '.join((*METRES, DEGREES))}")
     is_sumo = "timestep_time" in table.headings
-    return Found(tracks, table.layout, unit or None, table.layout != "Geolife", reader.skipped, unread, is_sumo)
+    return Found(tracks, layout.name, unit or None, layout.name != "Geolife", reader.skipped, unread, is_sumo)
 
 
 def _question(file: str, heading: str, role: Role, why: str) -> Refused:
@@ -99,15 +77,18 @@ def _question(file: str, heading: str, role: Role, why: str) -> Refused:
     return Refused(f"{file}: the column {heading!r} {why}", field=f"{FIELD}.columns", fix=fix)
 
 
-def _check_names(file: str, tracks: Rows) -> None:
-    spellings: dict[str, str] = {}
-    fix = "correct that, or name the column by columns = { who = ... } to take it as it is"
-    for key, track in tracks.items():
-        plain, name = name_key(key).rstrip("."), key.partition(" ")[2]
-        if (other := spellings.setdefault(plain, name)) != name:
-            raise Refused(f"{file}: {other!a:.40} and {name!a:.40} may be one person", field=FIELD, fix=fix)
-        if name.casefold() in _SUMS and len(track) == 3:
-            raise Refused(f"{file}: the row {name!r} seems to be no person", field=FIELD, fix=fix)
+def _join_spellings(file: str, tracks: Rows) -> None:
+    """Make one track of `North` and `north`. Other names that look alike, such as SUMO's `1` and `1.0`, are refused."""
+    first: dict[str, str] = {}
+    for key in list(tracks):
+        if (known := first.setdefault(name_key(key).rstrip("."), key)) != key:
+            other, name = known.partition(" ")[2], key.partition(" ")[2]
+            if other.casefold() != name.casefold():
+                fix = "correct that, or name the column by columns = { who = ... } to take it as it is"
+                raise Refused(f"{file}: {other!a:.40} and {name!a:.40} may be one person", field=FIELD, fix=fix)
+            check_spellings(other, name, file, FIELD)
+            _log.warning("%s: %.40r is read as %.40r", file, name, other)
+            tracks[known].extend(tracks.pop(key))
 
 
 def _tells_apart(heading: str, labels: Floats, points: Floats) -> bool:
@@ -126,12 +107,13 @@ def _tells_apart(heading: str, labels: Floats, points: Floats) -> bool:
 
 
 class _Reader:
-    def __init__(self, table: Table, time_unit_s: float | None) -> None:
-        self._time_unit_s = time_unit_s
-        self._table, self._time_unit, self._first_s = table, table.unit_of("time"), math.nan
-        self.axes: tuple[Role, Role] = ("x", "y") if "x" in table.groups[0] else ("longitude", "latitude")
-        read = {index for group in table.groups for index in group.values()}
-        self.unread = [index for index, heading in enumerate(table.headings) if index not in read and heading.strip()]
+    def __init__(self, table: Table, layout: Layout, time_unit_s: float | None) -> None:
+        self._groups, self._time_unit_s = layout.groups, time_unit_s
+        self._table, self._time_unit, self._first_s = table, layout.unit_of("time"), math.nan
+        self.axes: tuple[Role, Role] = ("x", "y") if "x" in layout.groups[0] else ("longitude", "latitude")
+        self._bounds = list(map(largest, self.axes))
+        read = {index for group in layout.groups for index in group.values()}
+        self.unread = [index for index, heading in enumerate(table.headings) if index not in read and heading]
         self.labels: list[array[float]] | None = [array("d") for _ in self.unread]
         """A hash of each of their cells; None once it is clear who is who."""
         self.tracks: Rows = {}
@@ -143,54 +125,48 @@ class _Reader:
         ]
         """SUMO's own CSV has persons in the columns of vehicles, perhaps with equal ids. Only persons fill this one."""
 
-    def add(self, cells: Sequence[str], where: str) -> None:
-        headings, self.place = self._table.headings, ()
-        if (
-            not any(map(str.strip, cells))
-            or (cells[0].startswith("#") and not _ERROR_CELL.fullmatch(cells[0]))
-            or [c.lstrip("\ufeff") for c in cells] == headings
-        ):
-            return  # the headings come again where files were joined
-        if headings and any(map(str.strip, cells[len(headings) :])) and len(headings) - 1 not in self.unread:
-            detail = f"{where} has {len(cells)} cells under {len(headings)} headings"
-            raise Refused(detail, field=FIELD, fix="name every column, and quote cells that have the separator")
-        placed = [self._add_point(cells, kind, group, where) for kind, group in enumerate(self._table.groups)]
-        self.skipped += not any(placed)
+    def add(self, cells: Sequence[str], line: int) -> None:
+        self.place = ()
+        for kind, group in enumerate(self._groups):
+            self._add_point(cells, kind, group, line)
+        self.skipped += not self.place
 
-    def _add_point(self, cells: Sequence[str], kind: int, group: Mapping[Role, int], where: str) -> bool:
-        row = {role: cells[index].strip() if index < len(cells) else "" for role, index in group.items()}
-        if all(row[axis].casefold() in {"", "nan"} for axis in self.axes):
-            return False  # a logger without a fix
-        place = [number(with_decimal_point(row[axis], self._table.separator), axis, where) for axis in self.axes]
-        kind = kind or int(any(cells[index] for index in self._edge if index < len(cells)))
+    def _add_point(self, cells: Sequence[str], kind: int, group: Mapping[Role, int], line: int) -> None:
+        row, (x, y), (most_x, most_y) = {role: cells[index] for role, index in group.items()}, self.axes, self._bounds
+        if row[x].casefold() in {"", "nan"} and row[y].casefold() in {"", "nan"}:
+            return  # a logger without a fix
+        number = self._table.number
+        self.place = number(row[x], line, group[x], -most_x, most_x), number(row[y], line, group[y], -most_y, most_y)
+        if self._edge:
+            kind = kind or int(any(cells[index] for index in self._edge))
         track = self.tracks.setdefault(f"{kind} {row['who']}" if "who" in row else "", array("d"))
         if kind or (track and "who" in row):
             self.labels = None
         for index, labels in zip(self.unread, self.labels or (), strict=False):
-            labels.append(hash(cells[index] if index < len(cells) else ""))
-        at_s = self._time_of(row, where, previous_s=track[-3] if track else self._first_s)
+            labels.append(hash(cells[index]))
+        at_s = self._time_of(
+            row, line, group.get("time", group.get("date", 0)), previous_s=track[-3] if track else self._first_s
+        )
         self._first_s = at_s if math.isnan(self._first_s) else self._first_s
-        self.place = tuple(place)
-        track.extend((at_s, *place))
-        return True
+        track.extend((at_s, *self.place))
 
-    def _time_of(self, row: Mapping[Role, str], where: str, previous_s: float) -> float:
-        text = with_decimal_point(row.get("time", ""), self._table.separator)
+    def _time_of(self, row: Mapping[Role, str], line: int, column: int, previous_s: float) -> float:
+        table, text = self._table, row.get("time", "")
         if self._time_unit_s and (text or "time" not in row):
-            if not _NUMBER.fullmatch(text):
-                detail = f"{where}: the time is {text[:40]!r}, and time_unit scales only numbers"
+            if not _NUMBER.fullmatch(plain := table.plain(text, line, column)):
+                detail = f"{table.where(line)}: the time is {text[:40]!r}, and time_unit scales only numbers"
                 raise Refused(detail, field=f"{FIELD}.time_unit", fix="leave it out, or name the column of times")
-            return float(text) * self._time_unit_s
-        if self._time_unit not in _SINCE_1970 and _NUMBER.fullmatch(text):
+            return float(plain) * self._time_unit_s
+        if self._time_unit not in _SINCE_1970 and _NUMBER.fullmatch(plain := table.plain(text, line, column)):
             if self._time_unit not in SECONDS:
-                detail = f"{where}: the time is in {self._time_unit!r}"
+                detail = f"{table.where(line)}: the time is in {self._time_unit!r}"
                 raise Refused(detail, field=FIELD, fix=f"give it in one of {', '.join(SECONDS)}")
-            return float(text) * SECONDS[self._time_unit]
+            return float(plain) * SECONDS[self._time_unit]
         if not text and _NUMBER.fullmatch(day := row.get("date", "")) and abs(float(day)) < LEAST_UNIX_S:
-            self._refuse_as_time(day, where)
+            self._refuse_as_time(day, table.where(line))
         if row.get("date") and (not text or CLOCK.fullmatch(text)):
             text = f"{row['date']} {text}".strip()
-        at_s = seconds(text, where)
+        at_s = table.time(text, line, column) if text else math.nan
         return after_midnights(at_s, previous_s) if CLOCK.fullmatch(text) else at_s
 
     def _refuse_as_time(self, date: str, where: str) -> NoReturn:

@@ -7,7 +7,6 @@ from typing import Any
 
 import msgspec
 
-from edgora.allocator.formats.spreadsheets import with_decimal_point
 from edgora.city.tracks.points import PlaceRow
 from edgora.city.tracks.reading import PlaceTable
 from edgora.decoding import prepared
@@ -21,7 +20,6 @@ _TYPES = {field.name: field.type for field in msgspec.structs.fields(Server) if 
 _KEYS = {key: key for key in _TYPES} | {"delay": "delay_ms"}
 _HEADING = re.compile(r"(.*?)\s*(?:[(\[](.*)[)\]])?", re.DOTALL)
 _LABEL = re.compile(r"(.*[ _])?(id|index|name|address)", re.IGNORECASE)
-_LIKE_THOUSANDS = re.compile(r"\s*[1-9]\d{0,2}\.\d{3}(?!\d)")
 _HERTZ = {unit.casefold(): unit for unit in ("Hz", "kHz", "MHz", "GHz")}
 """Headings may be in capitals. Other units keep their case, which tells bits from bytes."""
 _TRUTH = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
@@ -33,16 +31,16 @@ class StationColumns:
     """The columns of one file. A key that the scenario has `stated` replaces its column. Raises Refused."""
 
     def __init__(self, file: str, table: PlaceTable, stated: Collection[str]) -> None:
-        self._file = file
+        self._file, self._table = file, table.table
         self._columns: dict[str, tuple[int, str]] = {}
         """Each key's index among the headings, and its unit."""
         self._replaced: list[str] = []
         self._unread: list[str] = []
-        for index, heading in enumerate(map(str.strip, table.headings)):
+        for index, heading in table.unread.items():
             parts = _HEADING.fullmatch(unicodedata.normalize("NFKC", heading))
             assert parts is not None  # the pattern fits any text
             key = _KEYS.get(re.sub(r"[\s-]+", "_", parts[1].casefold()))
-            if key == "radio" and not any(rows[0].cells[index].strip().casefold() in _TRUTH for rows in table.rows):
+            if key == "radio" and not any(rows[0].cells[index].casefold() in _TRUTH for rows in table.rows):
                 key = None  # OpenCelliD's column of this name says LTE or GSM
             if key is None:
                 self._unread += [] if _LABEL.fullmatch(heading) else [heading]
@@ -72,14 +70,12 @@ class StationColumns:
 
     def _value(self, row: PlaceRow, key: str) -> Any:
         index, unit = self._columns[key]
-        cell = " ".join(with_decimal_point(word, row.separator) for word in row.cells[index].split())
+        cell = " ".join(self._table.plain(word, row.line, index) for word in row.cells[index].split())
         text = f"{cell} {_HERTZ.get(unit.casefold(), unit)}" if unit and cell[-1:].isdigit() else cell
         where = f"{self._file}, line {row.line}: {key} is {text!r:.40}"
         otherwise = f"or state {key} in the scenario, which replaces the column"
         if not cell:
             raise Refused(where, fix=f"fill it in, {otherwise}")
-        if row.separator == ";" and _LIKE_THOUSANDS.match(row.cells[index]):
-            raise Refused(f"{where}, whose point may separate thousands", fix="leave it out, or write a decimal comma")
         try:
             given: object = float(text)
         except ValueError:

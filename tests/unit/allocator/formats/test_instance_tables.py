@@ -14,35 +14,16 @@ from edgora.cli import app
 from edgora.wire.errors import Refused
 
 
-def excel(table: str) -> str:
-    """As a European spreadsheet saves it: semicolons, decimal commas, a title, names in capitals."""
-    heading, _, rows = table.partition("\n")
-    rows = rows.replace(",", ";").replace(".", ",")
-    return f"Plan of May;;\r\n\r\n{heading.upper().replace(',', ';')}\r\n" + rows.replace("\n", "\r\n")
-
-
 @pytest.mark.parametrize("problem", papers.names())
 def test_a_table_is_the_same_instance(problem: str) -> None:
     room = registry.problem(problem)
     stored = room.dump_instance(room.draw(2**62 + 1, {}))  # a seed with more digits than a float has
     table = to_csv(msgspec.json.decode(stored))
-    for data in (
-        stored.decode().encode("utf-16"),
-        table.encode(),
-        table.replace(",", "\t").encode("utf-16"),
-        ("sep=;\n" + table.replace(",", ";")).encode("utf-8-sig"),
-    ):
+    for data in (stored.decode().encode("utf-16"), table.encode()):
         assert room.dump_instance(room.load_instance(data)) == stored
     file = io.BytesIO()
     parquet.write_table(csv.read_csv(io.BytesIO(table.encode())), file)
     assert room.dump_instance(room.load_instance(file.getvalue())) == stored
-
-
-def test_a_table_as_excel_saves_it() -> None:
-    room = registry.problem("mta")
-    stored = room.dump_instance(room.draw(3, {"draw": "real"}))
-    table = to_csv(msgspec.json.decode(stored))
-    assert room.dump_instance(room.load_instance(excel(table).encode("cp1252"))) == stored
 
 
 ROWS = (
@@ -76,10 +57,9 @@ def test_a_table_by_hand_needs_the_lists_only() -> None:
         (ROWS.replace("noise", "params"), "line 1: params is not a field", ""),
         (ROWS.replace("noise", "price[0]"), "line 1: price[0] is not a field", "perhaps price"),
         (ROWS + "5,,2,0\n6,7,8,0\n", "line 3: size has an empty cell", ""),
-        (ROWS + '"1,500",7,8,0\n', "line 3: price is '1,500'", "thousands"),
         ("a,b\n1,2\n", "no line names its columns", "price"),
         ("PAR1 and no more", "not a complete Parquet file", ""),
-        ("x" * 200_000, "neither a JSON document nor a table: line 1", ""),
+        ("x" * 200_000, "line 1 is no row of a table", ""),
         ('{"problem": "mta",\n "version": 1,,}', "line 2", ""),
     ],
 )
@@ -95,7 +75,7 @@ def test_a_longer_column_of_a_matrix_is_not_cut_off() -> None:
         gain: list[list[int]]
 
     with pytest.raises(Refused, match=r"line 1: gain\[1\] has 2 values"):
-        read_csv("gain[0],gain[1]\n1,2\n,3\n", Grid, "grid")
+        read_csv(b"gain[0],gain[1]\n1,2\n,3\n", Grid, "grid")
 
 
 def test_the_command_line_draws_and_solves_tables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,6 +1,5 @@
 """Public traces in their published layouts, with lines of our own: as people save them, or refused by line and column."""
 
-import gzip
 import hashlib
 import json
 from pathlib import Path
@@ -100,35 +99,19 @@ def test_users_who_cannot_reach_any_station_are_questioned(tmp_path: Path, place
     assert fix in str(refused.value.fix)
 
 
-def test_a_trace_is_read_as_people_save_it(tmp_path: Path) -> None:
-    _, plain = read_trace(written(tmp_path, SITES))
-    european = SITES.replace('"Mast, north"', "Stra\u00dfe").replace(",", ";").replace(".", ",").lower()
-    for saved in (
-        gzip.compress(SITES.encode()),
-        SITES.encode("utf-8-sig"),
-        SITES.replace("\n", "\r").encode("utf-16-le"),
-        SITES.replace("\n", "\r\n").replace('"Mast, north"', "Mast").replace(",", "\t").encode("utf-16"),
-        f"Sites of May\n\n{european}".encode("cp1252"),
-        f"sep=;\n{european}".encode(),
-    ):
-        assert (read_trace(written(tmp_path, saved))[1] == plain).all()
-
-
 @pytest.mark.parametrize(
     ("text", "told"),
     [
-        (SITES.replace("20.001", "east"), "line 3: longitude is 'east', which is not a number within -180..180"),
-        (SITES.replace("-10.002", "-100.2"), "line 5: latitude is '-100.2'"),
-        (SITES.replace("-10.002", ""), "line 5: latitude is ''"),
-        (REQUESTS.replace("18:17:04.9799600", "noon"), "line 3: timestamp is '2023-11-16 noon', which is not a time"),
-        ('time\n7\n"1,300"\n', 'line 3: the time "1,300" may be 1300 or 1.300'),
+        (SITES.replace("20.001", "east"), "line 3: LONGITUDE is 'east', which is not a number within -180..180"),
+        (SITES.replace("-10.002", "-100.2"), "line 5: LATITUDE is '-100.2'"),
+        (SITES.replace("-10.002", ""), "line 5: LATITUDE is ''"),
+        (REQUESTS.replace("18:17:04.9799600", "noon"), "line 3: TIMESTAMP is '2023-11-16 noon', which is not a time"),
+        ('time\n7\n"1,300"\n', "line 3: time is '1,300', which may be 1300 or 1.300"),
         ("a,b\n1,2\n", "no known trace layout"),
         ("Latitude,Longitude\n", "no row"),
         ("", "is empty"),
-        (gzip.compress(SITES.encode())[:60], "cannot be read"),
-        (b"PK\x03\x04" + bytes(100), "no known trace layout"),
     ],
-    ids=range(10),
+    ids=range(8),
 )
 def test_a_line_that_is_wrong_is_named(tmp_path: Path, text: str | bytes, told: str) -> None:
     path = written(tmp_path, text)

@@ -42,12 +42,12 @@ def test_two_of_four_away() -> None:
     found = diagnose([node(0, {0, 3}, waiting="NO_QUORUM"), gone(1), gone(2), node(3, {0, 3}, waiting="NO_QUORUM")])
     assert not found.commits
     assert "2 of 4 validators can vote, 3 are needed" in found.sentence
-    assert "transactions have been waiting for 12.0s" in found.sentence
+    assert "transactions have been waiting for 12 s" in found.sentence
     assert [cause.partition(": ")[0] for cause in found.causes] == [
         "validator 1 (http://node1)",
         "validator 2 (http://node2)",
     ]
-    assert "last heard 12.5s ago" in found.causes[0]
+    assert "last heard 12.5 s ago" in found.causes[0]
     assert found.fix is not None
     assert "start 1 of the validators 1, 2 again" in found.fix
 

@@ -16,7 +16,6 @@ from edgora.cli.observe.top_model import (
     Panel,
     Picture,
     StatusProbe,
-    format_duration,
     json_document,
     round_rows,
     sanitise,
@@ -60,22 +59,6 @@ def test_a_task_row_says_how_long_by_the_nodes_clock_and_why() -> None:
         1,
         None,
     )
-
-
-@pytest.mark.parametrize(
-    ("ms", "words"),
-    [
-        (-5, "0ms"),
-        (999, "999ms"),
-        (1_000, "1.0s"),
-        (59_949, "59.9s"),
-        (61_000, "1m01"),
-        (3_599_999, "59m59"),
-        (7_260_000, "2h01"),
-    ],
-)
-def test_spans_are_short(ms: int, words: str) -> None:
-    assert format_duration(ms) == words
 
 
 def test_words_of_others_cannot_command_the_terminal() -> None:
@@ -143,7 +126,7 @@ def test_a_wide_screen_shows_every_panel() -> None:
         "0.0025 ether",
         "25 %",
         "3 of 4 nodes answer",
-        "2 under way, oldest since 1m05",
+        "2 under way, oldest since 65 s",
     ):
         assert words in text, words
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from edgora.client import Program
-from edgora.client.amounts import format_bytes, format_money, parse_bytes
+from edgora.client.amounts import format_bytes, format_money, format_ms, parse_bytes
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.inputs import ProgramInput
 from support.platforms.embedded import binary
@@ -90,5 +90,7 @@ def test_files_above_the_limit_are_refused_unread() -> None:
 def test_amounts_as_people_write_and_read_them() -> None:
     assert [parse_bytes(text, "") for text in ("1GB", "1.5 GiB", "512m", "7")] == [10**9, 3 * 2**29, 512 * 10**6, 7]
     assert [format_bytes(size) for size in (0, 2**31, 1_234_567)] == ["0 bytes", "2 GiB", "1.23 MB"]
+    spans = [format_ms(ms) for ms in (-5, 999, 1_500, 187_000, 7_500_000)]
+    assert spans == ["0 ms", "999 ms", "1.5 s", "3.12 min", "2.08 h"]
     shown = [format_money(wei) for wei in (0, 17_000, 47_200_000_001, 86_950_000_000_000, 10**18)]
     assert shown == ["0 wei", "17,000 wei", "47.21 gwei", "86,950 gwei", "1 ether"]

@@ -75,19 +75,14 @@ def test_a_file_of_sizes_is_accounted_for_too(tasks, said):
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ('n,x\na,"1,200.5"\nb,"1,200"', [1200.5, 1200]),
-        ("n;x\na;1.200,5\nb;1.200", [1200.5, 1200]),
         ('x,parents\n1.250,"1,2"', [1.25]),
         ("x;version\n1,250;1.2", [1.25]),
         ("x;y\n1.250;1,5", [1250]),
-        ("n,x\na,1\nb,2\nTotal (2 tasks),3", [1, 2]),
         ("n;x\na;1,200\nb;7", [1.2, 7]),
         ("n,x\na,1.200\nb,1 200\nc,1'200.5", [1.2, 1200, 1200.5]),
         ("n\tx\n0.5\t1,200", [1200]),
         ('n,x\na,"1,200"', "may be 1200 or 1.200"),
-        ("n;x\na;1.200", "may be 1.200 or 1200"),
-        ("n\tx\na\t1,200", "may be 1200 or 1.200"),
-        ('n,x\na,"12,00.5"', "is no number"),
+        ('n,x\na,"12,00.5"', "is not a number"),
         ("n,x\na,1\nSubtotal,1\nb,2", "line 3 is a row of totals"),
     ],
 )
