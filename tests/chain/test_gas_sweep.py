@@ -56,7 +56,7 @@ def test_a_check_fails_only_for_rows_that_have_grown_beyond_the_tolerance(tmp_pa
         ("--out=.", "", "add --sweep"),
         ("--check=gas.csv --tolerance=nan", "1,1,4,5", "percentage"),
         ("--check=gas.csv", "", "no table"),
-        ("--check=gas.csv", "1,1", "no table"),
+        ("--check=gas.csv", "1,1", "line 2: validators is"),
         ("--check=gas.csv", "1,1,4,5\n1,2,4,5", "tasks=1 users=2"),
         ("--check=gas.csv --sweep=tasks=2", "1,1,4,5", "no row for tasks=2"),
         ("--check=gas.csv --out=.", "1,1,4,5", "would overwrite"),

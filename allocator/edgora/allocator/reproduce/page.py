@@ -16,6 +16,7 @@ from edgora.allocator.reproduce.item import Document, all_items
 from edgora.allocator.reproduce.live import LiveFigure, format_number
 from edgora.allocator.reproduce.verdict import listed
 from edgora.decoding import prepared
+from edgora.wire.text import format_ms
 
 __all__ = ["VERDICTS", "main", "page"]
 
@@ -100,7 +101,7 @@ def _anchor(document: Document) -> str:
 
 def _section(document: Document, live: LiveFigure | None) -> str:
     stem = f"../{RESULTS.as_posix()}/{document.item}"
-    effort = f"This took {_seconds(document.cpu_s)} of CPU time on {document.machine}"
+    effort = f"This took {format_ms(round(1000 * document.cpu_s))} of CPU time on {document.machine}"
     effort += f", at commit {document.commit}." if document.commit else "."
     effort += " The verdict was made later, from those stored rows." * document.reuses_rows
     lines = [
@@ -129,7 +130,7 @@ def _live_section(live: LiveFigure) -> list[str]:
     seeds = "one seed" if len(live.seeds) == 1 else f"{len(live.seeds)} seeds"
     commit = f", at commit {live.commit}" if live.commit else ""
     sentences = (
-        f"**Live.** We ran the scenario `{live.scenario}` with {seeds} for each row, in {_seconds(live.wall_s)} on {live.machine}{commit}.",
+        f"**Live.** We ran the scenario `{live.scenario}` with {seeds} for each row, in {format_ms(round(1000 * live.wall_s))} on {live.machine}{commit}.",
         "With fewer than five seeds, this is an illustration that enters no verdict." if len(live.seeds) < 5 else "",
         live.differs,
         live.trend_sentence(),
@@ -143,10 +144,6 @@ def _live_section(live: LiveFigure) -> list[str]:
         *(f"| {' | '.join([row.at, *map(_cell, row.values)])} |" for row in live.rows),
         "",
     ]
-
-
-def _seconds(value: float) -> str:
-    return f"{value:,.0f} s" if value >= 1.0 else "less than 1 s"
 
 
 def _cell(value: Statistic | None) -> str:
