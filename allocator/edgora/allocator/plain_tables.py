@@ -22,7 +22,7 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import LARGEST, Bools, Count, FieldRule, Floats, Ints, StrictStruct, checked_array
 from edgora.allocator.formats.files import read_instance
-from edgora.allocator.formats.large_json import LongList
+from edgora.allocator.formats.long_lists import LongList
 from edgora.allocator.formats.names import name_key
 from edgora.allocator.formats.spreadsheets import parquet_to_csv
 from edgora.allocator.table import REJECTED, Plan, Table

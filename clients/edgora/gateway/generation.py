@@ -28,7 +28,7 @@ from edgora.gateway.options import Limits
 from edgora.gateway.problems import openai_error
 from edgora.gateway.spool import Folder, Part
 from edgora.wire.errors import NoRuntime, NotFound, Refused
-from edgora.wire.json_values import check_count
+from edgora.wire.large_json import check_count
 from edgora.wire.text import as_utf8, parse_json
 
 __all__ = ["generating_names", "router"]

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 import msgspec
 from fastapi import APIRouter, Header, Query, Request, Response
+from msgspec import Raw, json
 from pydantic import Field
 from starlette.datastructures import QueryParams
 
@@ -22,7 +23,8 @@ from edgora.gateway.options import Limits
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
 from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE, Folder, Part
 from edgora.wire.errors import NotFound, Refused, Unavailable
-from edgora.wire.json_values import Outline
+from edgora.wire.large_json import LARGE_BYTES, PIECE_BYTES, check_count, few_items, is_array, is_object, members
+from edgora.wire.text import parse_json
 
 __all__ = ["JSON_LENGTH", "router"]
 
@@ -34,6 +36,7 @@ _DTYPES = {
 }
 """The protocol's names of types, and the SDK's."""
 _DATATYPES = {dtype: name for name, dtype in _DTYPES.items()} | {"object": "BYTES"}
+_MOST_AXES = 32
 _VERSION = "1"
 JSON_LENGTH = "Inference-Header-Content-Length"
 _MEMORY_PER_BINARY_BYTE = 6
@@ -57,7 +60,7 @@ class _Output(NullAsAbsent, extra="allow"):
 
 
 class _Input(_Output):
-    shape: Annotated[list[_Count], Field(max_length=32)]
+    shape: Annotated[list[_Count], Field(max_length=_MOST_AXES)]
     datatype: str
     data: Any = None
 
@@ -202,20 +205,29 @@ def _configured(info: Any) -> dict[str, Any]:
     }
 
 
-def _is_ignored(name: str, *, is_array: bool) -> bool:
-    """Whether nothing looks into a field's objects. `sort_fields` searches an unknown object for limits."""
-    return name in HARMLESS or (is_array and name not in {"inputs", "outputs", "data"})
-
-
 def _read_request(path: Path, json_bytes: int) -> _Inference:
     with path.open("rb") as file:
-        outline = Outline(
-            mended_json(file.read(json_bytes)), "send the numbers of each input as its `data`", is_ignored=_is_ignored
-        )
-    asked = _Inference.model_validate_json(outline.text)
-    for given in asked.inputs:
-        given.data = outline.expanded(given.data)
+        body = mended_json(file.read(json_bytes))
+    if len(body) <= LARGE_BYTES:
+        return _Inference.model_validate_json(body)
+    document = parse_json(body, Raw, "the body", "body")
+    check_count(outline := bytes(_outline(document)), "send the numbers of each input as its `data`")
+    asked = _Inference.model_validate_json(outline)
+    for given, unparsed in zip(asked.inputs, few_items(members(document)["inputs"]) or (), strict=False):
+        if given.data is not None:
+            given.data = members(unparsed)["data"]
     return asked
+
+
+def _outline(value: Raw, name: str = "") -> Raw:
+    """Return a value without the long arrays that are read later, or never. `sort_fields` searches unknown objects."""
+    if is_array(value) and name in {"inputs", "outputs"}:
+        return Raw(json.encode(list(map(_outline, parts)))) if (parts := few_items(value)) else value
+    if name in HARMLESS or is_array(value):
+        return Raw(b'["a long array"]') if bytes(value).count(b",") >= _MOST_AXES else value
+    if is_object(value) and (not name or len(value) > PIECE_BYTES):
+        return Raw(json.encode({key: _outline(member, key) for key, member in members(value).items()}))
+    return value
 
 
 def _read_arrays(path: Path, json_bytes: int, asked: _Inference, inputs: Sequence[Any]) -> Mapping[str, Any]:

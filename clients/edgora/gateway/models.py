@@ -22,7 +22,7 @@ from edgora.gateway.options import Limits, RunOptions
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE, only_file, picture_plan
 from edgora.gateway.spool import Part
 from edgora.wire.errors import Conflict, Refused, TooLarge
-from edgora.wire.json_values import MOST_VALUES, Outline, check_count
+from edgora.wire.large_json import LARGE_BYTES, MOST_VALUES, check_count, is_object, members
 from edgora.wire.text import as_utf8, decode_text, parse_json
 
 if TYPE_CHECKING:
@@ -225,18 +225,21 @@ def _keep_arrays(output: Output, arrays: Any) -> None:
 
 
 def _read_arrays(file: Path, model: "AsyncModel") -> Mapping[str, Any]:
-    from edgora.gateway.tensors import TENSORS_FIX, from_json
+    from edgora.gateway.tensors import from_json
 
     expected = f"a JSON object with an array for each of {'; '.join(map(str, model.inputs))}"
-    outline = Outline(mended_json(as_utf8(file.read_bytes(), "the body", "body")), TENSORS_FIX)
-    given = parse_json(outline.text, dict[str, Any], "the body", "body", expected)
+    body = mended_json(as_utf8(file.read_bytes(), "the body", "body"))
+    if len(body) > LARGE_BYTES and is_object(document := parse_json(body, msgspec.Raw, "the body", "body", expected)):
+        given: dict[str, Any] = {
+            name: None if bytes(data) == b"null" else data for name, data in members(document).items()
+        }
+    else:
+        given = parse_json(body, dict[str, Any], "the body", "body", expected)
     infos = {info.name: info for info in model.inputs}
     if not given.keys() <= infos.keys():
         return dict.fromkeys(given)  # the SDK refuses the other names
     return {
-        name: None
-        if data is None
-        else from_json(name, outline.expanded(data), infos[name].dtype, wanted_by=infos[name])
+        name: None if data is None else from_json(name, data, infos[name].dtype, wanted_by=infos[name])
         for name, data in given.items()
     }
 

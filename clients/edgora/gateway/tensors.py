@@ -2,18 +2,20 @@
 
 import math
 from collections.abc import Mapping, Sequence
+from functools import reduce
+from operator import iadd
 from typing import Any
 
 import numpy as np
+from msgspec import DecodeError, Raw, json
 from numpy.typing import NDArray
 
 from edgora.client.model_tools import TensorInfo, check_shape
 from edgora.wire.errors import Refused
-from edgora.wire.json_values import LongArray
+from edgora.wire.large_json import is_array, is_object, pieces
 
-__all__ = ["TENSORS_FIX", "from_bytes", "from_json", "to_bytes", "to_json"]
+__all__ = ["from_bytes", "from_json", "to_bytes", "to_json"]
 
-TENSORS_FIX = "send each input as one array of numbers or texts, without objects"
 _JSON_TYPES: Mapping[str, set[type]] = {"f": {int, float}, "i": {int}, "u": {int}, "b": {bool}, "T": {str}}
 """By numpy's kind of type."""
 _NOT_FINITE: Mapping[str, Any] = {"Infinity": np.isposinf, "-Infinity": np.isneginf, "NaN": np.isnan}
@@ -24,44 +26,54 @@ _LENGTH_BYTES = 4
 def from_json(
     name: str, data: Any, dtype: str, shape: Sequence[int] | None = None, wanted_by: TensorInfo | None = None
 ) -> NDArray[Any]:
-    """Convert nested lists, or a LongArray. Raises Refused, where numpy would round a fraction, or take `null` for one.
-
-    A LongArray is not even parsed if its shape does not suit `wanted_by`, the model's input.
-    """
+    """Convert nested lists, or an unparsed value. Raises Refused, where numpy would round a fraction or accept `null`."""
     # A short text takes 16 bytes in a StringDType, and 70 as an object. Each instance keeps its first array's texts.
     wanted = np.dtypes.StringDType() if dtype == "str" else np.dtype(dtype)
     try:
-        if not isinstance(data, LongArray):
+        if not isinstance(data, Raw):
             return _shaped(name, _converted(data, wanted), shape)
-        own_shape = data.shape()
-        shape = _shaped(name, np.broadcast_to(False, own_shape), shape).shape
-        if wanted_by is not None:
-            check_shape(shape, wanted_by)
-        return _read_in_pieces(data, own_shape, wanted).reshape(shape)
+        most = min(bytes(data).count(b",") + 1, len(data) // (3 if dtype == "str" else 2) + 1)
+        own_shape = _fill(flat := np.empty(most, wanted), data)
+        array = _shaped(name, flat[: math.prod(own_shape)].reshape(own_shape), shape)
     except FloatingPointError:
         raise Refused(f"{name!r} has a number that is too large for {dtype}", field="inputs") from None
-    except (ValueError, OverflowError):
+    except (ValueError, OverflowError, DecodeError):
         fix = "send rows of equal length and that type"
         raise Refused(f"{name!r} is not an array of {dtype}", field="inputs", fix=fix) from None
+    if wanted_by is not None:  # the model's input: refuse a large array before the SDK copies it
+        check_shape(array.shape, wanted_by)
+    return array
 
 
 def _converted(data: Any, wanted: np.dtype[Any]) -> NDArray[Any]:
-    objects = np.array(data, object)  # left to guess, numpy pads every text to the longest
-    types = set(map(type, flat := objects.reshape(-1)))
+    flat, shape = [data], list[int]()
+    while (types := set(map(type, flat))) == {list}:  # numpy is far slower for short rows
+        [length] = set(map(len, flat))
+        flat, shape = reduce(iadd, flat, []), [*shape, length]
     if wanted.kind == "f" and str in types and all(one in _NOT_FINITE for one in flat if isinstance(one, str)):
         types.remove(str)
     if not types <= _JSON_TYPES[wanted.kind]:
         raise ValueError("a value has another type")
     with np.errstate(over="raise"):
-        return (objects.astype(float) if wanted.kind == "f" else objects).astype(wanted)
+        return np.array(flat, float if wanted.kind == "f" else wanted).astype(wanted, copy=False).reshape(shape)
 
 
-def _read_in_pieces(data: LongArray, shape: tuple[int, ...], wanted: np.dtype[Any]) -> NDArray[Any]:
-    flat, end = np.empty(math.prod(shape), wanted), 0
-    for values in data.pieces(shape):
-        flat[end : end + len(values)] = _converted(values, wanted)
-        end += len(values)
-    return flat
+def _fill(flat: NDArray[Any], data: Any) -> tuple[int, ...]:
+    """Put the values at the start of `flat`, and return their shape. Raises ValueError."""
+    if isinstance(data, Raw) and is_array(data):
+        length, rows = 0, set[tuple[int, ...]]()
+        for piece in pieces(data):
+            rest = flat[length * sum(map(math.prod, rows)) :]
+            count, *row = (1, *_fill(rest, piece)) if isinstance(piece, Raw) else _fill(rest, piece)
+            length, rows = length + count, rows | {tuple(row)}
+            if len(rows) > 1:
+                raise ValueError("the rows are not equally long")
+        return length, *next(iter(rows), ())
+    if isinstance(data, Raw) and is_object(data):
+        raise ValueError("a value has another type")
+    values = _converted(json.decode(data) if isinstance(data, Raw) else data, flat.dtype)
+    flat[: values.size] = values.reshape(-1)
+    return values.shape
 
 
 def to_json(array: NDArray[Any]) -> Any:

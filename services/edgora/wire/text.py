@@ -15,7 +15,7 @@ import msgspec
 
 from edgora.decoding import prepared
 from edgora.wire.errors import Refused
-from edgora.wire.json_values import pieces_without_texts
+from edgora.wire.large_json import structure
 
 __all__ = [
     "as_utf8",
@@ -44,7 +44,6 @@ _MAX_DEPTH: Final = 32
 """Our deepest file nests about six levels. Parsers and their callers recurse, and a dotted key takes quadratic time."""
 _LONG_DOTTED_KEY: Final = re.compile(rf"^[^=#.\n]*+(?:\.[^=#.\n]++){{{_MAX_DEPTH}}}", re.MULTILINE)
 _TO_SQUARE: Final = bytes.maketrans(b"{}", b"[]")
-_NO_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 _NOT_JSON: Final = {
     b"NaN": "NaN",
     b"Infinity": "Infinity",
@@ -142,8 +141,7 @@ def parse_json(data: bytes, kind: type[T], what: str, field: str, expected: str 
 
 def check_json_depth(text: str | bytes, what: str, field: str) -> None:
     """Raise Refused for deep nesting. A RecursionError cannot be relied on: py_ecc raises Python's limit past the stack."""
-    pieces = pieces_without_texts(text.encode(errors="replace") if isinstance(text, str) else text)
-    brackets = b"".join(piece.translate(_TO_SQUARE, _NO_BRACKETS) for piece in pieces)
+    brackets = structure(text.encode(errors="replace") if isinstance(text, str) else text).translate(_TO_SQUARE, b",")
     for _ in range(_MAX_DEPTH):
         brackets = brackets.replace(b"[]", b"")
     if brackets.count(b"[") > _MAX_DEPTH:

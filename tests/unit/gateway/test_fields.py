@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from edgora.gateway.fields import mended_json
 from edgora.wire.errors import TooLarge
-from edgora.wire.json_values import MOST_VALUES, check_count, pieces_without_texts
+from edgora.wire.large_json import MOST_VALUES, check_count
 
 TEXTS = st.text('",[{\\ud8\n😀')
 
@@ -20,12 +20,6 @@ def test_a_list_may_have_exactly_the_most_values(texts, is_ascii):
     check_count(json.dumps(full, ensure_ascii=is_ascii).encode(), "")
     with pytest.raises(TooLarge):
         check_count(json.dumps([*full, 0], ensure_ascii=is_ascii).encode(), "")
-
-
-@given(st.lists(TEXTS, max_size=6), st.integers(1, 9))
-def test_texts_are_found_wherever_a_piece_ends(texts, size):
-    blanked = b",".join(b'"%b"' % bytes(len(json.dumps(text)) - 2) for text in texts)
-    assert b"".join(pieces_without_texts(json.dumps(texts, separators=",:").encode(), size)) == b"[%b]" % blanked
 
 
 @given(st.lists(st.sampled_from(["\\", "ud83d", "a", "😀", "\ud83d ", " \ude00"])).map("".join))

@@ -9,20 +9,26 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec import Raw
 
 from edgora.client.model_tools import TensorInfo
 from edgora.gateway.tensors import from_json
 from edgora.kernels import load, matmul, nftcheck
 from edgora.wire.errors import Refused
-from edgora.wire.json_values import LARGE_BYTES, LongArray, Outline
+from edgora.wire.large_json import LARGE_BYTES, PIECE_BYTES, members
+from edgora.wire.text import parse_json
 
-PADDING = b" " * LARGE_BYTES
+
+def read(array: bytes, dtype: str):
+    return as_tensors(dtype)(b'{"x": %b}' % array)[0]
 
 
-def read(array: bytes, dtype: str, shape=None):
-    outline = Outline(b'{"note": "a:[1,2]}\\"\\\\", "x": %b, "y": [{}]}%b' % (array, PADDING), "")
-    data = outline.expanded(json.loads(outline.text)["x"])
-    return data, from_json("x", data, dtype, wanted_by=TensorInfo("x", dtype, shape))
+def as_tensors(dtype, shape=None):
+    def convert(body):
+        given = members(parse_json(body, Raw, "'x'", "body"))
+        return [from_json(name, data, dtype, wanted_by=TensorInfo(name, dtype, shape)) for name, data in given.items()]
+
+    return convert
 
 
 @settings(max_examples=30)
@@ -37,17 +43,36 @@ def test_a_long_array_is_what_a_parser_makes_of_it(axes, kind, indent, random):
     dtype, values = kind
     axes.insert(random.randint(0, len(axes)), 33)
     nested = np.array([values[n % len(values)] for n in range(math.prod(axes))], object).reshape(axes).tolist()
-    data, array = read(json.dumps(nested, indent=indent, ensure_ascii=bool(indent)).encode(), dtype)
-    assert isinstance(data, LongArray)
+    array = read(json.dumps(nested, indent=indent, ensure_ascii=bool(indent)).encode(), dtype)
     np.testing.assert_array_equal(array, from_json("x", nested, dtype), strict=True)
 
 
 def test_values_keep_their_order_over_many_pieces():
     numbers = np.arange(90_000).reshape(300, 100, 3)
-    assert (read(json.dumps(numbers.tolist()).encode(), "int32")[1] == numbers).all()
+    assert (read(json.dumps(numbers.tolist()).encode(), "int32") == numbers).all()
     texts = [[f"[{n},", "]"] for n in range(20_000)]
-    assert read(json.dumps(texts).encode(), "str")[1].tolist() == texts
-    assert read(json.dumps([[]] * 40).encode(), "float32")[1].shape == (40, 0)
+    assert read(json.dumps(texts).encode(), "str").tolist() == texts
+    assert read(json.dumps([[]] * 40).encode(), "float32").shape == (40, 0)
+
+
+def test_large_rows_and_integers_of_64_bits_are_read():
+    numbers = np.arange(18_000).reshape(2, 9_000)
+    assert (read(json.dumps(numbers.tolist()).encode(), "int32") == numbers).all()
+    numbers = [*range(3_000), 2**64 - 1, 5]
+    assert read(json.dumps(numbers).encode(), "uint64").tolist() == numbers
+    assert read(b"[0.5,%d]" % 2**70, "float64").tolist() == [0.5, 2.0**70]
+
+
+@pytest.mark.parametrize("number", [b"1e999", b"1e" + b"9" * 30, b"9" * 5_000], ids=len)
+def test_an_endless_number_is_refused(number):
+    with pytest.raises(Refused, match="'x'"):
+        read(b"[%b%b]" % (b"1," * 3_000, number), "float64")
+
+
+@given(st.lists(st.text('[]{},"\\ é'), max_size=6), st.integers(PIECE_BYTES - 30, PIECE_BYTES))
+def test_a_piece_may_end_anywhere(texts, padding):
+    texts = ["a" * padding, *texts]
+    assert read(json.dumps(texts).encode(), "str").tolist() == texts
 
 
 ROWS = b"[1]," * 40
@@ -62,35 +87,22 @@ def test_a_wrong_end_of_a_long_array_is_refused(end):
         read(b"[" + ROWS + end, "float32")
 
 
-def as_tensor(dtype, shape):
-    def convert(body):
-        outline = Outline(body, "")
-        from_json("x", outline.expanded(json.loads(outline.text)["x"]), dtype, wanted_by=TensorInfo("x", dtype, shape))
-
-    return convert
-
-
-def as_two_tensors(body):
-    outline = Outline(body, "")
-    return [from_json(name, outline.expanded(data), "str") for name, data in json.loads(outline.text).items()]
-
-
 def as_file(kernel):
     return lambda body: kernel.read_input(load(kernel.__name__.rpartition(".")[2]).manifest, body, {})
 
 
 WRONG = {
-    "rows of one number": (as_tensor("float32", ("n", 4)), b'{"x":[', b"[1],", b"[1]]}"),
-    "a wrong last number": (as_tensor("float64", None), b'{"x":[', b"1,", b"null]}"),
-    "a wrong last text": (as_tensor("str", None), b'{"x":[', b'"ab",', b"1]}"),
-    "texts before a wrong tensor": (as_two_tensors, b'{"x":[', b'"ab",', b'"ab"],"y":[1]}'),
-    "empty texts before one": (as_two_tensors, b'{"x":[', b'"",', b'""],"y":[1]}'),
-    "texts of a wrong shape": (as_tensor("str", (2,)), b'{"x":[', b'"ab",', b'"ab"]}'),
+    "rows of one number": (as_tensors("float32", ("n", 4)), b'{"x":[', b"[1],", b"[1]]}"),
+    "a wrong last number": (as_tensors("float64", None), b'{"x":[', b"1,", b"null]}"),
+    "a wrong last text": (as_tensors("str", None), b'{"x":[', b'"ab",', b"1]}"),
+    "texts before a wrong tensor": (as_tensors("str"), b'{"x":[', b'"ab",', b'"ab"],"y":[1]}'),
+    "empty texts before one": (as_tensors("str"), b'{"x":[', b'"",', b'""],"y":[1]}'),
+    "texts of a wrong shape": (as_tensors("str", (2,)), b'{"x":[', b'"ab",', b'"ab"]}'),
     "one wide text": (as_file(matmul), '{"b":1,"a":"😀'.encode(), b"a", b'"}'),
     "wide lines and a wrong end": (as_file(matmul), '{"b":"😀",\r\n"a":'.encode(), b"         \r\n", b"]"),
-    "objects": (as_tensor("float32", None), b'{"x":[', b"{},", b"{}]}"),
-    "members": (as_tensor("float32", None), b"{", b'"a":1,', b'"x":1}'),
-    "nesting": (as_tensor("float32", None), b'{"x":[' + b"1," * 40, b"[[", b"]}"),
+    "objects": (as_tensors("float32", None), b'{"x":[', b"{},", b"{}]}"),
+    "members": (as_tensors("float32", None), b"{", b'"a":1,', b'"x":1}'),
+    "nesting": (as_tensors("float32", None), b'{"x":[' + b"1," * 40, b"[[", b"]}"),
     "rows of matmul": (as_file(matmul), b'{"b":[[1]],"a":[', b"[1],", b"[1]]}"),
     "a long row of matmul": (as_file(matmul), b'{"b":[[1]],"a":[[', b"1,", b"1]]}"),
     "texts without commas": (as_file(matmul), b"", b'""12', b""),

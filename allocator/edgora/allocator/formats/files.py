@@ -19,12 +19,12 @@ import numpy as np
 
 from edgora import fsync
 from edgora.allocator.formats.arrays import FieldRule, Ints, Seed, Settings, checked_array
-from edgora.allocator.formats.large_json import decode_in_pieces, is_object, members, refuse_long_names
+from edgora.allocator.formats.long_lists import decode_in_pieces, refuse_long_names
 from edgora.allocator.formats.spreadsheets import parquet_to_csv, read_csv
 from edgora.decoding import prepared
 from edgora.wire.encoding.exact_json import MAX_EXACT
 from edgora.wire.errors import Refused
-from edgora.wire.json_values import LARGE_BYTES
+from edgora.wire.large_json import LARGE_BYTES, is_object, members
 from edgora.wire.numpy_values import from_numpy
 from edgora.wire.text import as_utf8, check_json_depth, decode_text, with_line_number
 
@@ -78,7 +78,7 @@ def unquote_integers(data: bytes) -> bytes:
 def read_json(data: bytes, kind: type[T], what: str, *, in_pieces: bool = False) -> T:
     """Decode a JSON document as `kind`. `what` names the document in error messages.
 
-    With `in_pieces`, a large document is decoded as `large_json.decode_in_pieces` does.
+    With `in_pieces`, a large document is decoded as `long_lists.decode_in_pieces` does.
     """
     text = as_utf8(data, what)
     if not text or text.isspace():

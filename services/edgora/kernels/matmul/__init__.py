@@ -13,6 +13,7 @@ from edgora.kernels import Manifest
 from edgora.kernels.checking import STEP_BUDGET, Values, int_arg, rng_for
 from edgora.kernels.formats import Input, parse_json, seeded_bytes
 from edgora.wire.errors import Refused, TooLarge
+from edgora.wire.large_json import few_items, is_array
 from edgora.wire.market.transactions import MAX_INPUT
 
 __all__ = ["SUFFIX", "check", "demo_input", "from_file", "read_input", "to_file"]
@@ -50,22 +51,16 @@ def read_input(manifest: Manifest, file: bytes, options: Mapping[str, int]) -> I
 def _matrix(array: msgspec.Raw, name: str) -> tuple[int, int, bytes]:
     """Return the rows, the columns and the packed numbers of a matrix. It is parsed row by row, to bound the memory."""
     wrong_shape = Refused(f"{name} must be a list of equally long rows, 1 to {_MAX_MATRIX_SIDE} each way", field=name)
-    # The JSON is valid, so a matrix falls into "[[1, 2" and ", [3, 4", and two blank pieces for its end.
-    pieces = bytes(array).split(b"]", _MAX_MATRIX_SIDE + 1)
-    if len(pieces) < 3 or pieces.pop() or pieces.pop().strip():
-        raise wrong_shape
     rows = []
-    for piece in pieces:
-        if piece.count(b",") > _MAX_MATRIX_SIDE:
+    for row in few_items(array) or ():
+        if not is_array(row) or (text := bytes(row)).count(b",") >= _MAX_MATRIX_SIDE or text.rfind(b"["):
             raise wrong_shape
         try:
-            rows.append(_packed(msgspec.json.decode(piece.lstrip()[1:] + b"]"), name))
+            rows.append(_packed(msgspec.json.decode(row), name))
         except msgspec.ValidationError:
             raise Refused(f"{name} holds a number that is not finite", field=name) from None
-        except msgspec.DecodeError:
-            raise wrong_shape from None
-    columns = len(rows[0]) // 8
-    if len(set(map(len, rows))) > 1 or not 1 <= columns <= _MAX_MATRIX_SIDE:
+    columns = len(rows[0]) // 8 if rows else 0
+    if len(set(map(len, rows))) > 1 or not columns or len(rows) > _MAX_MATRIX_SIDE:
         raise wrong_shape
     return len(rows), columns, b"".join(rows)
 

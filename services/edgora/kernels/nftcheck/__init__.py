@@ -10,7 +10,7 @@ from edgora.kernels.formats import Input, as_utf8, parse_json, seeded_bytes
 from edgora.wire.chain.coins import has_valid_case
 from edgora.wire.encoding.hashing import keccak, merkle_leaf, merkle_path, merkle_root
 from edgora.wire.errors import Refused
-from edgora.wire.json_values import check_count
+from edgora.wire.large_json import check_count
 
 __all__ = ["check", "demo_input", "read_input"]
 

@@ -136,7 +136,7 @@ class DecisionLog:
 
     def _count(self, decision: rest.Decision) -> None:
         key = _tally_key(decision)
-        tally = self._tallies[key] = self._tallies.pop(key, None) or RunningTally()  # it becomes the newest
+        tally = self._tallies[key] = self._tallies.pop(key, RunningTally())  # it becomes the newest
         # The ledger takes one proposal for each number, whereas fleets count their slots and plans anew.
         if decision.proposer is None or tally.newest is None or tally.newest.number != decision.number:
             tally.add(decision)

@@ -19,7 +19,7 @@ from edgora.allocator.baas import instance as baas
 from edgora.allocator.dpe import instance as dpe
 from edgora.allocator.mta import instance as mta
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.json_values import LARGE_BYTES, MOST_VALUES
+from edgora.wire.large_json import LARGE_BYTES, MOST_VALUES
 
 PADDING = b" " * LARGE_BYTES
 DRAWN = {

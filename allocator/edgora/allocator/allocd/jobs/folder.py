@@ -22,10 +22,10 @@ from typing import IO
 
 import msgspec
 
-from edgora.adapters.disk.durable import sync_directory
 from edgora.allocator.allocd.jobs.requests import JOB_ID_PATTERN, File, Job, JobEvent
 from edgora.allocator.formats.files import write_atomically, write_json
 from edgora.decoding import prepared
+from edgora.fsync import sync_directory
 from edgora.systems import lock_file
 from edgora.wire.errors import Broken, NotFound, Refused, Unavailable
 

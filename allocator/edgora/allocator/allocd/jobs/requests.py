@@ -17,9 +17,8 @@ import msgspec
 from edgora.allocator import papers
 from edgora.allocator.formats.arrays import Seed, StrictStruct
 from edgora.allocator.formats.files import read_json, unquote_integers
-from edgora.allocator.formats.large_json import is_object, members
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.json_values import LARGE_BYTES, check_count
+from edgora.wire.large_json import LARGE_BYTES, check_count, is_object, members
 from edgora.wire.rest import Problem
 
 __all__ = [

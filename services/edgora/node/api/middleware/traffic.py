@@ -27,7 +27,7 @@ from edgora.node.limits.fair_share import FairShare
 from edgora.node.limits.threads import MAX_INLINE_OCTETS
 from edgora.timeouts import MIN_BYTES_PER_S, postpone
 from edgora.wire.errors import Refused, TooLarge, TooMany
-from edgora.wire.json_values import LARGE_BYTES, check_count
+from edgora.wire.large_json import LARGE_BYTES, check_count
 
 __all__ = ["BodyRule", "TrafficLimits"]
 
