@@ -23,10 +23,11 @@ import numpy as np
 from edgora.allocator.formats.arrays import LARGEST, Bools, Count, FieldRule, Floats, Ints, StrictStruct, checked_array
 from edgora.allocator.formats.files import read_instance
 from edgora.allocator.formats.long_lists import LongList
-from edgora.allocator.formats.names import name_key
-from edgora.allocator.formats.spreadsheets import parquet_to_csv
+from edgora.allocator.formats.spreadsheets import MAX_FILE_BYTES, PACKED, as_csv
 from edgora.allocator.table import REJECTED, Plan, Table
 from edgora.allocator.view import RoundView
+from edgora.tables.names import check_spellings, name_key
+from edgora.tables.reader import read_whole
 from edgora.wire.errors import Refused
 from edgora.wire.text import decode_text
 
@@ -140,7 +141,10 @@ class PlainInstance(RoundView):
 
 def read_plain(data: bytes, options: PlainOptions) -> PlainInstance | None:
     """Return the instance, or None if the file is in none of these layouts. Raises Refused if it is, and is wrong."""
-    text = parquet_to_csv(data, "instance") if data[:4] == b"PAR1" else decode_text(data, "instance")
+    if data.startswith(PACKED):
+        text = read_whole(as_csv(data, "instance"), "instance", "$", MAX_FILE_BYTES)
+    else:
+        text = decode_text(data, "instance")
     if re.fullmatch(r"\s*\d+\s+\d+\s[\d\s.+-]*", text):
         return _read_or_library(text.split(), options)
     if not _names_our_columns(text):
@@ -227,6 +231,7 @@ def _numbered(names: Sequence[int | str]) -> Ints:
     for name in distinct:
         index[name], spelling = first.setdefault(name_key(str(name)), (len(first), name))
         if spelling != name:
+            check_spellings(str(spelling), str(name), _WHAT, "$")
             _log.warning("%s: %.40r is read as %.40r", _WHAT, name, spelling)
     return np.array([index[name] for name in names], dtype=np.int64)
 

@@ -10,11 +10,11 @@ import numpy as np
 from edgora.allocator.formats.arrays import Floats
 from edgora.city.tracks.headings import SECONDS, name_and_unit
 from edgora.tables.names import name_key
-from edgora.tables.numerals import readings
 from edgora.tables.reader import Row, Table
 from edgora.tables.times import CLOCK, after_midnights, plain_seconds
 from edgora.user_files import read_file
 from edgora.wire.errors import Refused
+from edgora.wire.numerals import readings
 
 __all__ = ["Numbers", "read_column", "read_names", "read_numbers", "read_times"]
 

@@ -5,7 +5,8 @@ from collections.abc import Mapping
 from fractions import Fraction
 
 from edgora.wire.errors import Refused
-from edgora.wire.text import parse_decimal, plain
+from edgora.wire.numerals import parse_decimal
+from edgora.wire.text import plain
 
 __all__ = ["BYTES", "SECONDS", "Units", "parse_quantity"]
 

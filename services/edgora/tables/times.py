@@ -5,7 +5,7 @@ import re
 from contextlib import suppress
 from datetime import UTC, datetime
 
-from edgora.tables.numerals import to_float
+from edgora.wire.numerals import to_float
 
 __all__ = ["CLOCK", "DAY_S", "TIME_FIX", "after_midnights", "parse_time", "plain_seconds"]
 

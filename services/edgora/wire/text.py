@@ -8,7 +8,6 @@ import math
 import re
 import tomllib
 import unicodedata
-from decimal import Decimal
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -24,7 +23,6 @@ __all__ = [
     "find_encoding",
     "format_bytes",
     "format_ms",
-    "parse_decimal",
     "parse_json",
     "parse_toml",
     "plain",
@@ -51,8 +49,6 @@ _NOT_JSON: Final = {
     **dict.fromkeys((b"//", b"/*", b"#"), "comments"),
     b"'": "single quotes",
 }
-_GROUPED: Final = r"[1-9]\d{0,2}(?P<mark>[ ,.'_])\d{3}(?:(?P=mark)\d{3})*"
-_NUMBER: Final = rf"(?P<whole>\d{{0,30}}|{_GROUPED})(?:(?P<point>[.,])(?P<fraction>\d{{0,30}}))?(?P<power>e[+-]?\d\d?)?"
 
 
 def find_encoding(data: bytes, what: str, field: str = "$", others: tuple[str, ...] = ()) -> str:
@@ -156,21 +152,6 @@ def plain(text: str) -> str:
     """Return a value that was copied from a page without its invisible characters, and with plain spaces."""
     visible = "".join(char for char in text if unicodedata.category(char) != "Cf")
     return " ".join(visible.replace("\u2019", "'").split())
-
-
-def parse_decimal(text: str, field: str) -> Decimal | None:
-    """Parse a number such as 1.5, 0,25, 1,000.5, 1 000 or 1e-3, exactly. Return None if it is none, or negative.
-
-    Raises Refused for one such as 1,500, which is 1500 in some countries and 1.5 in others.
-    """
-    if re.fullmatch(r"[1-9]\d{0,2},\d{3}", text):
-        fix = f"write {text.replace(',', '')} or {text.replace(',', '.')}"
-        raise Refused(f"the comma in {text} may mark thousands or decimals", field=field, fix=fix)
-    match = re.fullmatch(_NUMBER, text.lower(), re.ASCII)
-    if match is None or not (match["whole"] or match["fraction"]) or (match["mark"] or "") == match["point"]:
-        return None
-    whole = re.sub(r"\D", "", match["whole"])
-    return Decimal(f"0{whole}.{match['fraction'] or ''}{match['power'] or ''}")
 
 
 def format_bytes(count: int) -> str:

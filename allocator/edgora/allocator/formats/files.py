@@ -20,13 +20,13 @@ import numpy as np
 from edgora import fsync
 from edgora.allocator.formats.arrays import FieldRule, Ints, Seed, Settings, checked_array
 from edgora.allocator.formats.long_lists import decode_in_pieces, refuse_long_names
-from edgora.allocator.formats.spreadsheets import parquet_to_csv, read_csv
+from edgora.allocator.formats.spreadsheets import MAX_FILE_BYTES, PACKED, read_csv
 from edgora.decoding import prepared
 from edgora.wire.encoding.exact_json import MAX_EXACT
 from edgora.wire.errors import Refused
 from edgora.wire.large_json import LARGE_BYTES, is_object, members
 from edgora.wire.numpy_values import from_numpy
-from edgora.wire.text import as_utf8, check_json_depth, decode_text, with_line_number
+from edgora.wire.text import as_utf8, check_json_depth, with_line_number
 
 __all__ = [
     "MAX_FILE_BYTES",
@@ -53,9 +53,6 @@ __all__ = [
 ]
 
 T = TypeVar("T")
-
-MAX_FILE_BYTES = 2**29
-"""The limit for an instance or a solution. The largest instance has 20 million numbers of 20 characters."""
 
 _ERROR_PATH = re.compile(r"(?P<detail>.*?)(?: - at `\$(?P<path>[^`]*)`)?$", re.DOTALL)
 _JSON_START = re.compile(r"\s*+(?:(?://|```).*+\s*+)?(?:[{\[]|$)")
@@ -113,8 +110,8 @@ def read_instance(
     A refusal names all the fields that are missing. `in_pieces` is that of `read_json`.
     `sizes` maps a field of `params` to the list whose length it holds. A CSV or Parquet table may omit these fields.
     """
-    is_parquet = data[:4] == b"PAR1"
-    if not is_parquet and _JSON_START.match((text := as_utf8(data, what))[:_START_BYTES].decode(errors="ignore")):
+    is_packed = data.startswith(PACKED)
+    if not is_packed and _JSON_START.match((text := as_utf8(data, what))[:_START_BYTES].decode(errors="ignore")):
         try:
             return read_json(text, kind, what, in_pieces=in_pieces)
         except Refused as refusal:
@@ -123,7 +120,7 @@ def read_instance(
                     if is_object(given := msgspec.json.decode(text, type=prepared(msgspec.Raw))):
                         raise _with_missing(refusal, members(given), kind, what) from None
             raise
-    document = read_csv(parquet_to_csv(data, what) if is_parquet else decode_text(data, what), kind, what)
+    document = read_csv(data, kind, what)
     for name, list_name in (sizes or {}).items():
         document["params"].setdefault(name, len(document.get(list_name, ())))
     try:

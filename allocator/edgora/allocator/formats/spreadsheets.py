@@ -22,10 +22,10 @@ from typing import Any
 import msgspec
 
 from edgora.tables.names import name_key
-from edgora.tables.numerals import to_float
 from edgora.tables.reader import ARCHIVES, Table
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.extras import install_command
+from edgora.wire.numerals import to_float
 
 __all__ = ["MAX_FILE_BYTES", "PACKED", "as_csv", "read_csv", "to_csv"]
 
@@ -71,7 +71,6 @@ def read_csv(data: bytes, kind: type[Any], what: str) -> dict[str, Any]:
 
     `what` names the file in error messages. Raises Refused naming line, column and fix.
     """
-    data = data.encode() if isinstance(data, str) else data
     table = Table(as_csv(data, what), what, "$", MAX_FILE_BYTES)
     field_types = {field.encode_name: msgspec.inspect.type_info(field.type) for field in msgspec.structs.fields(kind)}
     start = next((start for start in table.head() if _is_heading(start.cells, field_types)), None)
@@ -237,7 +236,3 @@ def _axes(kind: msgspec.inspect.Type) -> int:
     """Return the number of axes: 0 for a scalar, 1 for a list, 2 for a matrix."""
     union = kind.types if isinstance(kind, msgspec.inspect.UnionType) else (kind,)
     return max((1 + _axes(t.item_type) for t in union if isinstance(t, msgspec.inspect.CollectionType)), default=0)
-
-
-def parquet_to_csv(data: bytes, what: str) -> str:
-    return as_csv(data, what).decode()

@@ -5,9 +5,9 @@ from array import array
 from collections.abc import Mapping, Sequence
 from typing import Literal, NamedTuple
 
-from edgora.tables.numerals import to_float
 from edgora.tables.times import TIME_FIX, parse_time
 from edgora.wire.errors import Refused
+from edgora.wire.numerals import to_float
 
 __all__ = [
     "DEGREES",

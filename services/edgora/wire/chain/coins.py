@@ -7,7 +7,8 @@ from typing import Final
 
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
-from edgora.wire.text import parse_decimal, plain
+from edgora.wire.numerals import parse_decimal
+from edgora.wire.text import plain
 from edgora.wire.units import ZERO_ADDRESS, Address, Wei, ceil_div
 
 __all__ = ["format_ether", "format_money", "has_valid_case", "parse_address", "parse_wei"]

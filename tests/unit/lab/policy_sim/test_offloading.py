@@ -290,7 +290,7 @@ def test_the_columns_of_a_table_stay_together(tmp_path: Path) -> None:
     [
         ({"fuel": "5 GHz"}, "workloads.0.fuel is '5 GHz'"),
         ({"input_bytes": "1 Mb"}, "workloads.0.input_bytes is '1 Mb'"),
-        ({"input_bytes": "1,500 kB"}, "no quantity"),
+        ({"input_bytes": "1,500 kB"}, "thousands or decimals"),
         ({"deadline_ms": "0 ms"}, "deadline_ms"),
         ({"fuel": {"mean": 5}}, "names no distribution"),
         ({"fuel": {"model": "scipy", "name": "gama"}}, "no distribution 'gama'"),

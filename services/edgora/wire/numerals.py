@@ -1,13 +1,16 @@
-"""Numbers as spreadsheets write them, with a decimal point or comma, and with marks between thousands."""
+"""Numbers as people and spreadsheets write them, with a decimal point or comma, and with marks between thousands."""
 
 import math
 import re
 from collections.abc import Iterable
+from decimal import Decimal
 
-__all__ = ["decimal_marks", "readings", "to_float"]
+from edgora.wire.errors import Refused
+
+__all__ = ["decimal_marks", "parse_decimal", "readings", "to_float"]
 
 _FORMS = {
-    point: rf"[-+]?(?=[.,]?\d)(?:\d*|[1-9]\d{{0,2}}(?P<{name}>[{group} '\u2019\u00a0\u202f])\d{{3}}(?:(?P={name})\d{{3}})*)"
+    point: rf"[-+]?(?=[.,]?\d)(?:\d*|[1-9]\d{{0,2}}(?P<{name}>[{group} _'\u2019\u00a0\u202f])\d{{3}}(?:(?P={name})\d{{3}})*)"
     rf"(?:[{point}]\d+)?(?:[eE][-+]?\d+)?"
     for point, group, name in ((".", ",", "english"), (",", ".", "german"))
 }
@@ -19,6 +22,8 @@ _ONLY = {
     for point, other in (".,", ",.")
 }
 """Finds a line that is a number only with this decimal mark."""
+_TYPED = re.compile(r"[\d.,][^e]{0,60}(e[+-]?\d\d?)?", re.IGNORECASE)
+"""Without a sign, and small enough for exact arithmetic."""
 
 
 def readings(cell: str) -> dict[str, str]:
@@ -37,6 +42,18 @@ def decimal_marks(cells: Iterable[str]) -> set[str]:
     """Return the decimal marks of those cells that can be read in only one way."""
     lines = "\n".join(("", *cells, ""))
     return {point for point, form in _ONLY.items() if ("." in lines or "," in lines) and form.search(lines)}
+
+
+def parse_decimal(text: str, field: str) -> Decimal | None:
+    """Parse a number such as 1.5, 0,25, 1,000.5, 1 000 or 1e-3, exactly. Return None if it is none, or negative.
+
+    Raises Refused for one such as 1,500, which is 1500 in some countries and 1.5 in others.
+    """
+    found = list(readings(text.removesuffix(".")).values()) if text.isascii() and _TYPED.fullmatch(text) else []
+    if "," in text and len(set(found)) > 1:
+        fix = f"write {' or '.join(found)}"
+        raise Refused(f"the comma in {text} may mark thousands or decimals", field=field, fix=fix)
+    return Decimal(found[0]) if found else None
 
 
 def to_float(text: str) -> float:
