@@ -101,6 +101,8 @@ class Table:
         """The lines that `rows` has left out as totals."""
         self._start = HeadLine(1, [], ",")
         self._marks: dict[int, set[str]] = {}
+        self._with_points: set[int] = set()
+        """The columns in which `1.200` has turned out to be 1.2."""
 
     def head(self) -> Iterator[HeadLine]:
         """Yield the first lines that are not empty, with the likeliest separator and then with each other."""
@@ -169,17 +171,20 @@ class Table:
         mark, fraction = cell[-4], cell.replace(",", ".")
         if most < 1000:
             return fraction
-        if len(marks := self._marks_of(column)) == 1:
-            return fraction if mark in marks else cell.replace(mark, "")
-        if mark in self._usual_marks:
+        marks = self._marks_of(column)
+        if mark in (marks if len(marks) == 1 else self._usual_marks):
+            if mark == ".":
+                self._with_points.add(column)
             return fraction
+        if len(marks) == 1:
+            return cell.replace(mark, "")
         why = f"may be {cell.replace(mark, '')} or {fraction}"
         raise self.refusal(cell, line, column, why, "write it without thousands marks")
 
     def number(self, cell: str, line: int, column: int, least: float = -math.inf, most: float = math.inf) -> float:
         """Return a cell's finite number."""
-        value = math.nan if "," in cell or cell[-4:-3] == "." else to_float(cell)  # the quick way for most cells
-        if math.isnan(value):
+        is_plain = "," not in cell and (column in self._with_points or cell[-4:-3] != ".")
+        if not is_plain or math.isnan(value := to_float(cell)):
             value = to_float(self.plain(cell, line, column, most))
         if least <= value <= most and math.isfinite(value):
             return value

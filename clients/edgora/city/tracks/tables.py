@@ -139,11 +139,13 @@ class _Reader:
         self.place = number(row[x], line, group[x], -most_x, most_x), number(row[y], line, group[y], -most_y, most_y)
         if self._edge:
             kind = kind or int(any(cells[index] for index in self._edge))
-        track = self.tracks.setdefault(f"{kind} {row['who']}" if "who" in row else "", array("d"))
+        if (track := self.tracks.get(key := f"{kind} {row['who']}" if "who" in row else "")) is None:
+            track = self.tracks[key] = array("d")
         if kind or (track and "who" in row):
             self.labels = None
-        for index, labels in zip(self.unread, self.labels or (), strict=False):
-            labels.append(hash(cells[index]))
+        if self.labels:
+            for index, labels in zip(self.unread, self.labels, strict=True):
+                labels.append(hash(cells[index]))
         at_s = self._time_of(
             row, line, group.get("time", group.get("date", 0)), previous_s=track[-3] if track else self._first_s
         )
