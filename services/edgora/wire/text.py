@@ -41,6 +41,8 @@ _CURLY_QUOTES: Final = re.compile("[\u2018\u2019\u201c\u201d\u00ab\u00bb]")
 _MAX_DEPTH: Final = 32
 """Our deepest file nests about six levels. Parsers and their callers recurse, and a dotted key takes quadratic time."""
 _LONG_DOTTED_KEY: Final = re.compile(rf"^[^=#.\n]*+(?:\.[^=#.\n]++){{{_MAX_DEPTH}}}", re.MULTILINE)
+_BRACKETS_AT_ONCE: Final = re.compile(rb"(?s).{1,262144}\]?")
+"""Other threads run between such parts. No part ends within a pair."""
 _TO_SQUARE: Final = bytes.maketrans(b"{}", b"[]")
 _NOT_JSON: Final = {
     b"NaN": "NaN",
@@ -139,7 +141,7 @@ def check_json_depth(text: str | bytes, what: str, field: str) -> None:
     """Raise Refused for deep nesting. A RecursionError cannot be relied on: py_ecc raises Python's limit past the stack."""
     brackets = structure(text.encode(errors="replace") if isinstance(text, str) else text).translate(_TO_SQUARE, b",")
     for _ in range(_MAX_DEPTH):
-        brackets = brackets.replace(b"[]", b"")
+        brackets = b"".join([part.replace(b"[]", b"") for part in _BRACKETS_AT_ONCE.findall(brackets)])
     if brackets.count(b"[") > _MAX_DEPTH:
         raise _too_deep(what, field)
 
