@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from edgora.client.model_tools import TensorInfo, check_shape
 from edgora.wire.errors import Refused
-from edgora.wire.large_json import is_array, is_object, pieces
+from edgora.wire.large_json import PIECE_BYTES, is_array, is_object, pieces
 
 __all__ = ["from_bytes", "from_json", "to_bytes", "to_json"]
 
@@ -60,7 +60,7 @@ def _converted(data: Any, wanted: np.dtype[Any]) -> NDArray[Any]:
 
 def _fill(flat: NDArray[Any], data: Any) -> tuple[int, ...]:
     """Put the values at the start of `flat`, and return their shape. Raises ValueError."""
-    if isinstance(data, Raw) and is_array(data):
+    if isinstance(data, Raw) and is_array(data) and len(data) > 4 * PIECE_BYTES:
         length, rows = 0, set[tuple[int, ...]]()
         for piece in pieces(data):
             rest = flat[length * sum(map(math.prod, rows)) :]

@@ -71,11 +71,11 @@ def test_an_endless_number_is_refused(number):
 
 @given(st.lists(st.text('[]{},"\\ é'), max_size=6), st.integers(PIECE_BYTES - 30, PIECE_BYTES))
 def test_a_piece_may_end_anywhere(texts, padding):
-    texts = ["a" * padding, *texts]
+    texts = ["a" * padding, *texts, "b" * 4 * PIECE_BYTES]
     assert read(json.dumps(texts).encode(), "str").tolist() == texts
 
 
-ROWS = b"[1]," * 40
+ROWS = b"[1]," * 10_000
 
 
 @pytest.mark.parametrize(
