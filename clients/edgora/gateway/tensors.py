@@ -55,7 +55,9 @@ def _converted(data: Any, wanted: np.dtype[Any]) -> NDArray[Any]:
     if not types <= _JSON_TYPES[wanted.kind]:
         raise ValueError("a value has another type")
     with np.errstate(over="raise"):
-        return np.array(flat, float if wanted.kind == "f" else wanted).astype(wanted, copy=False).reshape(shape)
+        exact = np.dtype(float) if wanted.kind == "f" else wanted
+        values = np.array(flat, exact) if wanted.kind == "T" else np.fromiter(flat, exact, len(flat))
+        return values.astype(wanted, copy=False).reshape(shape)
 
 
 def _fill(flat: NDArray[Any], data: Any) -> tuple[int, ...]:
