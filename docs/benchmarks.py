@@ -80,7 +80,15 @@ def crowds(found: Any) -> Iterator[str]:
 
 def rest(found: Any) -> Iterator[str]:
     heads = "a request | median ms | 99th percentile | a second | processor ms | blocks"
-    yield table(heads, columns(found["rest"], "what median_ms p99_ms per_s cpu_ms blocks"))
+    ms = {row["what"]: row["median_ms"] for row in found["rest"]}
+    large = [what.removesuffix(", unchecked") for what in ms if what.endswith(", unchecked")]
+    small = (row for row in found["rest"] if not row["what"].startswith(tuple(large)))
+    yield table(heads, columns(small, "what median_ms p99_ms per_s cpu_ms blocks"))
+    times = ((what, ms[what], ms[f"{what}, unchecked"], ms[f"{what}, plain FastAPI"]) for what in large)
+    yield table(
+        "median ms | Edgora | with `verify=false` | plain FastAPI | unchecked, as a multiple of that",
+        ((*row, row[2] / row[3]) for row in times),
+    )
 
 
 def overload(found: Any) -> Iterator[str]:
