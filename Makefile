@@ -301,7 +301,7 @@ layers: $(VENV)/.dev
 	@rm -rf $(VENV)/layers && mkdir -p $(VENV)/layers/edgora
 	@for folder in contracts services allocator clients deploy lab cli; do \
 	  find $(CURDIR)/$$folder/edgora/* -maxdepth 0 ! -name __pycache__ ! -name '*.pyi' -exec ln -s {} $(VENV)/layers/edgora/ \; ; done
-	PYTHONPATH=$(VENV)/layers $(BIN)/lint-imports --no-cache
+	PYTHONPATH=$(VENV)/layers $(BIN)/lint-imports --no-cache import_rules.toml
 
 editors: $(VENV)/.dev
 	$(INSTALL) jedi==0.20.2

@@ -23,10 +23,10 @@ from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.runtimes.wasi import code_cache
 from edgora.compute.sandbox import Sandbox
 from edgora.crypto.keys import SealingKey
-from edgora.gc_at_start import collect_seldom
+from edgora.foundation.gc_at_start import collect_seldom
+from edgora.foundation.systems import allow_many_files
 from edgora.lab.protocol_sim.market import actors
 from edgora.node.duties.audit_chain import AuditChains
-from edgora.systems import allow_many_files
 from support.plugins.route_fields import share_route_fields
 
 KEYS = Path(__file__).parent / "data" / "sealing_keys.pem"

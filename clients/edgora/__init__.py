@@ -179,6 +179,6 @@ if TYPE_CHECKING:
     from edgora.wire.market.transactions import ResultCode, TaskState
     from edgora.wire.rest import Task
 else:
-    from edgora.lazy_exports import lazy_exports
+    from edgora.foundation.lazy_exports import lazy_exports
 
     __getattr__, __dir__ = lazy_exports(globals())

@@ -10,8 +10,8 @@ from api.devices import TestUe
 from api.test_api_refusals import drafted, refused
 from api.world import Platform
 from edgora.adapters.disk.journal_db import JournalDb
-from edgora.node.api.routes.lists import page_if_asked
 from edgora.node.serving.idempotency import IDEMPOTENCY_KEYS, IdempotencyKeys
+from edgora.web.pages import page_if_asked
 from edgora.wire.errors import Conflict
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

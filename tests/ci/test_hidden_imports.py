@@ -14,7 +14,7 @@ ALLOWED = {("allocator/edgora/allocator/experiment/sweeps.py", "lab")}
 
 
 def packages_from_the_top():
-    contracts = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["importlinter"][
+    contracts = tomllib.loads((ROOT / "import_rules.toml").read_text(encoding="utf-8"))["tool"]["importlinter"][
         "contracts"
     ]
     (layers,) = (each["layers"] for each in contracts if each["name"] == "packages import downwards only")

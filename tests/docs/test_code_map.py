@@ -41,7 +41,7 @@ def test_a_parts_packages_exist(part):
 
 
 def test_the_add_ons_are_behind_the_fence():
-    contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
+    contracts = tomllib.loads((ROOT / "import_rules.toml").read_text())["tool"]["importlinter"]["contracts"]
     [fenced] = (each["protected_modules"] for each in contracts if "add-on" in each["name"])
     assert [name for name in packages("add-ons") if not any(each.startswith(name) for each in fenced)] == []
     assert [each for each in fenced if each.startswith(tuple(packages("core")))] == []

@@ -11,7 +11,7 @@ from websockets.exceptions import InvalidStatus
 from websockets.sync.client import connect
 
 from edgora.adapters.chain.anvil_chain import find_anvil, start_anvil
-from edgora.own_hosts import OwnHosts, OwnHostsMiddleware
+from edgora.web.own_hosts import OwnHosts, OwnHostsMiddleware
 from support.platforms import web
 from support.platforms.embedded import Embedded
 

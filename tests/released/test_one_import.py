@@ -34,7 +34,8 @@ def test_an_error_is_imported_without_the_client():
     program = """
 import sys
 import edgora
-assert [name for name in sys.modules if name.startswith(("edgora.", "joblib"))] == ["edgora.lazy_exports"]
+ours = {name for name in sys.modules if name.startswith(("edgora.", "joblib"))}
+assert ours == {"edgora.foundation", "edgora.foundation.lazy_exports"}
 from edgora import Refused
 assert not {"edgora.client", "httpx2", "msgspec"} & sys.modules.keys()
 """

@@ -2,9 +2,9 @@
 
 import pytest
 
-from edgora.container_advice import adapted
+from edgora.foundation.container_advice import adapted
+from edgora.foundation.extras import install_command
 from edgora.wire.errors import Unavailable
-from edgora.wire.extras import install_command
 from edgora.wire.problems import problem_from_error
 
 

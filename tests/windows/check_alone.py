@@ -11,12 +11,12 @@ from edgora import Refused
 from edgora.client.files import LocalFile
 from edgora.client.functions.calls import single_call
 from edgora.client.keys.claims import claims_of
-from edgora.systems import lock_file
-from edgora.wire.extras import install_command
+from edgora.foundation.extras import install_command
+from edgora.foundation.systems import lock_file
 
 HOLDER = """
 import sys
-from edgora.systems import lock_file
+from edgora.foundation.systems import lock_file
 from edgora.client.keys.claims import claims_of
 lock_file((file := open("file", "r+")).fileno())
 claims = claims_of("journal")

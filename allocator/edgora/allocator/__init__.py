@@ -8,7 +8,7 @@ paper only by name, through `papers`. A new paper derives from `base.BaseProblem
 
 from typing import TYPE_CHECKING
 
-from edgora.lazy_exports import lazy_exports
+from edgora.foundation.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
     from edgora.allocator.registry import solve

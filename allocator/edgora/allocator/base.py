@@ -16,9 +16,9 @@ from edgora.allocator.formats.files import read_instance, read_json, read_settin
 from edgora.allocator.live import LiveRound
 from edgora.allocator.registry import PolicyError
 from edgora.allocator.solvers import Found, Search, SolverOptions, plan_and_bound, read_table_answer, solver_of
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
+from edgora.foundation.numpy_values import from_numpy
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.numpy_values import from_numpy
 
 __all__ = ["BaseProblem", "Found", "LiveRound", "Score", "Search", "Solution", "SolverOptions", "StrictStruct"]
 

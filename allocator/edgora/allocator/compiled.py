@@ -22,7 +22,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar, cast
 
-from edgora.systems import lock_file
+from edgora.foundation.systems import lock_file
 
 __all__ = ["COMPILED", "compiled"]
 

@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 from edgora.allocator import own_policies
-from edgora.wire import extras
+from edgora.foundation import extras
 from edgora.wire.errors import NotFound, Refused
 
 __all__ = [

@@ -26,10 +26,10 @@ from edgora.allocator.formats.long_lists import LongList
 from edgora.allocator.formats.spreadsheets import MAX_FILE_BYTES, PACKED, as_csv
 from edgora.allocator.table import REJECTED, Plan, Table
 from edgora.allocator.view import RoundView
-from edgora.tables.names import check_spellings, name_key
-from edgora.tables.reader import read_whole
+from edgora.reading.names import check_spellings, name_key
+from edgora.reading.tables import read_whole
+from edgora.reading.text import decode_text
 from edgora.wire.errors import Refused
-from edgora.wire.text import decode_text
 
 __all__ = ["PlainInstance", "PlainOptions", "read_plain"]
 

@@ -26,8 +26,8 @@ from edgora.allocator.formats.files import check_writable, seed_range
 from edgora.allocator.learn.problem import Evaluation, Learning, Note, ignore_progress
 from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.solvers import Found, Search, Solver
+from edgora.foundation.numpy_values import from_numpy, takes_numpy
 from edgora.wire.errors import EdgoraError, NotFound, Refused
-from edgora.wire.numpy_values import from_numpy, takes_numpy
 
 __all__ = [
     "Policy",

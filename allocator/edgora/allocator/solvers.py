@@ -20,8 +20,8 @@ import numpy as np
 from edgora.allocator.formats.arrays import Settings, StrictStruct
 from edgora.allocator.formats.files import check_writable, checked_indices, read_settings
 from edgora.allocator.table import Table
+from edgora.foundation.numpy_values import from_numpy
 from edgora.wire.errors import NotFound, Refused
-from edgora.wire.numpy_values import from_numpy
 
 __all__ = [
     "STOPPED_BY",

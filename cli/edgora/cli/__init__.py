@@ -211,7 +211,7 @@ def main() -> None:
     if sys.argv[1:] in (["version"], ["--version"]):  # fast path that skips typer's slow parser
         sys.stdout.write(f"{__version__}\n")
         return
-    from edgora.gc_at_start import collect_seldom
+    from edgora.foundation.gc_at_start import collect_seldom
 
     collect_seldom()
     signal.signal(signal.SIGTERM, _on_sigterm)

@@ -30,9 +30,9 @@ from rich.table import Table
 from rich.text import Text
 
 from edgora.cli.options import Json
-from edgora.container_advice import adapted
-from edgora.systems import IS_WINDOWS
-from edgora.wire import extras
+from edgora.foundation import extras
+from edgora.foundation.container_advice import adapted
+from edgora.foundation.systems import IS_WINDOWS
 from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
 
@@ -229,7 +229,7 @@ def cli_command(
 
 def _bad_path(error: OSError, arguments: Mapping[str, object]) -> Refused:
     """Name the path that cannot be used, and the option or variable that moves it."""
-    from edgora.user_files import denial_fix
+    from edgora.reading.user_files import denial_fix
 
     if error.filename is None:
         return Refused(f"{error.strerror}", fix="free some disk space, or name another path")

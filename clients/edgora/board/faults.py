@@ -22,9 +22,9 @@ from starlette.routing import Route
 
 from edgora.board.problems import answer_problem
 from edgora.board.settings import proxy_origins
-from edgora.decoding import prepared
-from edgora.own_hosts import OwnHosts, OwnHostsMiddleware
+from edgora.foundation.decoding import prepared
 from edgora.ports.faults import FaultList, FaultOrder, Faults
+from edgora.web.own_hosts import OwnHosts, OwnHostsMiddleware
 from edgora.wire.errors import EdgoraError, Forbidden, Refused, TooLarge
 
 __all__ = ["HEADER", "fault_routes", "fault_service", "json_response", "require_same_origin"]

@@ -30,9 +30,9 @@ from edgora.client import AsyncClient, Wallet
 from edgora.client.kernels import order_for_kernel
 from edgora.client.keys.trust import hex0x
 from edgora.crypto.seal import salted_digest
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
+from edgora.foundation.timeouts import within
 from edgora.outbound.clients import async_http_client, describe
-from edgora.timeouts import within
 from edgora.wire import rest
 from edgora.wire.errors import Conflict, NotFound, Unavailable
 from edgora.wire.market.transactions import ResultCode

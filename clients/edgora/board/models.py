@@ -28,7 +28,7 @@ from edgora.client.models import require_libraries
 from edgora.client.models.cards import DEFAULTS, GRAPH, TOKENIZER, cache_folder, cached_folder, read_card
 from edgora.client.models.limits import first_offer
 from edgora.client.models.sources import ready_folder
-from edgora.container_advice import step_for_extra
+from edgora.foundation.container_advice import step_for_extra
 from edgora.wire.errors import EdgoraError, NotFound, Refused, Unavailable
 from edgora.wire.tasks.files import CHUNK_BYTES, MEDIA_TYPE, Manifest
 

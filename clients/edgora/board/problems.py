@@ -5,7 +5,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 
-from edgora.container_advice import adapted
+from edgora.foundation.container_advice import adapted
 from edgora.wire.errors import EdgoraError
 from edgora.wire.rest import Problem
 

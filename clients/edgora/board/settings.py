@@ -5,7 +5,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from edgora.own_hosts import NAMES_VARIABLE
+from edgora.web.own_hosts import NAMES_VARIABLE
 from edgora.wire.errors import Refused
 from edgora.wire.urls import shown_url
 

@@ -13,7 +13,7 @@ from edgora.allocator.formats.traces import read_trace_or_list
 from edgora.city.columns import Numbers, read_column, read_names, read_times
 from edgora.city.models import Kind
 from edgora.city.tracks.senders import Recording, find_senders, on_tracks_clock
-from edgora.tables.times import DAY_S
+from edgora.reading.times import DAY_S
 from edgora.wire.errors import Refused
 
 __all__ = ["ARRIVALS", "Arrivals", "Frames", "Listed", "Trace"]

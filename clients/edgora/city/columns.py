@@ -9,10 +9,10 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import Floats
 from edgora.city.tracks.headings import SECONDS, name_and_unit
-from edgora.tables.names import name_key
-from edgora.tables.reader import Row, Table
-from edgora.tables.times import CLOCK, after_midnights, plain_seconds
-from edgora.user_files import read_file
+from edgora.reading.names import name_key
+from edgora.reading.tables import Row, Table
+from edgora.reading.times import CLOCK, after_midnights, plain_seconds
+from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.numerals import readings
 

@@ -21,8 +21,8 @@ from edgora.city.jobs import DecidedTask
 from edgora.city.models import Kind, make_model
 from edgora.city.server_arrays import read_only
 from edgora.city.settings import MAX_PRICE, MIN_PRICE, Model
+from edgora.foundation.numpy_values import from_numpy
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import from_numpy
 from edgora.wire.units import FINE_PER_WHOLE, ceil_div
 
 __all__ = ["PRICING_POLICIES", "Prices", "ServerView", "checked_price", "forwarding_toll"]

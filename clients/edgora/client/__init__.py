@@ -10,7 +10,7 @@ JavaScript, without functions and maps.
 
 from typing import TYPE_CHECKING
 
-from edgora.lazy_exports import lazy_exports
+from edgora.foundation.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
     from edgora.client.account.budget import Bill, Budget, BudgetHeld, BudgetSpent

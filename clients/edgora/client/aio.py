@@ -61,10 +61,10 @@ from edgora.client.tasks.evidence import evidence
 from edgora.client.tasks.lies import look_for_lies
 from edgora.client.tasks.locks import unless_open
 from edgora.client.tasks.stored.database import DiskFull
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
+from edgora.foundation.timeouts import within
 from edgora.outbound.clients import async_http_client
 from edgora.outbound.websocket import Socket
-from edgora.timeouts import within
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 

@@ -3,10 +3,10 @@
 import math
 from decimal import Decimal
 
+from edgora.foundation.wording import format_bytes, format_ms
+from edgora.reading.quantities import BYTES, parse_quantity
 from edgora.wire.chain.coins import format_money
 from edgora.wire.errors import Refused
-from edgora.wire.quantities import BYTES, parse_quantity
-from edgora.wire.text import format_bytes, format_ms
 
 __all__ = ["format_bytes", "format_cost", "format_money", "format_ms", "parse_bytes", "parse_seconds"]
 

@@ -10,7 +10,7 @@ from numbers import Real
 from typing import NamedTuple
 
 from edgora.client.raising import asynccontextmanager, contextmanager
-from edgora.systems import LONGEST_WAIT_S
+from edgora.foundation.systems import LONGEST_WAIT_S
 from edgora.wire.errors import Refused
 
 __all__ = [

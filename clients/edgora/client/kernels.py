@@ -16,6 +16,7 @@ from dataclasses import replace
 from typing import Final
 
 from edgora.client.account.orders import Order
+from edgora.foundation.wording import format_bytes
 from edgora.kernels import Kernel, load
 from edgora.kernels.bundled import (
     Option,
@@ -33,7 +34,6 @@ from edgora.wire.market.transactions import MAX_MODULE, MAX_PAGES
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import inspect, strip_custom_sections
 from edgora.wire.tasks.runtimes import PAGE
-from edgora.wire.text import format_bytes
 
 __all__ = [
     "Option",

@@ -16,9 +16,9 @@ from edgora.client.amounts import format_bytes, parse_bytes, parse_seconds
 from edgora.client.programs.environments import SANDBOX, Wanted, checked_choice, checked_cores
 from edgora.client.programs.plans import Plan
 from edgora.client.programs.program import Program, checked_acceptance, expected_ms
+from edgora.foundation.numpy_values import from_numpy
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import from_numpy
 from edgora.wire.tasks.runtimes import PAGE, PYTHON
 from edgora.wire.units import ceil_div
 

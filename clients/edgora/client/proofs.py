@@ -28,6 +28,7 @@ from edgora.client.programs.results import program_output
 from edgora.client.tasks.evidence import verify_payment
 from edgora.client.tasks.flow import Delivery, Ticket
 from edgora.crypto.sign import recover
+from edgora.reading.text import parse_json
 from edgora.wire import rest
 from edgora.wire.chain.payment_proof import PaymentProof
 from edgora.wire.encoding.codec import decode, encode
@@ -44,7 +45,6 @@ from edgora.wire.market.transactions import (
 )
 from edgora.wire.tasks.inputs import OutputFile, ProgramOutput
 from edgora.wire.tasks.shares import ShareOutput
-from edgora.wire.text import parse_json
 
 __all__ = [
     "Check",

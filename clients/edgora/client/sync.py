@@ -80,7 +80,7 @@ from edgora.client.tasks.evidence import evidence
 from edgora.client.tasks.lies import look_for_lies
 from edgora.client.tasks.locks import unless_open
 from edgora.client.tasks.stored.database import DiskFull
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.outbound.clients import async_http_client, http_client
 from edgora.outbound.websocket import Socket
 from edgora.wire import rest

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from edgora.lazy_exports import lazy_exports
+from edgora.foundation.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
     from edgora.client.account.budget import NamedBill

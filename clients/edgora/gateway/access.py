@@ -5,7 +5,7 @@ from starlette.types import ASGIApp
 from edgora.adapters.net.access import Access, GuardMiddleware
 from edgora.gateway.problems import problem_of, problem_response
 from edgora.gateway.settings import TOKEN_VARIABLE, GatewaySettings
-from edgora.own_hosts import ORIGINS_VARIABLE, OwnHosts
+from edgora.web.own_hosts import ORIGINS_VARIABLE, OwnHosts
 
 __all__ = ["AccessMiddleware"]
 

@@ -18,7 +18,7 @@ from edgora.gateway.jobs.job import unix_ms
 from edgora.gateway.jobs.preferences import Preferences
 from edgora.gateway.problems import cancelled, ending, problem_of, problem_response
 from edgora.gateway.spool import Folder
-from edgora.wire.encoding.event_frames import event_frame
+from edgora.web.events import event_frame
 from edgora.wire.errors import NoQuorum
 from edgora.wire.rest import Problem
 

@@ -20,8 +20,8 @@ from edgora.gateway.models import TEXTS_FIX, Models, TextOptions, keep_json
 from edgora.gateway.options import Limits
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
 from edgora.gateway.spool import MAX_JSON_BYTES, Folder, Part
+from edgora.wire.encoding.large_json import check_count
 from edgora.wire.errors import NotFound, Refused
-from edgora.wire.large_json import check_count
 
 __all__ = ["router"]
 

@@ -27,9 +27,9 @@ from edgora.gateway.openai_api.transcriptions import keep_transcription, read_fo
 from edgora.gateway.options import Limits
 from edgora.gateway.problems import openai_error
 from edgora.gateway.spool import Folder, Part
+from edgora.reading.text import as_utf8, parse_json
+from edgora.wire.encoding.large_json import check_count
 from edgora.wire.errors import NoRuntime, NotFound, Refused
-from edgora.wire.large_json import check_count
-from edgora.wire.text import as_utf8, parse_json
 
 __all__ = ["generating_names", "router"]
 

@@ -22,9 +22,17 @@ from edgora.gateway.models import Models, keep_answer, keep_json
 from edgora.gateway.options import Limits
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE
 from edgora.gateway.spool import MAX_JSON_BYTES, MAX_READ_WHOLE, Folder, Part
+from edgora.reading.text import parse_json
+from edgora.wire.encoding.large_json import (
+    LARGE_BYTES,
+    PIECE_BYTES,
+    check_count,
+    few_items,
+    is_array,
+    is_object,
+    members,
+)
 from edgora.wire.errors import NotFound, Refused, Unavailable
-from edgora.wire.large_json import LARGE_BYTES, PIECE_BYTES, check_count, few_items, is_array, is_object, members
-from edgora.wire.text import parse_json
 
 __all__ = ["JSON_LENGTH", "router"]
 

@@ -21,9 +21,9 @@ from edgora.gateway.jobs.channel_use import JobChannels
 from edgora.gateway.options import Limits, RunOptions
 from edgora.gateway.programs import MEMORY_PER_JSON_BYTE, only_file, picture_plan
 from edgora.gateway.spool import Part
+from edgora.reading.text import as_utf8, decode_text, parse_json
+from edgora.wire.encoding.large_json import LARGE_BYTES, MOST_VALUES, check_count, is_object, members
 from edgora.wire.errors import Conflict, Refused, TooLarge
-from edgora.wire.large_json import LARGE_BYTES, MOST_VALUES, check_count, is_object, members
-from edgora.wire.text import as_utf8, decode_text, parse_json
 
 if TYPE_CHECKING:
     from edgora.client.model_tools import AsyncModel, Vectors

@@ -23,7 +23,7 @@ from edgora.client.tools import (
     require_runtime,
     script_program,
 )
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.gateway.catalogue import Entry
 from edgora.gateway.jobs import JobPlan, Jobs, Output
 from edgora.gateway.options import RunOptions

@@ -17,7 +17,6 @@ from starlette.middleware.cors import CORSMiddleware
 from starlette.routing import Match
 
 from edgora.adapters.net.web_server import WebServer
-from edgora.api_pages import api_pages
 from edgora.client import Wallet
 from edgora.gateway import embeddings, generation, health, inference, job_routes, routes
 from edgora.gateway.access import AccessMiddleware
@@ -32,6 +31,7 @@ from edgora.gateway.models import RUNTIME_HEADER, Models
 from edgora.gateway.problems import problem_response
 from edgora.gateway.settings import GatewaySettings
 from edgora.gateway.shedding import SheddingMiddleware
+from edgora.web.api_pages import api_pages
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.rest import Problem
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from edgora.own_hosts import is_loopback
+from edgora.web.own_hosts import is_loopback
 from edgora.wire.errors import Refused
 
 __all__ = [

@@ -23,7 +23,7 @@ from starlette.formparsers import MultiPartException, MultiPartParser
 from starlette.requests import ClientDisconnect, Request
 
 from edgora.client.tools import DiskFull, format_bytes
-from edgora.timeouts import within
+from edgora.foundation.timeouts import within
 from edgora.wire.errors import EdgoraError, NoSpace, Refused, TooLarge, Unavailable
 from edgora.wire.market.transactions import MAX_FILES
 

@@ -11,8 +11,8 @@ from msgspec import DecodeError, Raw, json
 from numpy.typing import NDArray
 
 from edgora.client.model_tools import TensorInfo, check_shape
+from edgora.wire.encoding.large_json import PIECE_BYTES, is_array, is_object, pieces
 from edgora.wire.errors import Refused
-from edgora.wire.large_json import PIECE_BYTES, is_array, is_object, pieces
 
 __all__ = ["from_bytes", "from_json", "to_bytes", "to_json"]
 

@@ -22,7 +22,7 @@ from edgora.allocator.radio import Channel
 from edgora.allocator.registry import PolicyError
 from edgora.client import AsyncClient, Done, Wallet
 from edgora.client.keys.trust import hex0x
-from edgora.systems import on_stop_signal
+from edgora.foundation.systems import on_stop_signal
 from edgora.ue.decisions import DecisionReporter
 from edgora.ue.equipment import Equipment
 from edgora.ue.miner import PUZZLE_KERNEL, MinedSlot, load_baseline, load_miner, mine

@@ -23,13 +23,13 @@ from edgora.compute.runtimes.classic.engine import assemble
 from edgora.compute.sandbox import Sandbox
 from edgora.kernels import Kernel, names, parse_manifest
 from edgora.kernels.folder import KernelFolder, input_files
-from edgora.user_files import SMALL_FILE_BYTES, read_file
+from edgora.reading.text import decode_text
+from edgora.reading.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.market.transactions import MAX_INPUT, ResultCode
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import inspect, module_digest
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, RUNTIMES, WASI
-from edgora.wire.text import decode_text
 from edgora.wire.units import Fuel, Millis, Octets, ceil_div
 
 __all__ = ["draw_own_task", "files_of"]

@@ -34,9 +34,9 @@ from edgora.allocator.fleet.plan_messages import (
 from edgora.allocator.fleet.radio_plan import fallback_plan
 from edgora.city.city import City
 from edgora.client.split import splittable
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
+from edgora.foundation.timeouts import shielded
 from edgora.outbound.clients import async_http_client, describe
-from edgora.timeouts import shielded
 from edgora.ue.plan import Arrival, Fleet
 from edgora.ue.workload import DrawnTask, air_bits, draw_task, job_task
 from edgora.wire import rest

@@ -6,9 +6,9 @@ from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
-from edgora.tables.names import name_key
-from edgora.tables.reader import Table
-from edgora.user_files import SMALL_FILE_BYTES
+from edgora.reading.names import name_key
+from edgora.reading.tables import Table
+from edgora.reading.user_files import SMALL_FILE_BYTES
 from edgora.wire.chain.settlement import (
     MAX_GAS,
     MAX_LINES,

@@ -13,15 +13,15 @@ from eth_abi.abi import encode, is_encodable
 from eth_utils.abi import collapse_if_tuple
 
 from edgora.crypto.sign import SigningKey
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.gas.functions import functions_of
 from edgora.gas.rows import MEANINGS
 from edgora.gas.testbed import validator_key
-from edgora.user_files import SMALL_FILE_BYTES, read_file
+from edgora.reading.text import parse_toml
+from edgora.reading.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire.chain.coins import parse_address, parse_wei
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
-from edgora.wire.text import parse_toml
 
 __all__ = ["OwnCall", "OwnCalls", "read_calls"]
 

@@ -9,7 +9,7 @@ loop          when virtual time passes
 surroundings  the clock, random bytes and network that clients meet in virtual time
 """
 
-from edgora.wire.extras import install_command
+from edgora.foundation.extras import install_command
 
 try:
     from edgora.testing.platform import Platform

@@ -19,9 +19,9 @@ from unittest import mock
 
 import httpx2
 
+from edgora.foundation.timeouts import within
 from edgora.lab.platform_sim import SimulatedPlatform
 from edgora.lab.platform_sim.seeds import Entropy
-from edgora.timeouts import within
 
 __all__ = ["surroundings_of"]
 

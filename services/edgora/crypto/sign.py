@@ -8,9 +8,9 @@ import atexit
 import warnings
 from functools import lru_cache
 
+from edgora.foundation.warning_filters import ignoring
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.units import ZERO_ADDRESS, Address
-from edgora.wire.warning_filters import ignoring
 
 # Its types warn as they are made, and under `python -W error` the process would crash.
 with ignoring(message="builtin type (Swig|swig)"):

@@ -22,8 +22,8 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
+from edgora.reading.text import parse_json
 from edgora.wire.errors import NotFound, Refused
-from edgora.wire.text import parse_json
 from edgora.wire.units import Fuel, ModuleDigest, Octets
 
 __all__ = [

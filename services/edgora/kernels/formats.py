@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from edgora.kernels import Field
-from edgora.wire import text
+from edgora.reading import text
 from edgora.wire.encoding.exact_json import MAX_EXACT
 
 __all__ = ["Input", "as_utf8", "fields_from_json", "fields_to_json", "parse_json", "seeded_bytes"]

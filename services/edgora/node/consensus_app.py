@@ -13,7 +13,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from edgora.gc_at_start import collect_seldom
+from edgora.foundation.gc_at_start import collect_seldom
 
 if __name__ == "__main__":
     collect_seldom()
@@ -27,30 +27,23 @@ from edgora.adapters.links.tls_links import tls_links
 from edgora.adapters.links.transport import Identity
 from edgora.adapters.system_clock import SystemClock
 from edgora.crypto.links import LinkKey
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
+from edgora.foundation.stopping import stop_on_signal, wait_until_stopped
 from edgora.ledger.storage.wal import SEGMENT_OCTETS
 from edgora.market.machine import Market
 from edgora.node.consensus.assembly import ConsensusNode, ReportContract
 from edgora.node.consensus.link import ConsensusSocket
 from edgora.node.host.moves import read_moves
-from edgora.node.host.process import (
-    read_file,
-    read_genesis,
-    read_secret,
-    read_signing_key,
-    run_main,
-    stop_on_signal,
-    wait_until_stopped,
-)
+from edgora.node.host.process import read_file, read_genesis, read_secret, read_signing_key, run_main
 from edgora.ports.store import HISTORY_BYTES
 from edgora.ports.transport import Transport
+from edgora.reading.text import parse_toml
 from edgora.telemetry import logs
 from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
 from edgora.wire.encoding.codec import U16
 from edgora.wire.errors import Broken, Refused
 from edgora.wire.ledger.application import Application
 from edgora.wire.ledger.members import Member
-from edgora.wire.text import parse_toml
 
 __all__ = ["ConsensusConfig", "main", "read_config", "run"]
 

@@ -23,7 +23,7 @@ from contextlib import suppress
 
 from setproctitle import setproctitle
 
-from edgora.gc_at_start import collect_seldom
+from edgora.foundation.gc_at_start import collect_seldom
 
 _IMPORTED_AT_START = ("edgora.node.app", "edgora.adapters.chain.provider", "edgora.adapters.bus.redis_bus")
 """A node's modules, with the large ones that it imports only once it runs."""

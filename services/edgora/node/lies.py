@@ -34,7 +34,7 @@ from edgora.compute.limits import RunResult
 from edgora.crypto.results import SealedOutput
 from edgora.crypto.seal import ContentKey, Envelope
 from edgora.crypto.sign import SigningKey
-from edgora.fsync import write_atomically
+from edgora.foundation.fsync import write_atomically
 from edgora.market.model.rules import Pairs, Table, greedy, instance_digest, plan_value, round_table
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.records import InputRecord

@@ -12,8 +12,8 @@ from websockets.frames import DATA_OPCODES, Frame
 from websockets.protocol import Protocol, Side, State
 from websockets.utils import generate_key
 
+from edgora.foundation.timeouts import within
 from edgora.outbound.clients import ENDLESS, failure_name
-from edgora.timeouts import within
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.channels import MAX_MESSAGE_BYTES
 

@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
+from edgora.foundation import extras
 from edgora.ports.tracing import NO_TRACING, Span, Stage, Tracing, parent_id, span_id, trace_id
-from edgora.wire import extras
 from edgora.wire.encoding.codec import from_u128
 from edgora.wire.errors import Refused
 from edgora.wire.market import events as market_events

@@ -4,8 +4,8 @@ from http import HTTPStatus
 
 import msgspec
 
-from edgora.container_advice import adapted
-from edgora.decoding import prepared
+from edgora.foundation.container_advice import adapted
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import (
     BadSignature,
     Conflict,

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from edgora.adapters.background import BackgroundTasks
+from edgora.foundation.timeouts import shielded, within
 from edgora.lab.platform_sim.idle_time import run_in_virtual_time
 from edgora.node.duties.duty import supervise
-from edgora.timeouts import shielded, within
 
 
 async def test_late_work_is_cancelled_also_in_the_clean_up_of_a_cancelled_task():

@@ -14,12 +14,9 @@ from typer.core import TyperGroup
 
 from edgora import __version__, cli
 
-START = {"edgora", "edgora.cli", "edgora.lazy_exports"}
-MESSAGES = START | {"edgora.wire", "edgora.decoding", "edgora.gc_at_start", "edgora.systems", "edgora.container_advice"}
-CLIENT = MESSAGES | {
-    f"edgora.{name}"
-    for name in ("client", "kernels", "crypto", "outbound", "fsync", "user_files", "ports", "telemetry", "timeouts")
-}
+START = {"edgora", "edgora.cli", "edgora.foundation", "edgora.foundation.lazy_exports"}
+MESSAGES = START | {"edgora.wire", "edgora.reading"}
+CLIENT = MESSAGES | {f"edgora.{name}" for name in ("client", "kernels", "crypto", "outbound", "ports", "telemetry")}
 
 LIST = """
 import atexit, sys

@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edgora.gateway.fields import mended_json
+from edgora.wire.encoding.large_json import MOST_VALUES, check_count
 from edgora.wire.errors import TooLarge
-from edgora.wire.large_json import MOST_VALUES, check_count
 
 TEXTS = st.text('",[{\\ud8\n😀')
 

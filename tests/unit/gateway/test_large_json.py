@@ -14,9 +14,9 @@ from msgspec import Raw
 from edgora.client.model_tools import TensorInfo
 from edgora.gateway.tensors import from_json
 from edgora.kernels import load, matmul, nftcheck
+from edgora.reading.text import parse_json
+from edgora.wire.encoding.large_json import LARGE_BYTES, PIECE_BYTES, members
 from edgora.wire.errors import Refused
-from edgora.wire.large_json import LARGE_BYTES, PIECE_BYTES, members
-from edgora.wire.text import parse_json
 
 
 def read(array: bytes, dtype: str):

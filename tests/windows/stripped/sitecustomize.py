@@ -53,6 +53,6 @@ class Kernel:
 importlib.import_module("edgora")
 ctypes.WinDLL, ctypes.get_last_error = lambda *_, **__: Kernel(), lambda: 33
 sys.platform, sys.modules["msvcrt"] = "win32", types.SimpleNamespace(get_osfhandle=int)
-importlib.import_module("edgora.systems")
+importlib.import_module("edgora.foundation.systems")
 sys.platform = "linux"
 del sys.modules["msvcrt"], ctypes.WinDLL

@@ -16,7 +16,7 @@ from collections.abc import Coroutine
 from pathlib import Path
 from typing import Any
 
-from edgora.gc_at_start import collect_seldom
+from edgora.foundation.gc_at_start import collect_seldom
 
 if __name__ == "__main__":
     collect_seldom()
@@ -33,7 +33,7 @@ from edgora.allocator.allocd.jobs.routes import create_jobs_app
 from edgora.allocator.allocd.planner import Planner, PlanProcess
 from edgora.allocator.allocd.rest.guards import add_guards, read_access
 from edgora.allocator.allocd.worker import SOLE_NODE, AllocatorWorker
-from edgora.node.host.process import stop_on_signal
+from edgora.foundation.stopping import stop_on_signal
 from edgora.telemetry import logs
 from edgora.telemetry.tracing import from_environment, open_tracing
 from edgora.wire.errors import EdgoraError, Refused

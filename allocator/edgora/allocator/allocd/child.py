@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable
 from functools import cache
 from typing import Any, BinaryIO, Self, TypeVar
 
-from edgora.gc_at_start import collect_seldom
+from edgora.foundation.gc_at_start import collect_seldom
 from edgora.wire.errors import EdgoraError, Unavailable
 
 __all__ = ["ChildDied", "ChildProcess", "send_to_parent", "serve"]

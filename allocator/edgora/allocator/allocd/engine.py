@@ -23,7 +23,7 @@ from edgora.allocator.live import LivePolicy, propose, propose_grants
 from edgora.allocator.policies import is_available, live_policy, paper_of
 from edgora.allocator.registry import PolicyError
 from edgora.allocator.sole import SolePolicy
-from edgora.timeouts import shielded
+from edgora.foundation.timeouts import shielded
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.market.transactions import Allocation, LiveServer, OpenTask, Reason, RoundInstance

@@ -13,11 +13,10 @@ from fastapi import APIRouter, Response
 
 from edgora.allocator.allocd.rest.bodies import json_response
 from edgora.allocator.allocd.rest.document import responses
-from edgora.decoding import prepared
-from edgora.node.api.routes.known_query import KNOWN_QUERY
-from edgora.node.api.routes.papers import PaperName
-from edgora.node.api.routes.parameters import Cursor, Hash, OptionalLimit
+from edgora.foundation.decoding import prepared
 from edgora.outbound.clients import async_http_client, describe
+from edgora.web.known_query import KNOWN_QUERY
+from edgora.web.parameters import Cursor, Hash, OptionalLimit, PaperName
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Unavailable
 

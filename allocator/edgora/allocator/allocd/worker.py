@@ -35,6 +35,7 @@ import msgspec
 
 from edgora.allocator.allocd.engine import Engine
 from edgora.allocator.registry import PolicyError
+from edgora.foundation.timeouts import within
 from edgora.ports.bus import (
     DECISIONS_TOPIC,
     Answer,
@@ -51,7 +52,6 @@ from edgora.ports.bus import (
     rounds_topic,
 )
 from edgora.ports.tracing import NO_TRACING, Span, Stage, Tracing
-from edgora.timeouts import within
 from edgora.wire import rest
 from edgora.wire.encoding.codec import decode_with, decoder, encode
 from edgora.wire.errors import EdgoraError, Unavailable, WireError

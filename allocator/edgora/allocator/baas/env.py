@@ -39,8 +39,8 @@ import edgora.allocator.envs  # noqa: F401  # registers the id
 from edgora.allocator.baas.instance import Batch, Source, Stream, Streams
 from edgora.allocator.baas.model import IDLE, LEVELS, P_MAX, P_MIN, Choice, Params, Slots, read_params
 from edgora.allocator.formats.arrays import Floats, Ints
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["ID", "BaaSEnv", "BaaSVectorEnv"]
 

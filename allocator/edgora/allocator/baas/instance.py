@@ -58,8 +58,8 @@ from edgora.allocator.formats.files import (
     write_json,
 )
 from edgora.allocator.radio import PowerLaw, shannon
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import takes_numpy
 
 __all__ = [
     "Batch",

@@ -31,8 +31,8 @@ from edgora.allocator.learn import intervals
 from edgora.allocator.learn.libraries import choose_library
 from edgora.allocator.learn.network import read_header
 from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer, Statistic, Stopped, Trained, Trial
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import NotFound, Refused
-from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["LEARNING", "METRICS", "REPLAYS", "SCORE_SEEDS", "BaasLearning", "Rollout", "Scale", "play", "score_scale"]
 

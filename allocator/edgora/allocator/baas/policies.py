@@ -36,7 +36,7 @@ from edgora.allocator.baas.view import View
 from edgora.allocator.formats.arrays import CountOrZero, Floats, Floats32, Ints, NotNegative, Share
 from edgora.allocator.learn.network import Arrays, Perceptron, read
 from edgora.allocator.solvers import SolverOptions
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused
 
 __all__ = [

@@ -19,7 +19,7 @@ from edgora.allocator.claims import check_claims, checked_bound, dump
 from edgora.allocator.formats.arrays import LARGEST, FieldRule, Floats, Ints, StrictStruct, checked_array, get_field
 from edgora.allocator.formats.files import read_checked
 from edgora.allocator.solvers import Found
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused
 
 __all__ = ["Plan", "Score", "Solution", "build", "dump", "load", "play", "read_plan", "score"]

@@ -18,8 +18,8 @@ from edgora.allocator.formats.arrays import FieldRule, Settings, checked_array
 from edgora.allocator.formats.files import InstanceFormat, check_seed, read_settings
 from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.radio import LogDistance, RayleighFading, distances, uniform_disc
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["MAX_PAIRS", "draw", "dump", "load", "make_instance"]
 

@@ -21,8 +21,8 @@ import numpy as np
 from gymnasium import spaces
 
 from edgora.allocator.formats.arrays import Bools, Floats, Floats32
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["Agent", "AllocationEnv", "Episode"]
 

@@ -29,7 +29,7 @@ from edgora.allocator.experiment.own_modules import imported_files
 from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.registry import versions
 from edgora.allocator.reproduce.item import describe_machine, git_commit
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.ports.workers import IN_PROCESS, PieceLost, Workers
 from edgora.wire.errors import EdgoraError, Refused
 

@@ -15,7 +15,7 @@ from edgora.allocator.experiment.pieces import Cell, Columns, Detailed, Settings
 from edgora.allocator.formats.files import MAX_FILE_BYTES
 from edgora.allocator.learn.problem import ignore_progress, never_stop
 from edgora.allocator.neighbourhoods import TracePositions
-from edgora.user_files import read_file
+from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 
 __all__ = ["EVALUATION_SEEDS", "ProblemWork", "TrainingWork"]

@@ -26,8 +26,8 @@ from edgora.allocator.formats.files import atomic_file, write_atomically
 from edgora.allocator.learn.intervals import mean
 from edgora.allocator.learn.problem import Statistic
 from edgora.allocator.solvers import STOPPED_BY
+from edgora.foundation.extras import install_command
 from edgora.wire.errors import Refused
-from edgora.wire.extras import install_command
 
 __all__ = ["FigureMean", "Results", "require_pyarrow"]
 

@@ -27,9 +27,9 @@ from edgora.allocator.formats.files import seed_range
 from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.registry import versions
 from edgora.allocator.reproduce.item import describe_machine
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.ports.workers import IN_PROCESS, Workers
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["Experiment", "Finished", "Time", "sweep"]
 

@@ -17,16 +17,16 @@ from typing import Any, BinaryIO, Literal, TypeVar
 import msgspec
 import numpy as np
 
-from edgora import fsync
 from edgora.allocator.formats.arrays import FieldRule, Ints, Seed, Settings, checked_array
 from edgora.allocator.formats.long_lists import decode_in_pieces, refuse_long_names
 from edgora.allocator.formats.spreadsheets import MAX_FILE_BYTES, PACKED, read_csv
-from edgora.decoding import prepared
+from edgora.foundation import fsync
+from edgora.foundation.decoding import prepared
+from edgora.foundation.numpy_values import from_numpy
+from edgora.reading.text import as_utf8, with_line_number
 from edgora.wire.encoding.exact_json import MAX_EXACT
+from edgora.wire.encoding.large_json import LARGE_BYTES, check_json_depth, is_object, members
 from edgora.wire.errors import Refused
-from edgora.wire.large_json import LARGE_BYTES, is_object, members
-from edgora.wire.numpy_values import from_numpy
-from edgora.wire.text import as_utf8, check_json_depth, with_line_number
 
 __all__ = [
     "MAX_FILE_BYTES",

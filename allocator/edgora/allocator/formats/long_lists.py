@@ -16,9 +16,9 @@ import numpy as np
 from msgspec import Raw
 
 from edgora.allocator.formats.arrays import Floats
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
+from edgora.wire.encoding.large_json import LONG_TEXT, PIECE_BYTES, decode_part, is_array, is_object, members, pieces
 from edgora.wire.errors import TooLarge
-from edgora.wire.large_json import LONG_TEXT, PIECE_BYTES, decode_part, is_array, is_object, members, pieces
 
 __all__ = ["LongList", "decode_in_pieces", "refuse_long_names"]
 

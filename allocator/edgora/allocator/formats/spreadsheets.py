@@ -21,10 +21,10 @@ from typing import Any
 
 import msgspec
 
-from edgora.tables.names import name_key
-from edgora.tables.reader import ARCHIVES, Table
+from edgora.foundation.extras import install_command
+from edgora.reading.names import name_key
+from edgora.reading.tables import ARCHIVES, Table
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.extras import install_command
 from edgora.wire.numerals import to_float
 
 __all__ = ["MAX_FILE_BYTES", "PACKED", "as_csv", "read_csv", "to_csv"]

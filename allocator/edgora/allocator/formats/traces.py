@@ -15,8 +15,8 @@ import msgspec
 import numpy as np
 
 from edgora.allocator.formats.arrays import Floats
-from edgora.tables.reader import HEAD_LINES, Table
-from edgora.tables.times import plain_seconds
+from edgora.reading.tables import HEAD_LINES, Table
+from edgora.reading.times import plain_seconds
 from edgora.wire.errors import Refused
 
 __all__ = ["LAYOUTS", "MAX_ROWS", "Layout", "Trace", "TraceKind", "TraceSource", "read_trace", "read_trace_or_list"]

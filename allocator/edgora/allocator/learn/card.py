@@ -16,7 +16,7 @@ import msgspec
 from edgora.allocator.formats.arrays import Settings, StrictStruct
 from edgora.allocator.formats.files import write_atomically
 from edgora.allocator.learn.problem import Learning, Note, Progress, Statistic, Stopped, Trained, Trial
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused
 
 __all__ = ["ModelCard", "PolicyResult", "read_card", "train_with_card"]

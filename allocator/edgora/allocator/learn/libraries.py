@@ -14,8 +14,8 @@ from typing import NamedTuple
 from edgora.allocator.formats.arrays import Settings, StrictStruct
 from edgora.allocator.formats.files import read_settings
 from edgora.allocator.learn.network import read_header
+from edgora.foundation.extras import install_command
 from edgora.wire.errors import Refused
-from edgora.wire.extras import install_command
 
 __all__ = ["NUMPY", "Library", "choose_library"]
 

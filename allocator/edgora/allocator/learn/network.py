@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from edgora.allocator.formats.files import write_atomically
-from edgora.user_files import read_file
+from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 
 __all__ = [

@@ -14,8 +14,8 @@ import numpy as np
 from edgora.allocator.formats.arrays import LARGEST, SMALLEST, FieldRule, Ints, Settings, checked_array
 from edgora.allocator.formats.files import InstanceFormat, check_seed, checked_indices, checked_number, read_settings
 from edgora.allocator.mta.model import DrawSettings, Instance, Params
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["MAX_PAIRS", "draw", "dump", "load", "nested"]
 

@@ -37,8 +37,8 @@ from edgora.allocator.privacy.model import Instance, draw
 from edgora.allocator.privacy.policies import MAX_JOINT
 from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
 from edgora.allocator.privacy.trained import bounds, feature_count, features
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["ENV_ID", "AgentPolicy", "MinersEnv", "PrivacyEnv", "PrivacyVectorEnv"]
 

@@ -33,8 +33,8 @@ from edgora.allocator.privacy.problem import LEARNERS, PRIVACY, SOLVERS, policy_
 from edgora.allocator.privacy.solution import copies_of
 from edgora.allocator.privacy.trained import SHIPPED, load, load_shipped
 from edgora.allocator.privacy.training import describe_instance, read_training, settings_to_resume, split_settings
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import NotFound, Refused
-from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["LEARNING", "PrivacyLearning"]
 

@@ -37,8 +37,8 @@ from edgora.allocator.formats.arrays import (
 )
 from edgora.allocator.formats.files import check_seed, read_instance, read_settings, write_json
 from edgora.allocator.privacy.slot import Bits, SlotResult, State, sum_of_others
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import takes_numpy
 
 __all__ = [
     "LOAD_TRANSITIONS",

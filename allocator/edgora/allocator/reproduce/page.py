@@ -15,8 +15,8 @@ from edgora.allocator.learn.problem import Statistic
 from edgora.allocator.reproduce.item import Document, all_items
 from edgora.allocator.reproduce.live import LiveFigure, format_number
 from edgora.allocator.reproduce.verdict import listed
-from edgora.decoding import prepared
-from edgora.wire.text import format_ms
+from edgora.foundation.decoding import prepared
+from edgora.foundation.wording import format_ms
 
 __all__ = ["VERDICTS", "main", "page"]
 

@@ -20,8 +20,8 @@ from edgora.allocator.formats.files import InstanceFormat, check_seed, checked_n
 from edgora.allocator.neighbourhoods import TracePositions
 from edgora.allocator.radio import LogDistance, distances, uniform_square
 from edgora.allocator.tcr.model import PROFILES, DrawSettings, Instance, Params
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["MAX_PAIRS", "draw", "dump", "load"]
 

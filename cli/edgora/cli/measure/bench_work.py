@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 import typer
 
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
-from edgora.wire.extras import install_command
+from edgora.foundation.extras import install_command
 
 __all__ = ["bench_models", "bench_programs"]
 

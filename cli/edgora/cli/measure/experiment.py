@@ -26,8 +26,8 @@ from edgora.cli.research.allocate import PAPER_NAMES, Settings, TraceFiles, pars
 from edgora.cli.research.learning import seed_range
 from edgora.cli.research.papers import limit_to_one_thread
 from edgora.cli.waiting import retry_until_available
+from edgora.foundation.wording import format_ms
 from edgora.wire.errors import Refused
-from edgora.wire.text import format_ms
 from edgora.wire.urls import shown_url
 
 if TYPE_CHECKING:

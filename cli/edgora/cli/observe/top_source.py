@@ -16,7 +16,7 @@ import msgspec
 from edgora.cli.observe.top_model import UNDER_WAY, Picture, StatusProbe
 from edgora.cli.options import TIMEOUT_S, nodes_or_local
 from edgora.client.tools import node_urls
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.outbound.clients import async_http_client, failure_name
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotANode, Refused, Unavailable

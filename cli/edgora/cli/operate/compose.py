@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from edgora.cli.output import CommandResult, cli_command
-from edgora.systems import shell_line
+from edgora.foundation.systems import shell_line
 
 __all__ = ["app_commands"]
 

@@ -9,7 +9,7 @@ import typer
 
 from edgora.cli.options import LOCAL_BOARD_URL, Json, RunFolder
 from edgora.cli.output import CommandResult, announce_server, build_table, cli_command
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -88,7 +88,7 @@ def faults(
     from edgora.board.faults import fault_service
     from edgora.deploy.launch.following import follow_scenario
     from edgora.deploy.scenario import load
-    from edgora.node.host.process import stop_on_signal, wait_until_stopped
+    from edgora.foundation.stopping import stop_on_signal, wait_until_stopped
 
     follow_scenario(scenario)
     _require_faults_allowed(load(scenario))

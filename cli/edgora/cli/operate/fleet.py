@@ -13,7 +13,7 @@ from edgora.cli.local_defaults import IfNeeded, announced
 from edgora.cli.options import GenesisId, NodeUrls, ScenarioFile, ScenarioOverrides, nodes_or_local
 from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.cli.waiting import retry_until_available
-from edgora.timeouts import within
+from edgora.foundation.timeouts import within
 
 __all__ = ["app_commands"]
 

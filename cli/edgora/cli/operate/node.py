@@ -17,7 +17,7 @@ from edgora.cli.operate.join import node_join
 from edgora.cli.options import LOCAL_RPC_URL, Json, RpcUrl, RunFolder
 from edgora.cli.output import CommandResult, announce_server, cli_command, console, print_json, print_wrapped, progress
 from edgora.cli.waiting import retry_until_available
-from edgora.user_files import read_text
+from edgora.reading.user_files import read_text
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.urls import base_url
 

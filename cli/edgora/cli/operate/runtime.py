@@ -108,7 +108,7 @@ def runtime_serve(
     from edgora.compute.runtimes.children.system import forbid_core_dumps
     from edgora.compute.runtimes.environments.folder import EnvironmentFolder
     from edgora.compute.runtimes.environments.warm import require_confinement
-    from edgora.systems import allow_many_files
+    from edgora.foundation.systems import allow_many_files
 
     require_confinement()
     from edgora.compute.runtimes.environments.service import Service  # only Linux can import it

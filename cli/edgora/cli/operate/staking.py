@@ -23,7 +23,7 @@ from edgora.crypto.sign import SigningKey
 from edgora.deploy.setup.chain import server_id_of
 from edgora.deploy.setup.joining import save_endorsement, saved_endorsement
 from edgora.deploy.setup.run_folder import read_endpoint, read_node_keys
-from edgora.user_files import read_text
+from edgora.reading.user_files import read_text
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused, Unavailable

@@ -22,7 +22,7 @@ import typer
 from edgora.allocator import papers
 from edgora.cli.options import parse_pairs
 from edgora.cli.output import CommandResult, cli_command, progress
-from edgora.user_files import read_file
+from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 
 __all__ = [

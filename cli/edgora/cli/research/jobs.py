@@ -18,12 +18,12 @@ from edgora.cli.options import Json
 from edgora.cli.output import CommandResult, announce_server, build_table, cli_command, progress
 from edgora.cli.research.allocate import ProblemName, Seed, Settings, settings_of
 from edgora.cli.research.learning import LearnableProblem, seed_range
-from edgora.decoding import prepared
-from edgora.fsync import atomic_file
-from edgora.user_files import read_file
+from edgora.foundation.decoding import prepared
+from edgora.foundation.fsync import atomic_file
+from edgora.reading.text import parse_json
+from edgora.reading.user_files import read_file
 from edgora.wire.errors import EdgoraError, NoRoute, Refused, Unavailable
 from edgora.wire.problems import error_from_response, or_no_route
-from edgora.wire.text import parse_json
 from edgora.wire.urls import base_url, redact, shown_url
 
 if TYPE_CHECKING:

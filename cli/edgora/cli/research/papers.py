@@ -11,7 +11,7 @@ from rich.table import Table
 from edgora.cli.options import Workers
 from edgora.cli.output import NOT_ON_WINDOWS, CommandResult, build_table, cli_command, progress
 from edgora.cli.research.allocate import PAPER_NAMES
-from edgora.systems import IS_WINDOWS
+from edgora.foundation.systems import IS_WINDOWS
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ import msgspec
 from edgora.cli.output import CommandResult
 from edgora.client import Client
 from edgora.client.tools import ProofDocument, unhex, with_payment
-from edgora.fsync import write_atomically
+from edgora.foundation.fsync import write_atomically
 from edgora.wire import rest
 
 __all__ = ["add_to_proof", "describe"]

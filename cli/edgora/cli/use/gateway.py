@@ -13,7 +13,7 @@ import typer
 
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls, nodes_or_local
 from edgora.cli.output import announce_server, cli_command, progress
-from edgora.systems import on_stop_signal
+from edgora.foundation.systems import on_stop_signal
 from edgora.wire.errors import Refused
 
 __all__ = ["app_commands"]
@@ -72,7 +72,7 @@ def gateway(
     from edgora.gateway.jobs.store import NoFolder
     from edgora.gateway.server import serve
     from edgora.gateway.settings import DEFAULT_LIMIT, PLAY_LIMIT, TOKEN_VARIABLE, GatewaySettings, curl_line
-    from edgora.own_hosts import named_origins
+    from edgora.web.own_hosts import named_origins
     from edgora.wire.chain.coins import parse_wei
 
     host, _, port = listen.rpartition(":")

@@ -16,9 +16,9 @@ from edgora.cli.use.limits import LimitOptions, takes_limits
 from edgora.cli.use.submit import ProofFile, check_writable
 from edgora.client import ChatReply, Client, Segment
 from edgora.client.tools import budget_of, format_money, hex0x
-from edgora.user_files import read_stream
+from edgora.reading.text import decode_text
+from edgora.reading.user_files import read_stream
 from edgora.wire.errors import Refused
-from edgora.wire.text import decode_text
 
 __all__ = ["app_commands"]
 

@@ -28,9 +28,9 @@ from edgora.client.tools import (
     live_sellers,
     require_libraries,
 )
-from edgora.user_files import read_file, read_stream
+from edgora.reading.text import decode_text
+from edgora.reading.user_files import read_file, read_stream
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.text import decode_text
 from edgora.wire.units import shown_price
 
 __all__ = ["Yes", "agreed_client", "app_commands"]

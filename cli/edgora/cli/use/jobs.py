@@ -13,8 +13,8 @@ from typer.core import TyperCommand, TyperOption
 from edgora.cli.output import progress
 from edgora.cli.use.limits import LimitOptions, limit_option, parameters_of
 from edgora.client.tools import LIMITS, parse_bytes
+from edgora.foundation.systems import shell_line
 from edgora.kernels import names
-from edgora.systems import shell_line
 from edgora.wire.errors import Refused
 
 __all__ = ["Env", "Files", "OutDir", "ProgramCommand", "PublicFiles", "SubmitOptions", "takes_job", "words_of"]

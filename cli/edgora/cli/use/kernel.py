@@ -17,7 +17,7 @@ from edgora.cli.use.programs import STDOUT, build_program, check_out_dir, write_
 from edgora.cli.use.submit import check_writable, print_log
 from edgora.client import Program
 from edgora.client.tools import LocalFile, edgora_home, format_bytes, save_files
-from edgora.systems import shell_line
+from edgora.foundation.systems import shell_line
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.files import CHUNK_BYTES

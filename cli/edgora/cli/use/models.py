@@ -12,9 +12,9 @@ import typer
 from edgora.cli.options import parse_pairs
 from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.client.tools import format_bytes, format_ms, hex0x, locate, require_libraries
-from edgora.fsync import atomic_file
+from edgora.foundation.extras import install_command
+from edgora.foundation.fsync import atomic_file
 from edgora.wire.errors import Refused
-from edgora.wire.extras import install_command
 
 if TYPE_CHECKING:
     from edgora.client.model_tools import Arrays, ModelFile

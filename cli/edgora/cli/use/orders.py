@@ -5,10 +5,10 @@ from pathlib import Path
 
 from edgora.cli.output import missing_extra
 from edgora.client.tools import MAX_MODULE_FILE
-from edgora.user_files import read_file, read_stream
+from edgora.reading.text import decode_text
+from edgora.reading.user_files import read_file, read_stream
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
-from edgora.wire.text import decode_text
 
 __all__ = ["FILES_SUFFIX", "MAX_PROOF_BYTES", "read_input", "read_module"]
 

@@ -12,8 +12,8 @@ import msgspec
 
 from edgora.client import Trust
 from edgora.client.tools import Header, Pins, hex0x, unhex
-from edgora.decoding import prepared
-from edgora.user_files import open_text
+from edgora.foundation.decoding import prepared
+from edgora.reading.user_files import open_text
 from edgora.wire.errors import EdgoraError, Refused
 
 __all__ = ["PinVerdict", "compare_with_pins", "genesis_of_map"]

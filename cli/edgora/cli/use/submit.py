@@ -66,7 +66,7 @@ from edgora.client.tools import (
     largest_file,
     require_runtime,
 )
-from edgora.systems import shell_line
+from edgora.foundation.systems import shell_line
 from edgora.wire.errors import Refused
 from edgora.wire.urls import redact
 

@@ -41,7 +41,7 @@ from edgora.client.tools import (
     ticket_of,
     unhex,
 )
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 

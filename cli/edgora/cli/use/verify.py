@@ -29,7 +29,7 @@ from edgora.client.tools import (
 )
 from edgora.kernels import load, names
 from edgora.kernels.images import Raster
-from edgora.user_files import read_file
+from edgora.reading.user_files import read_file
 from edgora.wire.errors import EdgoraError, Refused, WireError
 from edgora.wire.tasks.inputs import ProgramOutput
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI

@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 from typing import Literal, NamedTuple
 
 from edgora.city.tracks.points import DEGREES, FIELD, METRES
-from edgora.tables.reader import HeadLine, Table
-from edgora.wire import quantities
+from edgora.reading import quantities
+from edgora.reading.tables import HeadLine, Table
 from edgora.wire.errors import Refused
 
 __all__ = ["SECONDS", "Columns", "Layout", "Role", "find_layout", "name_and_unit"]

@@ -5,7 +5,7 @@ from array import array
 from collections.abc import Mapping, Sequence
 from typing import Literal, NamedTuple
 
-from edgora.tables.times import TIME_FIX, parse_time
+from edgora.reading.times import TIME_FIX, parse_time
 from edgora.wire.errors import Refused
 from edgora.wire.numerals import to_float
 

@@ -14,9 +14,9 @@ from edgora.city.tracks.markup import read_xml
 from edgora.city.tracks.movements import is_ns2, read_bonnmotion, read_ns2
 from edgora.city.tracks.points import DEGREES, FIELD, METRES, Found, PlaceRow, Rows
 from edgora.city.tracks.tables import read_table
-from edgora.tables.reader import Table, read_whole
+from edgora.foundation.wording import three_digits
+from edgora.reading.tables import Table, read_whole
 from edgora.wire.errors import Refused
-from edgora.wire.text import three_digits
 
 __all__ = ["MAX_BYTES", "PlaceTable", "Tracks", "project", "read_place_table", "read_tracks"]
 

@@ -7,7 +7,7 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.city.tracks.points import LEAST_UNIX_S
-from edgora.tables.names import check_spellings, name_key
+from edgora.reading.names import check_spellings, name_key
 from edgora.wire.errors import Refused
 
 __all__ = ["NOBODY", "Recording", "find_senders", "on_tracks_clock", "recordings_of"]

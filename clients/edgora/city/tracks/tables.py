@@ -12,9 +12,9 @@ import numpy as np
 from edgora.allocator.formats.arrays import Floats
 from edgora.city.tracks.headings import SECONDS, Columns, Layout, Role, find_layout, name_and_unit
 from edgora.city.tracks.points import DEGREES, FIELD, LEAST_UNIX_S, METRES, Found, PlaceRow, Rows, largest
-from edgora.tables.names import check_spellings, name_key
-from edgora.tables.reader import Table
-from edgora.tables.times import CLOCK, after_midnights
+from edgora.reading.names import check_spellings, name_key
+from edgora.reading.tables import Table
+from edgora.reading.times import CLOCK, after_midnights
 from edgora.wire.errors import Refused
 
 __all__ = ["read_table"]

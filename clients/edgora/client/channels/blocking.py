@@ -19,7 +19,7 @@ from edgora.client.maps.sizing import Unit
 from edgora.client.methods import to_its_end
 from edgora.client.network.steps import Flow
 from edgora.client.raising import fix_shown
-from edgora.systems import IS_WINDOWS
+from edgora.foundation.systems import IS_WINDOWS
 from edgora.wire.errors import Refused
 
 __all__ = ["Channel", "in_own_thread"]

@@ -18,7 +18,7 @@ from edgora.client.tasks.snippets import find_snippets
 from edgora.client.tasks.ticket import Ticket
 from edgora.crypto.channels import MessageSeal
 from edgora.crypto.sign import SigningKey, recover
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.outbound.websocket import Socket
 from edgora.wire.encoding.codec import decode, decode_with, encode
 from edgora.wire.errors import Unavailable, WireError

@@ -24,8 +24,8 @@ from edgora.client.tasks.losses import confirm_loss
 from edgora.client.tasks.sources import bring_files
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tasks.transactions import post_cancel
+from edgora.foundation.timeouts import within
 from edgora.outbound.websocket import Socket
-from edgora.timeouts import within
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.channels import decode_greeting

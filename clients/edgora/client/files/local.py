@@ -15,7 +15,7 @@ from weakref import WeakValueDictionary
 
 from edgora.client.files.databases import Snapshot, has_journal, is_in_wal_mode, is_journal
 from edgora.crypto.files import checksum
-from edgora.systems import changed_ns
+from edgora.foundation.systems import changed_ns
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.tasks.files import CHUNK_BYTES, MAX_CHUNKS, chunk_count

@@ -11,8 +11,8 @@ import msgspec
 from edgora.client.files.caches import is_cache
 from edgora.client.files.databases import JOURNAL_SUFFIXES, MAGIC
 from edgora.client.files.outputs import OURS, Outputs, Report, Unfinished, enclosing, some
-from edgora.decoding import prepared
-from edgora.systems import portable_path
+from edgora.foundation.decoding import prepared
+from edgora.foundation.systems import portable_path
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.inputs import TEMP_FOLDER
 

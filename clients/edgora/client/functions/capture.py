@@ -86,7 +86,7 @@ from edgora.client.functions.sources import Definition, Source, definition_of, w
 from edgora.client.programs.caller_settings import utc_offset
 from edgora.client.programs.findings import Difference
 from edgora.client.raising import contextmanager
-from edgora.systems import IS_WINDOWS
+from edgora.foundation.systems import IS_WINDOWS
 from edgora.wire.errors import Refused
 
 __all__ = ["PROTOCOL", "UNSENDABLE_FIX", "Capture", "capture", "sent_as_none"]

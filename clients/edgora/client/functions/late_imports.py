@@ -12,8 +12,8 @@ from edgora.client.functions.imports import NeedsNative, check_name, origin_of, 
 from edgora.client.functions.packages import FOLDER, Packages
 from edgora.client.programs.environments import NATIVE, Wanted
 from edgora.client.raising import add_note
+from edgora.foundation.quiet_parsing import parse_quietly
 from edgora.wire.errors import EdgoraError, Refused
-from edgora.wire.quiet_parsing import parse_quietly
 
 __all__ = ["note_not_repeated", "wanted_after"]
 

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 
-from edgora.wire.quiet_parsing import parse_quietly
+from edgora.foundation.quiet_parsing import parse_quietly
 
 __all__ = ["typed_statements"]
 

@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 from edgora.client.files.values import LARGE_BYTES
 from edgora.client.functions.guest import calls, classes, instances
 from edgora.client.functions.imports import NeedsNative
-from edgora.systems import portable_path
+from edgora.foundation.systems import portable_path
 
 __all__ = ["Call", "by_name", "needs_taking_apart", "reduce_instance", "reduce_known", "reduce_windows_function"]
 

@@ -14,8 +14,8 @@ from edgora.client.functions.locales import locale_differences
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.programs.environments import NATIVE
 from edgora.client.programs.program import Program, read_file
+from edgora.foundation.quiet_parsing import parse_quietly
 from edgora.wire.errors import Refused
-from edgora.wire.quiet_parsing import parse_quietly
 from edgora.wire.tasks.runtimes import PYTHON
 
 __all__ = ["script_program"]

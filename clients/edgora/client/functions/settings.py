@@ -21,8 +21,8 @@ from edgora.client.functions.imports import origin_of
 from edgora.client.functions.reducers import Call
 from edgora.client.functions.science.sending import is_rc_params
 from edgora.client.programs.findings import Difference
-from edgora.wire.quiet_parsing import parse_quietly
-from edgora.wire.warning_filters import is_ours
+from edgora.foundation.quiet_parsing import parse_quietly
+from edgora.foundation.warning_filters import is_ours
 
 __all__ = [
     "assigned_settings",

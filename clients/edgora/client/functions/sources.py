@@ -23,8 +23,8 @@ from typing import Any, NamedTuple
 from edgora.client.functions.guest.calls import code_in
 from edgora.client.functions.imports import Uses, uses_of
 from edgora.client.functions.prompts import typed_statements
+from edgora.foundation.quiet_parsing import QUIET_FILE, parse_quietly, quietly
 from edgora.wire.errors import Refused
-from edgora.wire.quiet_parsing import QUIET_FILE, parse_quietly, quietly
 
 __all__ = ["Definition", "Source", "definition_of", "without_salted_hash"]
 

@@ -23,8 +23,8 @@ from edgora.client.maps.arguments import budget_of
 from edgora.client.network.steps import Flow
 from edgora.client.programs.environments import NATIVE
 from edgora.client.raising import asynccontextmanager, fix_shown
+from edgora.foundation.extras import install_command
 from edgora.wire.errors import EdgoraError, OverBudget, Refused
-from edgora.wire.extras import install_command
 from edgora.wire.tasks.generation import LongSpeechCall, Skill
 from edgora.wire.units import Wei
 

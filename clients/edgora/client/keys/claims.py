@@ -7,7 +7,7 @@ from functools import cache
 from hashlib import sha256
 from pathlib import Path
 
-from edgora.systems import is_byte_locked, lock_byte, unlock_byte
+from edgora.foundation.systems import is_byte_locked, lock_byte, unlock_byte
 
 __all__ = ["Claims", "claims_of"]
 

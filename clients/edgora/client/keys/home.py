@@ -16,8 +16,8 @@ import msgspec
 
 from edgora.client.keys.keystore import import_wallet, is_keystore, stored_passphrase
 from edgora.client.keys.wallet import Wallet
-from edgora.fsync import write_atomically
-from edgora.systems import when_not_in_use
+from edgora.foundation.fsync import write_atomically
+from edgora.foundation.systems import when_not_in_use
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, WireError

@@ -16,9 +16,9 @@ from edgora.client.keys.wallet import Wallet, read_secret_file, write_secret_fil
 from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
-from edgora.user_files import read_text
+from edgora.reading.text import decode_text, parse_json
+from edgora.reading.user_files import read_text
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.text import decode_text, parse_json
 
 __all__ = ["export_wallet", "import_wallet", "is_keystore", "load_signing_key", "stored_passphrase"]
 

@@ -1,7 +1,7 @@
 """Signatures that their signer can tell from other signatures of the same key under the same digest."""
 
 from edgora.crypto.sign import SigningKey
-from edgora.wire.warning_filters import ignoring
+from edgora.foundation.warning_filters import ignoring
 
 with ignoring(message="builtin type (Swig|swig)"):  # as in `crypto.sign`
     import wallycore

@@ -10,14 +10,14 @@ import msgspec
 
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
-from edgora.decoding import prepared
-from edgora.fsync import sync
-from edgora.systems import IS_WINDOWS, others_rights, shell_line, when_not_in_use
-from edgora.user_files import SMALL_FILE_BYTES, read_file, read_stream
+from edgora.foundation.decoding import prepared
+from edgora.foundation.fsync import sync
+from edgora.foundation.systems import IS_WINDOWS, others_rights, shell_line, when_not_in_use
+from edgora.reading.text import decode_text
+from edgora.reading.user_files import SMALL_FILE_BYTES, read_file, read_stream
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import Upload
-from edgora.wire.text import decode_text
 from edgora.wire.units import Address
 
 __all__ = ["Wallet", "read_secret_file", "write_secret_file"]

@@ -32,7 +32,7 @@ from edgora.client.tasks.ticket import Ticket
 from edgora.client.tiles import TilePosition, TileResults, Tiles
 from edgora.kernels import load, names
 from edgora.kernels.bundled import Options, parse_options
-from edgora.user_files import read_file
+from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_INPUT, MAX_PACK_BYTES, MAX_PAGES, ResultCode
 from edgora.wire.tasks.packs import PackInput

@@ -24,14 +24,14 @@ from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.stored.database import writing
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tiles import TilePosition
-from edgora.decoding import prepared
-from edgora.user_files import open_text
+from edgora.foundation.decoding import prepared
+from edgora.reading.user_files import open_text
 from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.encoding.large_json import check_json_depth
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.channels import MAX_CALLS, SUMMARY_BYTES, ChannelOutput, chained
 from edgora.wire.tasks.packs import PackOutput
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
-from edgora.wire.text import check_json_depth
 
 __all__ = ["Header", "Part", "ProofWriter", "check_map_proof", "is_map_proof", "outputs_of"]
 

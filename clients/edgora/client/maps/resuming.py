@@ -38,7 +38,7 @@ from edgora.client.tasks.records import Entries, Indexed, Record, all_with, newe
 from edgora.client.tasks.stored.database import writing
 from edgora.client.tasks.stored.handover import RESULTS_KEPT_MS, is_held, results_folder
 from edgora.client.tasks.ticket import Ticket, ticket_of
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 
 __all__ = [
     "Interrupted",

@@ -6,8 +6,8 @@ others when it first uses a model.
 
 from importlib.util import find_spec
 
+from edgora.foundation.extras import install_command
 from edgora.wire.errors import Refused
-from edgora.wire.extras import install_command
 
 __all__ = ["require_libraries"]
 

@@ -17,8 +17,8 @@ from typing import Annotated, Any, Final, Literal, NamedTuple
 
 import msgspec
 
-from edgora.decoding import prepared
-from edgora.user_files import read_text
+from edgora.foundation.decoding import prepared
+from edgora.reading.user_files import read_text
 from edgora.wire.errors import Refused
 
 __all__ = [

@@ -17,7 +17,7 @@ from google.protobuf.message import DecodeError
 from edgora.client.files import LocalFile
 from edgora.client.models.element_types import lacked_kernels
 from edgora.client.models.rows import QUANTISING, follow_rows
-from edgora.user_files import read_file
+from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.classes import model_digest
 from edgora.wire.tasks.models import ELEMENT_TYPES

@@ -17,8 +17,8 @@ from huggingface_hub import constants, errors
 from huggingface_hub.utils.tqdm import tqdm
 
 from edgora.client.models.cards import DEFAULTS, cache_folder
-from edgora.decoding import prepared
-from edgora.fsync import write_atomically
+from edgora.foundation.decoding import prepared
+from edgora.foundation.fsync import write_atomically
 from edgora.outbound.clients import describe, http_client
 from edgora.wire.errors import NotFound, Refused, Unavailable
 

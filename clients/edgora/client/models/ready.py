@@ -18,7 +18,7 @@ from edgora.client.models.fitting import fitted
 from edgora.client.models.results import Box, Found, Label, ModelSource, Outputs, Photo, Where
 from edgora.client.models.sources import ready_folder, version_of
 from edgora.kernels.images import MAX_TILED_SAMPLES, Raster
-from edgora.user_files import read_file
+from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.units import Wei
 

@@ -15,7 +15,7 @@ import msgspec
 from edgora.client.maps.progress import has_screen
 from edgora.client.models import require_libraries
 from edgora.client.models.cards import CARD, DEFAULTS, GRAPH, folder_for, is_whole
-from edgora.systems import changed_ns
+from edgora.foundation.systems import changed_ns
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
 if TYPE_CHECKING:

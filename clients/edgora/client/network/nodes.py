@@ -22,7 +22,7 @@ from edgora.client.network.link import LARGE_REPLY_BYTES, Link
 from edgora.client.network.nearness import TIE_MS, FirstSurvey, ranked
 from edgora.client.network.refusals import Unreadable, error_of
 from edgora.client.network.steps import Flow, Http, LinkDown, Now, Pause, Race, Reply, Tell, Unreachable
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire import errors, rest
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.urls import NOT_A_NODE_FIX, shown_url

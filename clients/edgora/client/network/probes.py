@@ -12,7 +12,7 @@ import msgspec
 
 from edgora.client.network.link import Link, Transfer
 from edgora.client.network.steps import Http, Reply, Unreachable
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.problems import proxy_refusal
 from edgora.wire.rest.files import LinkProbe
 

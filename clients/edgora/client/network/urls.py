@@ -3,8 +3,8 @@
 import re
 from collections.abc import Sequence
 
+from edgora.foundation.wording import plain
 from edgora.wire.errors import Refused
-from edgora.wire.text import plain
 from edgora.wire.urls import ESCAPE_FIX, HIDDEN, LOCAL_NODES, base_url, shown_url, without_userinfo
 
 __all__ = ["node_urls"]

@@ -9,8 +9,8 @@ from typing import Any, Literal
 
 from edgora.client.maps.calls import FunctionWork
 from edgora.client.offload.estimates import Forecast
+from edgora.foundation.extras import install_command
 from edgora.wire.errors import Refused
-from edgora.wire.extras import install_command
 
 __all__ = ["OffloadSettings"]
 

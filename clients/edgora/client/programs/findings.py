@@ -22,8 +22,8 @@ import msgspec
 
 from edgora.client.files.caches import is_cache
 from edgora.client.programs.caller_settings import utc_offset
-from edgora.decoding import prepared
-from edgora.systems import portable_path, shell_line
+from edgora.foundation.decoding import prepared
+from edgora.foundation.systems import portable_path, shell_line
 from edgora.wire.errors import Refused
 
 __all__ = ["LOOKUPS", "RECORD", "Difference", "Finding", "Lookups", "printable", "read_findings"]

@@ -25,8 +25,8 @@ from edgora.client.programs.environments import Wanted, checked_cores
 from edgora.client.programs.findings import Lookups
 from edgora.client.programs.history import Entries, Known, known_needs
 from edgora.client.programs.script_runs import RUNNER_PATH, command_line, runner, sources_of
-from edgora.systems import portable_path
-from edgora.user_files import read_file
+from edgora.foundation.systems import portable_path
+from edgora.reading.user_files import read_file
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.market.transactions import MAX_FILES, MAX_INPUT, MAX_RUN_MS

@@ -13,8 +13,8 @@ from contextlib import suppress
 from functools import cache
 from typing import Any, NamedTuple
 
+from edgora.wire.encoding.large_json import check_json_depth
 from edgora.wire.errors import Refused
-from edgora.wire.text import check_json_depth
 
 __all__ = ["CONTROL", "Record", "as_text", "pieces_of", "split_prints"]
 

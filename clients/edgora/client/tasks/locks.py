@@ -19,7 +19,7 @@ from edgora.client.network.nodes import connect
 from edgora.client.network.steps import Flow, OpenLock, ReadJournal, Tell, UnixTime, WriteJournal
 from edgora.client.raising import contextmanager
 from edgora.client.tasks.records import all_with
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire import rest
 from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.market.times import payable_by_ms

@@ -8,7 +8,7 @@ from typing import Any, Literal, Required, TypeAlias, TypedDict, cast
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 
 __all__ = [
     "FINAL_STAGES",

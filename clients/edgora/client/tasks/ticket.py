@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 
 from edgora.client.keys.trust import hex0x, offer_of, unhex
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import Offer

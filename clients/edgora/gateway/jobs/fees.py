@@ -10,8 +10,8 @@ from cachetools import FIFOCache
 
 from edgora.client import AsyncClient
 from edgora.client.tools import Payment, look_up_payments
+from edgora.foundation.timeouts import within
 from edgora.gateway.jobs.job import GatewayJob
-from edgora.timeouts import within
 from edgora.wire.errors import EdgoraError
 
 __all__ = ["JobFees", "JobGas"]

@@ -12,11 +12,11 @@ import msgspec
 
 from edgora.client import BudgetSpent, Untrusted
 from edgora.client.tools import DiskFull, NamedBill
+from edgora.foundation.timeouts import within
 from edgora.gateway.jobs.channel_use import ChannelUse
 from edgora.gateway.jobs.request import JobRequest
 from edgora.gateway.problems import KEY_HEADER, Gone, OverLimit, RequestLost, problem_of
 from edgora.gateway.spool import Folder
-from edgora.timeouts import within
 from edgora.wire.errors import DepositShort, TooMany, Unavailable
 from edgora.wire.rest import Problem
 

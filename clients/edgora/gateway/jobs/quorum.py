@@ -6,7 +6,7 @@ from contextvars import Context
 
 from edgora.client import AsyncClient
 from edgora.client.tools import require_quorum
-from edgora.timeouts import shielded, within
+from edgora.foundation.timeouts import shielded, within
 from edgora.wire.errors import EdgoraError, NoAnswer, NoQuorum, Unavailable
 
 __all__ = ["QuorumWatch"]

@@ -14,6 +14,8 @@ from typing import NamedTuple
 
 from edgora.client import AsyncClient, BudgetSpent, Tell, Untrusted
 from edgora.client.tools import SILENCE_MESSAGE, DiskFull, format_money, look_for_lies
+from edgora.foundation.systems import trim_heap
+from edgora.foundation.timeouts import within
 from edgora.gateway.jobs.channel_use import JobChannels
 from edgora.gateway.jobs.fees import JobFees
 from edgora.gateway.jobs.folder import GatewayFolder
@@ -34,8 +36,6 @@ from edgora.gateway.problems import (
 )
 from edgora.gateway.settings import GatewaySettings
 from edgora.gateway.spool import FULL_DISK, Folder, disk_full
-from edgora.systems import trim_heap
-from edgora.timeouts import within
 from edgora.wire.errors import EdgoraError, NoAnswer, NoQuorum, OldRules, TooMany, Unavailable
 from edgora.wire.rest import Problem
 

@@ -14,7 +14,7 @@ import msgspec
 
 from edgora.adapters.disk.sqlite_files import open_database
 from edgora.client.tools import DiskFull
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.gateway.catalogue import Upload
 from edgora.gateway.jobs.job import JobRecord
 from edgora.gateway.spool import Folder, Spool

@@ -7,7 +7,7 @@ from typing import Any
 
 from edgora.client import ChatReply
 from edgora.gateway.openai_api.requests import AS_IT_IS, ChatProtocol, TextRequest, honoured, schema_of, server_event
-from edgora.wire.encoding.event_frames import event_frame
+from edgora.web.events import event_frame
 from edgora.wire.errors import Refused
 
 __all__ = ["ChatCompletion", "TextCompletion"]

@@ -10,7 +10,7 @@ from pydantic import BaseModel
 from edgora.client import ChatReply
 from edgora.gateway.fields import NullAsAbsent
 from edgora.gateway.options import Limits
-from edgora.wire.encoding.event_frames import event_frame
+from edgora.web.events import event_frame
 from edgora.wire.errors import Refused
 
 __all__ = ["AS_IT_IS", "ChatProtocol", "TextRequest", "cost_fields", "honoured", "schema_of", "server_event"]

@@ -8,7 +8,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
-from edgora.wire.quiet_parsing import QUIET_FILE, quietly
+from edgora.foundation.quiet_parsing import QUIET_FILE, quietly
 
 __all__ = ["Script", "module_names", "read_script"]
 

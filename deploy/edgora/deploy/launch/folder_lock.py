@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from edgora.adapters.child_group import ChildGroup
-from edgora.systems import lock_file
+from edgora.foundation.systems import lock_file
 from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["FolderLock"]

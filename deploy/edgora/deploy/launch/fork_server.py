@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 
 from edgora.adapters.child_group import ChildGroup
-from edgora.timeouts import shielded
+from edgora.foundation.timeouts import shielded
 
 __all__ = ["ForkServer", "ForkedProcess", "start_fork_server"]
 

@@ -8,7 +8,7 @@ from typing import TypeVar
 import httpx2
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.ledger.blocks import quorum

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from edgora.client import Wallet
 from edgora.gateway.settings import PLAY_LIMIT, GatewaySettings, curl_line
-from edgora.own_hosts import named_origins
+from edgora.web.own_hosts import named_origins
 from edgora.wire.errors import Refused
 
 __all__ = ["describe_gateway", "play_gateway"]

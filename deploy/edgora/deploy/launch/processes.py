@@ -72,9 +72,9 @@ from edgora.deploy.setup.run_folder import (
     write_scenario,
 )
 from edgora.deploy.setup.runtimes import runtimes_offered
+from edgora.foundation.timeouts import within
 from edgora.outbound.clients import async_http_client
-from edgora.own_hosts import ORIGINS_VARIABLE, stated_origins
-from edgora.timeouts import within
+from edgora.web.own_hosts import ORIGINS_VARIABLE, stated_origins
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.ledger.blocks import quorum
 from edgora.wire.urls import shown_url

@@ -24,9 +24,9 @@ from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.faucets import FAUCET_KEY
 from edgora.deploy.setup.founding import check_all_signed
 from edgora.deploy.setup.run_folder import read_endpoint
-from edgora.node.host.process import stop_on_signal
+from edgora.foundation.stopping import stop_on_signal
 from edgora.node.host.settings import read_settings, stated_settings
-from edgora.user_files import read_text
+from edgora.reading.user_files import read_text
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.members import Member
 

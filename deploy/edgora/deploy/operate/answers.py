@@ -5,7 +5,7 @@ from typing import TypeVar
 import httpx2
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused
 from edgora.wire.problems import error_from_response, is_from_stranger
 from edgora.wire.urls import NOT_A_NODE_FIX

@@ -6,9 +6,9 @@ An idle ledger makes no blocks, so this files a NOOP in the node's name.
 import time
 
 from edgora.crypto.sign import SigningKey
+from edgora.foundation.timeouts import within
 from edgora.node.view.outbox import VALID_BLOCKS
 from edgora.ports.consensus import Consensus, ConsensusStatus
-from edgora.timeouts import within
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
 

@@ -22,14 +22,14 @@ from edgora.adapters.net.loopback import describe_listener, is_port_free
 from edgora.compute.generations import NEWEST, PORTABLE_FIX, generation_of, id_in, target_of
 from edgora.compute.meter import calibrated_speed, ordinary_speed
 from edgora.compute.runtimes.classic.engine import ENGINE
-from edgora.decoding import prepared
 from edgora.deploy.operate.ledger_verdict import judge_ledger
 from edgora.deploy.operate.native_classes import shortfalls
 from edgora.deploy.operate.votes import OPEN_NOTICE
-from edgora.fsync import sync
+from edgora.foundation.decoding import prepared
+from edgora.foundation.fsync import sync
 from edgora.node.host.machine import this_machine
 from edgora.outbound.clients import async_http_client, describe
-from edgora.user_files import denial_fix
+from edgora.reading.user_files import denial_fix
 from edgora.wire import rest
 from edgora.wire.chain.development import is_for_development
 from edgora.wire.consortium.genesis import LinkEndpoint

@@ -9,10 +9,10 @@ import httpx2
 import msgspec
 
 from edgora.client.keys.trust import Trust
-from edgora.decoding import prepared
 from edgora.deploy.operate.answers import decode_answer
 from edgora.deploy.operate.approvals import TIMEOUT_S
 from edgora.deploy.setup.addresses import check_link_address
+from edgora.foundation.decoding import prepared
 from edgora.outbound.clients import async_http_client, describe
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis

@@ -10,7 +10,7 @@ import httpx2
 
 from edgora.client.keys.trust import LaterEpoch, Trust, hex0x, unhex
 from edgora.deploy.operate.answers import decode_answer
-from edgora.timeouts import within
+from edgora.foundation.timeouts import within
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.state_records import server_key

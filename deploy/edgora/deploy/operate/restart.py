@@ -11,11 +11,11 @@ from pathlib import Path
 
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.operate.block_request import BlockRequest
+from edgora.foundation.timeouts import within
 from edgora.node.consensus.link import SocketConsensus
 from edgora.node.view.queries import alarm_trouble
 from edgora.ports.chain import HeadView
 from edgora.ports.consensus import Consensus, ConsensusStatus
-from edgora.timeouts import within
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Conflict, Refused, Unavailable
 from edgora.wire.ledger.blocks import max_faulty

@@ -10,14 +10,14 @@ from typing import Any
 
 import msgspec
 
-from edgora.decoding import prepared
 from edgora.deploy.scenario.model import Scenario
 from edgora.deploy.scenario.parsing import SAME_KEYS, parse
+from edgora.foundation.decoding import prepared
+from edgora.foundation.numpy_values import from_numpy
 from edgora.kernels import names as bundled_kernels
-from edgora.user_files import SMALL_FILE_BYTES, read_file
+from edgora.reading.text import parse_json, parse_toml
+from edgora.reading.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import from_numpy
-from edgora.wire.text import parse_json, parse_toml
 
 __all__ = ["PENDING_EDITS", "find_file", "load", "override", "read_scenario"]
 

@@ -7,15 +7,15 @@ from typing import Any
 import msgspec
 
 from edgora.allocator.formats.policy_options import join_options
-from edgora.decoding import prepared
 from edgora.deploy.scenario.model import Scenario
 from edgora.deploy.scenario.quantities import plain_numbers
 from edgora.deploy.scenario.tables import MAX_IDEAL_SERVERS, MAX_NODES, MAX_U64, MIN_NODES, NEW_CONTRACT, Server
+from edgora.foundation.decoding import prepared
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.market.model.execution import U48_MAX, check_params, check_work_params
 from edgora.market.model.rules import MAX_POLICY_OCTETS
 from edgora.wire.chain.coins import parse_address
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import takes_numpy
 from edgora.wire.units import ceil_div, fine_price
 
 __all__ = ["SAME_KEYS", "parse", "usual_capacity"]

@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from fractions import Fraction
 from typing import Any
 
+from edgora.reading.quantities import BYTES, SECONDS, Units, parse_quantity
 from edgora.wire.errors import Refused
-from edgora.wire.quantities import BYTES, SECONDS, Units, parse_quantity
 
 __all__ = ["plain_numbers"]
 

@@ -9,9 +9,9 @@ import msgspec
 
 from edgora.city.tracks.points import PlaceRow
 from edgora.city.tracks.reading import PlaceTable
-from edgora.decoding import prepared
 from edgora.deploy.scenario.quantities import plain_numbers
 from edgora.deploy.scenario.tables import Server
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused
 
 __all__ = ["StationColumns"]

@@ -17,7 +17,7 @@ import tomlkit
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.scenario.files import find_file
 from edgora.deploy.scenario.parsing import parse
-from edgora.user_files import read_text
+from edgora.reading.user_files import read_text
 from edgora.wire.errors import Refused
 
 __all__ = ["write_project"]

@@ -15,12 +15,12 @@ from msgspec.structs import replace
 from edgora.adapters.chain.chain_deploy import read_deployment
 from edgora.contracts import expected_code, regions
 from edgora.contracts.sources import stale_contracts
-from edgora.decoding import prepared
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.scenario.effects import unused_keys
 from edgora.deploy.scenario.preference import check_policy_names, founders_preference, preference_of
 from edgora.deploy.setup.run_folder import flat_settings, list_settings, read_genesis, read_scenario
 from edgora.deploy.setup.stakes import required_stake_gwei
+from edgora.foundation.decoding import prepared
 from edgora.wire.chain.region import region_code
 from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 from edgora.wire.encoding.hashing import keccak

@@ -21,9 +21,9 @@ from edgora.compute.runtimes.environments.folder import EnvironmentFolder
 from edgora.compute.runtimes.environments.lock import Lock, read_lock
 from edgora.compute.runtimes.environments.warm import require_confinement
 from edgora.deploy.setup.runtimes import shown_steps, tell_missing
+from edgora.foundation.systems import allow_many_files
 from edgora.node.host.owners import write_public
 from edgora.node.runs.environments import progress_file
-from edgora.systems import allow_many_files
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.ledger.blocks import quorum

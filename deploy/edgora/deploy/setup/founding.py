@@ -45,11 +45,11 @@ from edgora.deploy.setup.run_folder import (
 )
 from edgora.node.host.moves import MOVES_FILE, Moves, read_moves
 from edgora.node.host.owners import make_common_folder, write_public
-from edgora.user_files import SMALL_FILE_BYTES, read_file, read_stream, read_text
+from edgora.reading.text import decode_text
+from edgora.reading.user_files import SMALL_FILE_BYTES, read_file, read_stream, read_text
 from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
 from edgora.wire.consortium.member_document import GenesisAgreement, MemberDocument
 from edgora.wire.errors import Refused, Unavailable
-from edgora.wire.text import decode_text
 
 __all__ = [
     "GenesisSignatures",

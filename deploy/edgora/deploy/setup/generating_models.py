@@ -18,8 +18,8 @@ from edgora.client.maps.progress import has_screen
 from edgora.client.models.cards import cache_folder
 from edgora.client.models.hub import Repository, is_hub_name
 from edgora.compute.runtimes.own_models.generating.library import CONFIG_FILE, SOURCE_TOKENIZER_FILE
+from edgora.foundation.extras import install_command
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
-from edgora.wire.extras import install_command
 
 __all__ = ["built_folder"]
 

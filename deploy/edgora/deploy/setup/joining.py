@@ -20,12 +20,13 @@ from edgora.adapters.net.dial import connect
 from edgora.adapters.net.loopback import free_port
 from edgora.crypto.links import anchor_pem
 from edgora.crypto.sign import SigningKey
-from edgora.decoding import prepared
 from edgora.deploy.setup.addresses import LOOPBACK_LISTEN, check_link_address
 from edgora.deploy.setup.run_folder import read_genesis
+from edgora.foundation.decoding import prepared
 from edgora.node.host.settings import read_settings
-from edgora.own_hosts import is_loopback
-from edgora.user_files import SMALL_FILE_BYTES, read_file
+from edgora.reading.text import parse_json
+from edgora.reading.user_files import SMALL_FILE_BYTES, read_file
+from edgora.web.own_hosts import is_loopback
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
 from edgora.wire.encoding.codec import encode
@@ -34,7 +35,6 @@ from edgora.wire.ledger.blocks import quorum
 from edgora.wire.ledger.members import Member
 from edgora.wire.market.transactions import MAX_SERVERS
 from edgora.wire.market.votes import Endorsed
-from edgora.wire.text import parse_json
 from edgora.wire.versions import check_version
 
 __all__ = [

@@ -26,16 +26,16 @@ from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.links import LinkKey
 from edgora.crypto.sign import SigningKey
-from edgora.decoding import prepared
 from edgora.deploy.scenario import NEW_CONTRACT, Scenario
 from edgora.deploy.scenario.files import read_scenario
 from edgora.deploy.scenario.preference import check_policy_names
 from edgora.deploy.setup.addresses import check_publishable
 from edgora.deploy.setup.stakes import required_stake_gwei
-from edgora.fsync import sync
+from edgora.foundation.decoding import prepared
+from edgora.foundation.fsync import sync
 from edgora.node.host.owners import write_public
 from edgora.node.host.process import retired_key_files
-from edgora.user_files import SMALL_FILE_BYTES, denial_fix, read_file, read_text
+from edgora.reading.user_files import SMALL_FILE_BYTES, denial_fix, read_file, read_text
 from edgora.wire.chain.coins import parse_address
 from edgora.wire.chain.development import DEV_CHAINS, marked_for_sellers
 from edgora.wire.chain.settlement import market_address

@@ -26,7 +26,7 @@ from edgora.adapters.net.loopback import free_port
 from edgora.adapters.system_clock import SystemClock
 from edgora.crypto.sign import SigningKey, recover
 from edgora.deploy.setup.run_folder import Endpoint, generate_setup
-from edgora.fsync import sync
+from edgora.foundation.fsync import sync
 from edgora.lab.benchmarks.growth_live import LoadMetrics, uniform_scenario
 from edgora.lab.benchmarks.history import LedgerWriter
 from edgora.lab.protocol_sim.performance.processors import CpuCosts

@@ -20,16 +20,16 @@ from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.child_group import default_group
 from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.adapters.net.loopback import free_port
-from edgora.decoding import prepared
 from edgora.deploy.launch.fork_server import ForkServer, start_fork_server
 from edgora.deploy.launch.link_relays import LinkRelays
 from edgora.deploy.launch.processes import Services, ensure_local_setup, start_services
 from edgora.deploy.launch.supervise import Process, keep_running, start_children, stop_children
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.run_folder import Setup
+from edgora.foundation.decoding import prepared
+from edgora.foundation.timeouts import shielded
 from edgora.lab.demo import wait_live
 from edgora.outbound.clients import async_http_client
-from edgora.timeouts import shielded
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 

@@ -40,7 +40,7 @@ _CAUSES = {
     "duties, queries": r"edgora/node/",
 }
 """For each cause, a pattern of the paths of its source files. Where several match a frame, the first one counts."""
-_FSYNC_FILE = "edgora/fsync.py"
+_FSYNC_FILE = "edgora/foundation/fsync.py"
 """A sample whose innermost frame is in this file is waiting in fsync."""
 _EVENT_LOOP_FILE = "asyncio/runners.py"
 """The search for a cause stops at this file. The frames outside it only started the event loop."""

@@ -22,7 +22,7 @@ from edgora.client import AsyncClient, Wallet
 from edgora.client.network.steps import Tell
 from edgora.client.programs.program import Program
 from edgora.compute.runtimes.classic.engine import assemble
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError

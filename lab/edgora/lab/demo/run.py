@@ -32,6 +32,7 @@ from edgora.deploy.reports.run import Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.environments import await_environments, science_offered
 from edgora.deploy.setup.runtimes import runtimes_offered
+from edgora.foundation.timeouts import within
 from edgora.lab.demo.all_papers import SERVED_SETTINGS, grants_policy, paper_settings, with_few_slots
 from edgora.lab.demo.loop_lag import mean_lag_ms, overload_of
 from edgora.lab.demo.pricing import with_pricing
@@ -39,7 +40,6 @@ from edgora.lab.demo.progress import TaskProgress
 from edgora.lab.demo.python_call import call_function
 from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.ports.faults import Faults
-from edgora.timeouts import within
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import MAX_MINUTES
 from edgora.ue.records import FleetRun, TaskRecord

@@ -6,9 +6,9 @@ from typing import TypeVar
 import httpx2
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
+from edgora.foundation.timeouts import within
 from edgora.outbound.clients import async_http_client
-from edgora.timeouts import within
 from edgora.wire import rest
 
 __all__ = ["ask", "clock_ahead_ms"]

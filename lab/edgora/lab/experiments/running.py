@@ -20,6 +20,7 @@ from edgora.deploy.reports.ledger_events import of_kind
 from edgora.deploy.reports.outcome import outcome_of
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.scenario.effects import unused_keys
+from edgora.foundation.systems import IS_WINDOWS, on_stop_signal
 from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.lab.experiments.asking import ask
 from edgora.lab.experiments.fault_schedule import check_schedule
@@ -29,7 +30,6 @@ from edgora.lab.experiments.running_scenario import on_platform
 from edgora.lab.experiments.sweep import ScenarioWork
 from edgora.lab.experiments.watch import Watch
 from edgora.ports.faults import State
-from edgora.systems import IS_WINDOWS, on_stop_signal
 from edgora.ue.fleet import run_fleet
 from edgora.ue.records import TaskRecord
 from edgora.wire import rest

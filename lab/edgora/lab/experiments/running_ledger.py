@@ -12,10 +12,10 @@ import httpx2
 from edgora.client import AsyncClient
 from edgora.client.keys.trust import hex0x
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
+from edgora.foundation.timeouts import within
 from edgora.lab.experiments.asking import ask, clock_ahead_ms
 from edgora.outbound.clients import async_http_client
 from edgora.ports.store import EVENTS_PER_BLOCK
-from edgora.timeouts import within
 from edgora.ue.records import FleetRun
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis

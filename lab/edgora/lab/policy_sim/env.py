@@ -20,9 +20,9 @@ from edgora.allocator.formats.arrays import Bools, Floats32
 from edgora.allocator.live import LiveRound
 from edgora.allocator.table import Plan
 from edgora.deploy.scenario import Scenario, load
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.lab.policy_sim.run import VirtualRun, warn_of_unused_keys
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["AgentPolicy", "CityEnv", "scenario_with"]
 

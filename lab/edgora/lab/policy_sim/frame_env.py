@@ -16,10 +16,10 @@ from edgora.allocator.formats.arrays import Floats32
 from edgora.city.choices import Answer
 from edgora.city.frames import FrameAnswer, FrameView
 from edgora.deploy.scenario import Scenario
+from edgora.foundation.numpy_values import takes_numpy
 from edgora.lab.policy_sim.env import scenario_with
 from edgora.lab.policy_sim.run import VirtualRun, warn_of_unused_keys
 from edgora.wire.errors import Refused
-from edgora.wire.numpy_values import takes_numpy
 
 __all__ = ["FrameAgent", "FrameEnv"]
 

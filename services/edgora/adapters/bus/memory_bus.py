@@ -9,8 +9,8 @@ from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+from edgora.foundation.timeouts import within
 from edgora.ports.bus import Delivery
-from edgora.timeouts import within
 from edgora.wire.errors import Unavailable
 
 __all__ = ["MemoryBus"]

@@ -18,7 +18,7 @@ from typing import TypeVar
 import msgspec
 
 from edgora.adapters.bus.memory_bus import MemoryBus
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.ports.bus import Bus, Delivery
 from edgora.wire.errors import Unavailable
 

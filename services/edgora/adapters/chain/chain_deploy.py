@@ -14,10 +14,10 @@ from edgora.adapters.chain.json_rpc import NonceTaken
 from edgora.contracts import ContractParameters, expected_code, initcode, released
 from edgora.contracts.sources import require_fresh
 from edgora.crypto.sign import SigningKey
-from edgora.decoding import prepared
-from edgora.fsync import write_atomically
+from edgora.foundation.decoding import prepared
+from edgora.foundation.fsync import write_atomically
 from edgora.ports.chain import Chain
-from edgora.user_files import read_text
+from edgora.reading.user_files import read_text
 from edgora.wire.chain.settlement import market_address
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict, NotFound, Refused, WireError

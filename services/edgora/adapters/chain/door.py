@@ -16,7 +16,7 @@ import sys
 import threading
 from contextlib import suppress
 
-from edgora.own_hosts import OwnHosts, named_origins, problem_body
+from edgora.web.own_hosts import OwnHosts, named_origins, problem_body
 from edgora.wire.errors import Forbidden
 
 __all__ = ["Door", "hidden_address"]

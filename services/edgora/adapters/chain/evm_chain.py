@@ -23,8 +23,8 @@ from edgora.adapters.chain.eth_keys_backend import use_libsecp256k1
 from edgora.adapters.chain.json_rpc import NonceTaken
 from edgora.adapters.chain.transactions import signed_transaction
 from edgora.crypto.sign import SigningKey
+from edgora.foundation.timeouts import shielded
 from edgora.ports.chain import ChainBlock, Creation, Mined
-from edgora.timeouts import shielded
 from edgora.wire.chain.settlement import created_address
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused, RuleRefused

@@ -23,9 +23,9 @@ from edgora.adapters.chain.transactions import TxFields, decode_transaction, max
 from edgora.adapters.chain.tx_sender import MAX_NODE_LAG_S, TxSender, eth_call_params
 from edgora.adapters.disk.durable import write_file
 from edgora.crypto.sign import SigningKey
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
+from edgora.foundation.systems import lock_file
 from edgora.ports.chain import FeeAboveCap
-from edgora.systems import lock_file
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable, Unknown

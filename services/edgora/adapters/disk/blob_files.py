@@ -15,7 +15,7 @@ from typing import Any
 from edgora.adapters.disk.damage import DamageGuard, readable_rows, rebuild_if_damaged
 from edgora.adapters.disk.durable import write_file
 from edgora.adapters.disk.sqlite_files import open_database
-from edgora.fsync import write_atomically
+from edgora.foundation.fsync import write_atomically
 from edgora.ports.blobs import StorageArea, Stored
 
 __all__ = ["DEFAULT_QUOTA", "BlobFiles"]

@@ -16,7 +16,7 @@ from pathlib import Path
 from struct import Struct
 from struct import error as struct_error
 
-from edgora.fsync import sync, sync_directory
+from edgora.foundation.fsync import sync, sync_directory
 from edgora.ports.files import FoundFile
 from edgora.wire.errors import WireError
 from edgora.wire.tasks.files import MAX_MANIFEST_BYTES, Manifest

@@ -1,9 +1,9 @@
-"""Durable file writes, with the best sync call that the operating system offers (`edgora.fsync`)."""
+"""Durable file writes, with the best sync call that the operating system offers (`edgora.foundation.fsync`)."""
 
 import os
 from pathlib import Path
 
-from edgora.fsync import UNSUPPORTED, full_fsync_command, sync_directory, write_atomically
+from edgora.foundation.fsync import UNSUPPORTED, full_fsync_command, sync_directory, write_atomically
 
 __all__ = ["describe_durability", "preallocate", "write_file"]
 

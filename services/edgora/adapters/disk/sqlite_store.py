@@ -25,7 +25,7 @@ import msgspec
 from edgora.adapters.disk.block_pruning import BlockPruning
 from edgora.adapters.disk.damage import is_damage
 from edgora.adapters.disk.sqlite_files import open_database
-from edgora.fsync import sync
+from edgora.foundation.fsync import sync
 from edgora.ledger.effects import SnapshotImage
 from edgora.ledger.storage.snapshot import decode_snapshot, encode_snapshot
 from edgora.ports.store import (

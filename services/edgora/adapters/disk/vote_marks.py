@@ -7,7 +7,7 @@ from pathlib import Path
 
 from edgora.adapters.disk.durable import write_file
 from edgora.adapters.disk.wal_files import is_log_complete, mark_log_complete
-from edgora.fsync import sync_directory
+from edgora.foundation.fsync import sync_directory
 
 __all__ = ["OBSERVER", "VoteMarks"]
 

@@ -13,10 +13,10 @@ from itertools import pairwise
 from pathlib import Path
 
 from edgora.adapters.disk.durable import preallocate, write_file
-from edgora.fsync import sync, sync_directory
+from edgora.foundation.fsync import sync, sync_directory
+from edgora.foundation.systems import lock_file
 from edgora.ledger.storage.wal import SEGMENT_OCTETS, Write, scan
 from edgora.ports.store import Unrepairable
-from edgora.systems import lock_file
 from edgora.wire.errors import Broken, Conflict
 from edgora.wire.ledger.pbft import WalRecord
 

@@ -20,7 +20,7 @@ import docker
 import msgspec
 from docker.errors import APIError, DockerException
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.ports.clock import Clock
 from edgora.ports.faults import Act, FaultOrder, Lie, NodeFault, State, allowed_order
 from edgora.wire.errors import Unavailable

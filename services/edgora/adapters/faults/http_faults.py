@@ -6,7 +6,7 @@ import httpx2
 import msgspec
 
 from edgora.adapters.net.dial import url_origin
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.outbound.clients import async_http_client, describe
 from edgora.ports.faults import FaultList, FaultOrder, NodeFault
 from edgora.wire.errors import Refused, Unavailable

@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from edgora.fsync import UNSUPPORTED, sync_directory, write_atomically
+from edgora.foundation.fsync import UNSUPPORTED, sync_directory, write_atomically
 
 __all__ = ["prepare_state", "write_state"]
 

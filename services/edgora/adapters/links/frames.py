@@ -16,7 +16,7 @@ from enum import IntEnum
 import msgspec
 
 from edgora.crypto.links import SignedStatement
-from edgora.pacer import Pacer
+from edgora.foundation.pacer import Pacer
 from edgora.wire.encoding.codec import B32, U8, U64
 from edgora.wire.errors import WireError
 from edgora.wire.ledger.pbft import MAX_FRAME, TrafficClass

@@ -38,9 +38,9 @@ from edgora.adapters.links.handshake import (
     refuse,
 )
 from edgora.adapters.links.peer import MAX_REQUESTS, Connection, Peer
+from edgora.foundation.timeouts import MIN_BYTES_PER_S
 from edgora.ports.clock import Clock
 from edgora.ports.transport import MAX_ANSWER, LinkView, Receiver
-from edgora.timeouts import MIN_BYTES_PER_S
 from edgora.wire.errors import EdgoraError, Refused, TooLarge, Unavailable, WireError
 from edgora.wire.ledger.members import Member
 from edgora.wire.ledger.pbft import MAX_GUEST_MESSAGE, TrafficClass

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
 from edgora.adapters.net.web_server import App, Message, Receive, Send
-from edgora.own_hosts import OwnHosts
+from edgora.web.own_hosts import OwnHosts
 from edgora.wire.errors import Forbidden, Refused
 
 __all__ = ["Access", "GuardMiddleware", "NoToken"]

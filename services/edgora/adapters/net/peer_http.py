@@ -11,9 +11,9 @@ from http import HTTPStatus
 import httpx2
 
 from edgora.adapters.net.dial import url_origin
+from edgora.foundation.timeouts import postpone
 from edgora.outbound.clients import async_http_client, failure_name
 from edgora.ports.files import NotThere
-from edgora.timeouts import postpone
 from edgora.wire.errors import Conflict, Unavailable
 from edgora.wire.problems import proxy_refusal
 

@@ -17,7 +17,7 @@ import uvicorn
 
 from edgora.adapters.net.http_conditions import ConditionsMiddleware
 from edgora.adapters.net.http_connections import IDLE_SECONDS, WEBSOCKETS, HttpConnection
-from edgora.systems import allow_many_files
+from edgora.foundation.systems import allow_many_files
 from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["App", "Message", "Receive", "Send", "Uvicorn", "WebServer", "bind_socket", "run_web_server"]

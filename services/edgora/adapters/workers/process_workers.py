@@ -10,7 +10,7 @@ from contextlib import suppress
 from multiprocessing.connection import Connection, wait
 from typing import Any, TypeVar
 
-from edgora.gc_at_start import collect_seldom
+from edgora.foundation.gc_at_start import collect_seldom
 from edgora.ports.workers import MAX_ATTEMPTS, PieceLost
 
 __all__ = ["ProcessWorkers"]

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from edgora.adapters.workers.process_workers import ProcessWorkers
+from edgora.foundation import extras
 from edgora.ports.workers import IN_PROCESS, Workers
-from edgora.wire import extras
 from edgora.wire.errors import Refused
 
 __all__ = ["open_workers"]

@@ -12,8 +12,8 @@ import msgspec
 from edgora.kernels import Manifest
 from edgora.kernels.checking import STEP_BUDGET, Values, int_arg, rng_for
 from edgora.kernels.formats import Input, parse_json, seeded_bytes
+from edgora.wire.encoding.large_json import few_items, is_array
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.large_json import few_items, is_array
 from edgora.wire.market.transactions import MAX_INPUT
 
 __all__ = ["SUFFIX", "check", "demo_input", "from_file", "read_input", "to_file"]

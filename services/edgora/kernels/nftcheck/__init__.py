@@ -9,8 +9,8 @@ from edgora.kernels.checking import Values, bytes_arg, int_arg
 from edgora.kernels.formats import Input, as_utf8, parse_json, seeded_bytes
 from edgora.wire.chain.coins import has_valid_case
 from edgora.wire.encoding.hashing import keccak, merkle_leaf, merkle_path, merkle_root
+from edgora.wire.encoding.large_json import check_count
 from edgora.wire.errors import Refused
-from edgora.wire.large_json import check_count
 
 __all__ = ["check", "demo_input", "read_input"]
 

@@ -12,19 +12,19 @@ from fastapi import APIRouter, FastAPI
 from fastapi.openapi.utils import get_openapi
 from pydantic import TypeAdapter
 
-from edgora.api_pages import api_pages
 from edgora.node.api.field_docs import describe_fields
 from edgora.node.api.middleware.compression import CompressionMiddleware
 from edgora.node.api.middleware.cors import CorsMiddleware
-from edgora.node.api.middleware.http_methods import HttpMethodsMiddleware
 from edgora.node.api.middleware.ingress import IngressMiddleware
-from edgora.node.api.middleware.problems import errors, install
 from edgora.node.api.middleware.traffic import BodyRule, TrafficLimits
 from edgora.node.api.middleware.uploaders import UploadAuthenticator
 from edgora.node.api.routes import link
 from edgora.node.host.settings import LimitSettings
 from edgora.node.limits.rate_limits import TokenBuckets
-from edgora.own_hosts import OwnHosts, OwnHostsMiddleware
+from edgora.web.api_pages import api_pages
+from edgora.web.http_methods import HttpMethodsMiddleware
+from edgora.web.own_hosts import OwnHosts, OwnHostsMiddleware
+from edgora.web.problems import errors, install
 from edgora.wire import rest
 from edgora.wire.tasks.files import MAX_CHUNK_BYTES, MAX_MANIFEST_BYTES, MAX_RUN_CHUNKS
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI

@@ -31,10 +31,10 @@ from edgora.node.data.parts import DataParts
 from edgora.node.host.settings import NodeSettings, listed_paths
 from edgora.node.serving.parts import Services
 from edgora.node.view.member import Member
-from edgora.own_hosts import NAMES_FIX, OwnHosts, is_loopback
 from edgora.ports.bus import Skipped
 from edgora.ports.consensus import Consensus
 from edgora.ports.runner import Runner
+from edgora.web.own_hosts import NAMES_FIX, OwnHosts, is_loopback
 
 __all__ = ["create_app"]
 

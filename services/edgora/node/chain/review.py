@@ -13,7 +13,7 @@ from functools import partial
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.node.chain.facts import BLOCK_S, BLOCKS_PER_QUERY, LOGS_DISAGREE, LOGS_FIX, ChainFacts
 from edgora.node.chain.late_facts import LateFacts
 from edgora.node.chain.rollback import kept_block

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.ports.chain import AccountView, FoundFact, TotalsView
 from edgora.wire.chain import facts
 from edgora.wire.chain.settlement import lock_key

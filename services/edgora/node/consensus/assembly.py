@@ -22,6 +22,7 @@ from edgora.adapters.disk.sqlite_store import SqliteStore
 from edgora.adapters.disk.vote_marks import VoteMarks
 from edgora.adapters.disk.wal_files import DataDirectory, WalFiles, first_complete_epoch, is_log_complete
 from edgora.adapters.links.transport import Identity
+from edgora.foundation.timeouts import shielded
 from edgora.ledger.config import LedgerConfig, genesis_header, params_of
 from edgora.ledger.effects import ContractSeen, DurableState, Effects, VotingStatus
 from edgora.ledger.replica import Replica
@@ -33,7 +34,6 @@ from edgora.node.consensus.relay import Relay
 from edgora.ports.clock import Clock
 from edgora.ports.store import HISTORY_BYTES, Unrepairable
 from edgora.ports.transport import Registration, Transport
-from edgora.timeouts import shielded
 from edgora.wire.consortium.genesis import Genesis, GenesisValidator
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, Unavailable

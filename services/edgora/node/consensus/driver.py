@@ -20,6 +20,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import NamedTuple, Protocol
 
+from edgora.foundation.timeouts import shielded
 from edgora.ledger.effects import (
     ALL,
     Answer,
@@ -47,7 +48,6 @@ from edgora.ports.consensus import Admission, CheckpointView, PeerHandler, ViewS
 from edgora.ports.log import Log
 from edgora.ports.store import BlockStore, PastBlock
 from edgora.ports.transport import Registration, Transport
-from edgora.timeouts import shielded
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
 from edgora.wire.ledger.blocks import Kind, SignedTx

@@ -8,7 +8,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable
 
-from edgora.pacer import Pacer
+from edgora.foundation.pacer import Pacer
 
 __all__ = ["FollowerTime"]
 

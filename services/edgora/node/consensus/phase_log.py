@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.ports.consensus import PhaseMark
 from edgora.wire.ledger import pbft
 

@@ -13,6 +13,7 @@ from typing import TypeVar
 from edgora.crypto.files import SealedBytes
 from edgora.crypto.seal import Envelope, SealError
 from edgora.crypto.sign import recover
+from edgora.foundation.timeouts import shielded, within
 from edgora.market.audits.auditors import holders_in_order
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.early_results import EarlyResults
@@ -27,7 +28,6 @@ from edgora.node.data.task_files import TaskFiles
 from edgora.node.limits.threads import MAX_INLINE_OCTETS, to_thread_if_large
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
-from edgora.timeouts import shielded, within
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import NoSpace, NotFound, TooMany, Unavailable, WireError
 from edgora.wire.market.transactions import MAX_MODULE, Held, HeldPart, LongOffer, Offer, OfferFlag

@@ -5,10 +5,10 @@ import math
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
+from edgora.foundation.timeouts import within
 from edgora.node.data.directory import Directory
 from edgora.ports.files import PeerApi
-from edgora.timeouts import within
 from edgora.wire.errors import EdgoraError, Unavailable
 
 __all__ = ["CallBacks"]

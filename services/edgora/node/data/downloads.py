@@ -15,7 +15,7 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.node.data.files import Files, KeptFile
 from edgora.node.data.peers import SILENCE_S, first_of
 from edgora.ports.clock import Clock

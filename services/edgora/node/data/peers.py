@@ -17,7 +17,7 @@ import msgspec
 
 from edgora.crypto.results import is_reference
 from edgora.crypto.seal import Envelope
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.node.data.records import ResultRecord
 from edgora.ports.consensus import Consensus
 from edgora.wire.encoding.codec import decode, decode_with, encode

@@ -17,13 +17,13 @@ import asyncio
 import errno
 from collections.abc import Callable, Mapping
 
+from edgora.foundation.timeouts import shielded
 from edgora.market.model.records import FINISHED, UNFINISHED
 from edgora.node.data.quota import Owner, Quota
 from edgora.node.limits.threads import to_thread_if_large
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member
 from edgora.ports.blobs import Blobs, StorageArea
-from edgora.timeouts import shielded
 from edgora.wire.errors import NoSpace, TooMany
 from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.transactions import TaskState

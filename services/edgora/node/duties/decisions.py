@@ -14,7 +14,7 @@ from itertools import count
 import msgspec
 from cachetools import FIFOCache
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.node.duties.duty import consume
 from edgora.node.view.member import Member
 from edgora.node.view.tallies import RunningTally

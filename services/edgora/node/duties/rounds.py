@@ -15,7 +15,7 @@ import logging
 import msgspec
 from cachetools import FIFOCache
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.market.duties import proposal_for
 from edgora.market.reasons import skipped_sentence
 from edgora.node.duties.duty import consume

@@ -3,11 +3,11 @@
 import asyncio
 import logging
 
+from edgora.foundation.timeouts import within
 from edgora.market.duties import abandoned_packs
 from edgora.node.data.peers import Peers
 from edgora.node.duties.workers import TaskWorkers
 from edgora.node.view.member import Member
-from edgora.timeouts import within
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import CancelAsked

@@ -24,8 +24,8 @@ import msgspec
 
 from edgora.adapters.disk.vote_marks import OBSERVER
 from edgora.adapters.disk.wal_files import DataDirectory
-from edgora.decoding import prepared
-from edgora.fsync import sync
+from edgora.foundation.decoding import prepared
+from edgora.foundation.fsync import sync
 from edgora.node.host.live_copy import copy_running
 from edgora.node.host.owners import as_owner_of
 from edgora.wire.errors import Conflict, Refused

@@ -6,7 +6,7 @@ hour while it holds the same amount.
 
 import asyncio
 
-from edgora.systems import trim_heap
+from edgora.foundation.systems import trim_heap
 
 __all__ = ["keep_heap_trimmed"]
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import msgspec
 
-from edgora.decoding import prepared
-from edgora.user_files import read_text
+from edgora.foundation.decoding import prepared
+from edgora.reading.user_files import read_text
 from edgora.wire.encoding.codec import U64
 from edgora.wire.errors import Refused
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from edgora.fsync import write_atomically
+from edgora.foundation.fsync import write_atomically
 
 __all__ = ["as_owner_of", "make_common_folder", "write_public"]
 

@@ -2,23 +2,21 @@
 
 import asyncio
 import re
-import signal
 import sys
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from pathlib import Path
-from typing import Any
 
-from edgora import user_files
 from edgora.compute.runtimes.children.system import forbid_core_dumps
-from edgora.container_advice import adapted
 from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import BadKey, SealingKey
 from edgora.crypto.sign import SigningKey
+from edgora.foundation.container_advice import adapted
+from edgora.foundation.systems import allow_many_files
 from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.node.host.heap import keep_heap_trimmed
 from edgora.ports.chain import OtherDeployment
 from edgora.ports.store import Unrepairable
-from edgora.systems import allow_many_files
+from edgora.reading import user_files
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import EdgoraError, Refused
 
@@ -30,8 +28,6 @@ __all__ = [
     "read_signing_key",
     "retired_key_files",
     "run_main",
-    "stop_on_signal",
-    "wait_until_stopped",
 ]
 
 
@@ -72,27 +68,6 @@ def read_sealing_key(path: Path, setting: str) -> SealingKey:
         return SealingKey.from_pem(user_files.read_text(path, setting).encode())
     except BadKey as error:
         raise Refused(f"{setting}: {path}: {error.detail}", field=setting) from None
-
-
-def stop_on_signal() -> asyncio.Event:
-    """Return an event that is set on SIGTERM or SIGINT."""
-    stop = asyncio.Event()
-    loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stop.set)
-    return stop
-
-
-async def wait_until_stopped(stop: asyncio.Event, *jobs: Awaitable[None]) -> None:
-    """Wait until `stop` is set or one of `jobs` finishes. If that job raised an error, raise it here."""
-    stopped = asyncio.ensure_future(stop.wait())
-    futures: list[asyncio.Future[Any]] = [stopped, *(asyncio.ensure_future(job) for job in jobs)]
-    try:
-        done, _ = await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
-        for future in done:
-            await future
-    finally:
-        stopped.cancel()  # the caller ends the jobs
 
 
 def _new_loop() -> asyncio.AbstractEventLoop:

@@ -20,13 +20,13 @@ from pydantic_settings import (
     TomlConfigSettingsSource,
 )
 
-from edgora.own_hosts import parse_origins
 from edgora.ports.store import HISTORY_BYTES
-from edgora.user_files import SMALL_FILE_BYTES, read_file
+from edgora.reading.text import parse_toml
+from edgora.reading.user_files import SMALL_FILE_BYTES, read_file
+from edgora.web.own_hosts import parse_origins
 from edgora.wire.chain.development import DEV_CHAINS
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import INSTALLED
-from edgora.wire.text import parse_toml
 from edgora.wire.units import fine_price, shown_price
 
 __all__ = [

@@ -5,7 +5,7 @@ A node has two halves. The consensus process orders blocks; the API process, whe
 
 from collections.abc import Callable, Iterator, Sequence
 
-from edgora.container_advice import adapted
+from edgora.foundation.container_advice import adapted
 from edgora.market.reasons import reason_sentence
 from edgora.node.chain.facts import ChainFacts
 from edgora.node.chain.gas_meter import GasMeter

@@ -5,12 +5,12 @@ from collections.abc import Callable
 
 from cachetools import FIFOCache
 
+from edgora.foundation.timeouts import shielded
 from edgora.node.data.peers import Peers
 from edgora.node.view import resources
 from edgora.node.view.archive import TaskRecord
 from edgora.node.view.member import Member
 from edgora.node.view.queries import Queries
-from edgora.timeouts import shielded
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import TaskState

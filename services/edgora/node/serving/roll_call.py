@@ -5,12 +5,12 @@ import math
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
+from edgora.foundation.timeouts import within
 from edgora.node.data.directory import Directory
 from edgora.node.serving.health import Health
 from edgora.node.view.member import Member
 from edgora.ports.files import PeerApi
-from edgora.timeouts import within
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 

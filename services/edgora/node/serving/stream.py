@@ -16,7 +16,7 @@ from edgora.node.view import resources
 from edgora.node.view.archive import ArchivedEvent, decode_event
 from edgora.node.view.follower import Follower
 from edgora.ports.store import StoredEvent
-from edgora.wire.encoding.event_frames import event_frame
+from edgora.web.events import event_frame
 
 __all__ = ["EventStreams"]
 

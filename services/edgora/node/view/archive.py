@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.market.machine import Market
 from edgora.market.model.costs import price_of
 from edgora.market.model.records import Task

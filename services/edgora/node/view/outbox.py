@@ -21,8 +21,8 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from edgora.crypto.sign import SigningKey
+from edgora.foundation.timeouts import shielded
 from edgora.ports.consensus import Consensus
-from edgora.timeouts import shielded
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import Kind, LedgerCode, Receipt, SignedTx, Tx

@@ -4,8 +4,7 @@ A query reads the market state first, and falls back to the archive for tasks th
 templates are in `wire.reasons`.
 """
 
-from collections.abc import Iterable, Mapping
-from itertools import islice
+from collections.abc import Mapping
 from typing import TypeVar
 
 from edgora.market.audits.slow_runs import is_claim
@@ -20,23 +19,9 @@ from edgora.wire.market.transactions import Reason, ResultCode, TaskState, filed
 from edgora.wire.reasons import CONSENSUS_WAITS
 from edgora.wire.troubles import Trouble
 
-__all__ = ["PAGE", "Queries", "account_of", "alarm_trouble", "consensus_sentence", "page"]
+__all__ = ["Queries", "account_of", "alarm_trouble", "consensus_sentence"]
 
-PAGE = 50
-"""The default number of items on a page of a list."""
-MAX_PAGE = 200
 T = TypeVar("T")
-
-
-def page(items: Iterable[tuple[int, T]], cursor: str | None, limit: int) -> tuple[list[T], str | None]:
-    """Return up to `limit` items numbered below `cursor`, and the cursor of the next page (None on the last page).
-
-    `items` yields (number, item), newest first.
-    """
-    below_cursor = ((number, item) for number, item in items if cursor is None or number < int(cursor))
-    entries = list(islice(below_cursor, limit + 1))  # one more, to learn whether there is a next page
-    next_cursor = str(entries[limit - 1][0]) if len(entries) > limit else None
-    return [item for _, item in entries[:limit]], next_cursor
 
 
 class Queries:

@@ -5,10 +5,10 @@ from decimal import Decimal
 from fractions import Fraction
 from typing import Final
 
+from edgora.foundation.wording import plain
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
 from edgora.wire.numerals import parse_decimal
-from edgora.wire.text import plain
 from edgora.wire.units import ZERO_ADDRESS, Address, Wei, ceil_div
 
 __all__ = ["format_ether", "format_money", "has_valid_case", "parse_address", "parse_wei"]

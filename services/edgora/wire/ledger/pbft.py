@@ -15,7 +15,7 @@ from typing import Annotated, ClassVar
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U64, decode_with, encode
 from edgora.wire.encoding.eip712 import Domain, Typed
 from edgora.wire.encoding.hashing import keccak

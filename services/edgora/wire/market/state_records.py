@@ -8,7 +8,7 @@ from typing import TypeVar
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.encoding.codec import B20, B32, U16, U48, U96
 from edgora.wire.errors import WireError
 from edgora.wire.market.transactions import Advert

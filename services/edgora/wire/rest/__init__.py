@@ -136,7 +136,7 @@ the OpenAPI document (tests/api/openapi.json).
 
 from typing import TYPE_CHECKING
 
-from edgora.lazy_exports import lazy_exports
+from edgora.foundation.lazy_exports import lazy_exports
 
 __all__ = [
     "MAX_INSTANCE_CHARS",

@@ -7,11 +7,11 @@ from typing import Annotated, Any, Final, Literal, Self
 import msgspec
 from msgspec import Meta
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.encoding.codec import U32, WireStruct, encode
+from edgora.wire.encoding.large_json import check_json_depth
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import GENERATING_RUNTIME
-from edgora.wire.text import check_json_depth
 
 __all__ = [
     "BAD_GRAMMAR",

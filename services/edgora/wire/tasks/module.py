@@ -15,11 +15,11 @@ from dataclasses import dataclass
 from enum import Enum, IntEnum
 from typing import Final
 
+from edgora.foundation.wording import format_bytes
 from edgora.wire.encoding.hashing import keccak_large
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, RUNTIMES
 from edgora.wire.tasks.wasi import WASI_FUNCTIONS, WASI_NAMESPACE
-from edgora.wire.text import format_bytes
 from edgora.wire.units import ModuleDigest
 
 MAX_MODULE, MAX_PAGES = RUNTIMES[CLASSIC].module_bytes, RUNTIMES[CLASSIC].memory_pages

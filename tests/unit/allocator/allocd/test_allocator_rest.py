@@ -22,7 +22,7 @@ from edgora.allocator.allocd.rest.guards import add_guards, read_access
 from edgora.allocator.fleet.plan_messages import read_request
 from edgora.deploy.launch.allocator_port import listen_for_allocator
 from edgora.ue.replanning import PlanService
-from edgora.wire.large_json import LARGE_BYTES
+from edgora.wire.encoding.large_json import LARGE_BYTES
 from support.checks.openapi_checks import Service, fuzz, generated_client
 
 PAGE = "http://localhost:3000"

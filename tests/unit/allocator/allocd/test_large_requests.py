@@ -18,8 +18,8 @@ from edgora.allocator.allocd.jobs.requests import read_job
 from edgora.allocator.baas import instance as baas
 from edgora.allocator.dpe import instance as dpe
 from edgora.allocator.mta import instance as mta
+from edgora.wire.encoding.large_json import LARGE_BYTES, MOST_VALUES
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.large_json import LARGE_BYTES, MOST_VALUES
 
 PADDING = b" " * LARGE_BYTES
 DRAWN = {

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from edgora.wire.quiet_parsing import parse_quietly, quietly
+from edgora.foundation.quiet_parsing import parse_quietly, quietly
 
 HOST = """
 import asyncio, decimal, gc, locale, logging, os, random, resource, signal, socket, sys, threading, warnings

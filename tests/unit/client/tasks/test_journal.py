@@ -19,7 +19,7 @@ import pytest
 
 from edgora import Journal, MemoryJournal, Refused
 from edgora.client.tasks.records import RETENTION_MS, Record, all_with, newest_with, unfinished
-from edgora.systems import lock_file
+from edgora.foundation.systems import lock_file
 
 TASK = bytes(range(32))
 BY_VOUCHER = {"submission": '{"offer": {"deadline_ms": 5}, "voucher": {}}'}

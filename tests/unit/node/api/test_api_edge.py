@@ -14,12 +14,12 @@ from edgora.adapters.net.loopback import free_port
 from edgora.adapters.net.web_server import WebServer
 from edgora.node.api.middleware import ingress, traffic
 from edgora.node.api.middleware.ingress import BodyRule, IngressMiddleware
-from edgora.node.api.middleware.problems import install
 from edgora.node.api.middleware.traffic import TrafficLimits
 from edgora.node.api.middleware.uploaders import UploadAuthenticator
 from edgora.node.api.routes import bulk
 from edgora.node.limits.rate_limits import MAX_KEYS, TokenBuckets
 from edgora.node.limits.threads import MAX_INLINE_OCTETS
+from edgora.web.problems import install
 from edgora.wire.errors import TooMany
 
 NOBODY = UploadAuthenticator(None, None)  # type: ignore[arg-type]

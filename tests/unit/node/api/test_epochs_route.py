@@ -8,8 +8,8 @@ from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
 from edgora.client.keys.trust import Trust
-from edgora.node.api.middleware.problems import install
 from edgora.node.api.routes.ledger import router
+from edgora.web.problems import install
 from edgora.wire.ledger.members import EpochRecord, members_hash
 from unit.client.certified import WORLD, handover
 

@@ -20,13 +20,13 @@ from edgora.adapters.net.peer_http import PeerHttp
 from edgora.adapters.net.web_server import WebServer
 from edgora.crypto.files import FileCipher, SealedBytes
 from edgora.node.api.middleware.file_faults import FileFaults
-from edgora.node.api.middleware.problems import install
 from edgora.node.api.routes.files import router
 from edgora.node.data.downloads import Downloads
 from edgora.node.data.file_reader import HeldFiles
 from edgora.node.data.files import DISK_RESERVE, Files, KeptFile
 from edgora.node.data.quota import Owner
 from edgora.ports.faults import Lie
+from edgora.web.problems import install
 from edgora.wire.errors import Conflict, NoSpace, Refused, Unavailable
 from edgora.wire.tasks.files import CHUNK_BYTES as MIB
 from edgora.wire.tasks.files import Manifest

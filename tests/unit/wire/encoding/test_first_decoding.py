@@ -12,7 +12,7 @@ PROGRAM = """
 import dataclasses, threading, typing
 import msgspec
 from edgora.wire.encoding.codec import decoder
-from edgora.wire.text import parse_json
+from edgora.reading.text import parse_json
 
 def overtaken():
     "msgspec calls this while it fills the table of Outer. The other thread gets the time to read that."
@@ -62,7 +62,7 @@ def unprepared(source):
 def test_every_type_is_prepared():
     """One place that is not can begin a table which the others then take for whole."""
     sources = {path: path.read_text() for path in ROOT.glob("*/edgora/**/*.py")}
-    del sources[ROOT / "services/edgora/decoding.py"]
+    del sources[ROOT / "services/edgora/foundation/decoding.py"]
     decoding = {path: text for path, text in sources.items() if re.search(r"msgspec\.(\w+\.[dD]ecode|convert)", text)}
     assert decoding
     assert [f"{path}:{kind.lineno}" for path, text in decoding.items() for kind in unprepared(text)] == []

@@ -24,9 +24,9 @@ import msgspec
 
 from edgora.allocator.allocd.jobs.requests import JOB_ID_PATTERN, File, Job, JobEvent
 from edgora.allocator.formats.files import write_atomically, write_json
-from edgora.decoding import prepared
-from edgora.fsync import sync_directory
-from edgora.systems import lock_file
+from edgora.foundation.decoding import prepared
+from edgora.foundation.fsync import sync_directory
+from edgora.foundation.systems import lock_file
 from edgora.wire.errors import Broken, NotFound, Refused, Unavailable
 
 __all__ = ["Folder", "exclusive", "folders"]

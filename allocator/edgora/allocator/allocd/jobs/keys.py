@@ -13,7 +13,7 @@ import msgspec
 
 from edgora.adapters.net.idempotency_key import KEY_HEADER, KeyReused
 from edgora.allocator.formats.files import write_atomically
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused
 
 __all__ = ["KEY_FIELD", "JobDeleted", "JobKeys", "RequestKey"]

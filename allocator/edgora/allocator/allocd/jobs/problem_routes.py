@@ -24,11 +24,11 @@ from edgora.allocator.allocd.jobs.redecide import EXAMPLE, RedecideRequest, rede
 from edgora.allocator.allocd.jobs.requests import MAX_REQUEST_OCTETS
 from edgora.allocator.allocd.rest.bodies import json_response, read_body
 from edgora.allocator.allocd.rest.document import SCHEMAS, Json, content, request_body, responses
-from edgora.node.api.middleware.disconnects import unless_disconnected
-from edgora.node.api.middleware.problems import errors
-from edgora.node.api.routes.known_query import KNOWN_QUERY
-from edgora.node.api.routes.lists import page_if_asked
-from edgora.node.api.routes.parameters import Cursor, OptionalLimit
+from edgora.web.disconnects import unless_disconnected
+from edgora.web.known_query import KNOWN_QUERY
+from edgora.web.pages import page_if_asked
+from edgora.web.parameters import Cursor, OptionalLimit
+from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Refused
 

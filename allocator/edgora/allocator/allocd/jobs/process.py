@@ -42,7 +42,7 @@ from edgora.allocator.formats.arrays import Settings
 from edgora.allocator.formats.files import write_atomically, write_json
 from edgora.allocator.learn.card import train_with_card
 from edgora.allocator.learn.problem import Learning, Note, Progress, Stopped, ignore_progress
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
 __all__ = [

@@ -46,7 +46,7 @@ from edgora.allocator.allocd.jobs.requests import (
 )
 from edgora.allocator.allocd.jobs.short_runner import ShortRunner
 from edgora.allocator.formats.files import write_atomically, write_json
-from edgora.timeouts import shielded
+from edgora.foundation.timeouts import shielded
 from edgora.wire.errors import Broken, Conflict, EdgoraError, NotFound, Refused, TooMany, Unavailable
 from edgora.wire.problems import problem_from_error
 

@@ -17,8 +17,8 @@ import msgspec
 from edgora.allocator import papers
 from edgora.allocator.formats.arrays import Seed, StrictStruct
 from edgora.allocator.formats.files import read_json, unquote_integers
+from edgora.wire.encoding.large_json import LARGE_BYTES, check_count, is_object, members
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.large_json import LARGE_BYTES, check_count, is_object, members
 from edgora.wire.rest import Problem
 
 __all__ = [

@@ -43,14 +43,13 @@ from edgora.allocator.allocd.jobs.requests import (
 )
 from edgora.allocator.allocd.rest.bodies import json_response, read_body
 from edgora.allocator.allocd.rest.document import SCHEMAS, build_document, content, request_body, responses
-from edgora.api_pages import api_pages
-from edgora.node.api.middleware.http_methods import HttpMethodsMiddleware
-from edgora.node.api.middleware.problems import PROBLEM_JSON, errors, install, problem
-from edgora.node.api.routes.events import SSE_MEDIA_TYPE, resume_from
-from edgora.node.api.routes.known_query import KNOWN_QUERY
-from edgora.node.api.routes.lists import page_if_asked
-from edgora.node.api.routes.parameters import Cursor, OptionalLimit
-from edgora.wire.encoding.event_frames import event_frame
+from edgora.web.api_pages import api_pages
+from edgora.web.events import SSE_MEDIA_TYPE, event_frame, resume_from
+from edgora.web.http_methods import HttpMethodsMiddleware
+from edgora.web.known_query import KNOWN_QUERY
+from edgora.web.pages import page_if_asked
+from edgora.web.parameters import Cursor, OptionalLimit
+from edgora.web.problems import PROBLEM_JSON, errors, install, problem
 from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import Refused
 

@@ -19,8 +19,8 @@ from edgora.allocator.allocd.jobs.process import field_prefix, resolve_settings
 from edgora.allocator.allocd.jobs.requests import MAX_REQUEST_OCTETS, Name, Settings, read_request, refuse_paths
 from edgora.allocator.formats.arrays import Seed, StrictStruct
 from edgora.wire.encoding.exact_json import exact_json
+from edgora.wire.encoding.large_json import members
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.large_json import members
 
 __all__ = ["JOB_FIX", "DrawRequest", "ScoreRequest", "SolveRequest", "draw", "import_solvers", "score", "solve"]
 

@@ -7,7 +7,7 @@ import msgspec
 from fastapi import Request, Response
 from starlette.requests import ClientDisconnect
 
-from edgora.node.api.middleware.traffic import SlowBody
+from edgora.web.problems import SlowBody
 from edgora.wire.errors import Refused, TooLarge
 
 __all__ = ["json_response", "read_body"]

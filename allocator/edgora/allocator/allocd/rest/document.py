@@ -7,7 +7,7 @@ import msgspec
 from fastapi import FastAPI
 from fastapi.openapi.utils import get_openapi
 
-from edgora.node.api.middleware.problems import PROBLEM_JSON, errors
+from edgora.web.problems import PROBLEM_JSON, errors
 from edgora.wire.encoding.exact_json import MAX_EXACT
 from edgora.wire.rest import Problem
 

@@ -8,8 +8,8 @@ from starlette.middleware.cors import CORSMiddleware
 from edgora.adapters.net.access import Access, GuardMiddleware, NoToken
 from edgora.adapters.net.idempotency_key import REPLAYED_HEADER
 from edgora.allocator.access_token import TOKEN_VARIABLE, read_token
-from edgora.node.api.middleware.problems import problem, problem_response
-from edgora.own_hosts import NAMES_FIX, NAMES_VARIABLE, ORIGINS_VARIABLE, OwnHosts, is_loopback, named_origins
+from edgora.web.own_hosts import NAMES_FIX, NAMES_VARIABLE, ORIGINS_VARIABLE, OwnHosts, is_loopback, named_origins
+from edgora.web.problems import problem, problem_response
 from edgora.wire.errors import Refused
 
 __all__ = ["add_guards", "read_access"]

@@ -7,8 +7,8 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from edgora.client.models.convert.saved import Saved
+from edgora.foundation.extras import install_command
 from edgora.wire.errors import Refused
-from edgora.wire.extras import install_command
 
 __all__ = ["LABELS", "export", "missing_libraries"]
 

@@ -9,7 +9,7 @@ import numpy as np
 from edgora.client.models.cards import Picture
 from edgora.client.models.convert.graph import Config
 from edgora.client.models.convert.saved import Saved
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 
 __all__ = ["PictureSettings", "classifier_settings", "detector_settings", "labels_of"]
 

@@ -8,7 +8,7 @@ import msgspec
 from edgora.client.models.cards import TOKENIZER, Card
 from edgora.client.models.convert.graph import Config
 from edgora.client.models.convert.saved import Saved
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused
 
 __all__ = ["MODULES", "TextSettings", "network_of", "text_settings", "tokenizer_of"]

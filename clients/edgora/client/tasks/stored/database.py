@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from edgora.client.files.databases import sqlite_uri
-from edgora.systems import around_fork, is_on_network, lock_file
+from edgora.foundation.systems import around_fork, is_on_network, lock_file
 from edgora.wire.errors import NoSpace, Refused
 
 __all__ = ["Database", "DiskFull", "writing"]
@@ -113,7 +113,7 @@ class Database:
             self._disconnect.atexit = False  # an exit handler may still cancel a task
             self._connection = connection
             try:
-                connection.execute("PRAGMA fullfsync = ON")  # see `edgora.fsync`
+                connection.execute("PRAGMA fullfsync = ON")  # see `edgora.foundation.fsync`
                 # A write-ahead log saves most flushes, but needs memory that all its users share.
                 wanted = "WAL" if has_locks and not is_on_network(self.path) else "TRUNCATE"
                 self._has_log = connection.execute(f"PRAGMA journal_mode = {wanted}").fetchone() == ("wal",)

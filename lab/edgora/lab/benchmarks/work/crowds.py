@@ -18,7 +18,7 @@ import distributed
 import msgspec
 from rich.console import Console
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.lab.benchmarks.work import crowds_run
 from edgora.lab.benchmarks.work.channels import on_ray
 from edgora.lab.benchmarks.work.crowds_run import DELAY_MS, CrowdSizes, trivial_in

@@ -21,7 +21,7 @@ from rich.console import Console
 
 import edgora
 from edgora.compute.runtimes.classic.engine import assemble
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.lab.benchmarks.work.distant_platform import UserLinks, distant_platform
 from edgora.wire.errors import Broken
 

@@ -16,8 +16,8 @@ import msgspec
 from rich.console import Console
 
 from edgora.client import AsyncClient
-from edgora.decoding import prepared
 from edgora.deploy.scenario import Scenario, load
+from edgora.foundation.decoding import prepared
 from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.lab.benchmarks.work.crowds_run import DELAY_MS, Apart, trivial_in

@@ -23,9 +23,9 @@ import uvloop
 from PIL import Image
 from rich.console import Console
 
+from edgora.foundation.systems import allow_many_files
 from edgora.lab.benchmarks.load_generator import encode_post
 from edgora.lab.benchmarks.work.crowds_run import started_up
-from edgora.systems import allow_many_files
 from edgora.wire.errors import Broken
 
 __all__ = ["OverloadRow", "OverloadSizes", "bench_overload"]

@@ -20,7 +20,7 @@ import msgspec
 from cachetools import FIFOCache, LRUCache
 
 from edgora.compute.runtimes.classic.engine import ENGINE
-from edgora.fsync import write_atomically
+from edgora.foundation.fsync import write_atomically
 from edgora.wire.encoding.codec import U16, decode, encode
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import WireError

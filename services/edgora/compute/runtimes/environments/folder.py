@@ -23,7 +23,7 @@ from edgora.compute.runtimes.environments.lock import Lock, read_lock
 from edgora.compute.runtimes.environments.warm import Warm
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.stop import Stop
-from edgora.fsync import write_atomically
+from edgora.foundation.fsync import write_atomically
 from edgora.outbound.environment import child_environment
 from edgora.wire.errors import NotFound, Refused, Unavailable
 from edgora.wire.tasks.environments import SCIENCE

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from packaging.utils import canonicalize_name
 
-from edgora.user_files import read_file
+from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.environments import DIGEST_LENGTH, NAME, SCIENCE, Environment
 from edgora.wire.tasks.runtimes import RUNTIMES

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from edgora.compute.runtimes.children import system
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import Environment
 

@@ -42,7 +42,7 @@ from edgora.compute.runtimes.environments.messages import (
     size_of,
 )
 from edgora.compute.stop import Stop, Stopped
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused, Unavailable, WireError
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import FUEL_PER_MS, LOG_APART, REPEATABLE

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 import psutil
 
-from edgora.systems import lock_file
+from edgora.foundation.systems import lock_file
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.inputs import TEMP_FOLDER, OutputFile
 

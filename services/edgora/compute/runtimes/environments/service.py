@@ -24,7 +24,7 @@ from edgora.compute.runtimes.environments.runtime import try_out
 from edgora.compute.runtimes.environments.scratch import ScratchSpace
 from edgora.compute.runtimes.environments.warm import Warm, require_confinement
 from edgora.compute.stop import Stop
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 

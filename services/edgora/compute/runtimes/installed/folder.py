@@ -16,7 +16,7 @@ from edgora.compute.runtimes.installed.recipes import RECIPES
 from edgora.compute.runtimes.wasi.code_cache import exclusive
 from edgora.compute.runtimes.wasi.runtime import WasiRuntime
 from edgora.compute.stop import Stop
-from edgora.fsync import write_atomically
+from edgora.foundation.fsync import write_atomically
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule, module_digest
 

@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import NotFound, Refused
 from edgora.wire.market.terms import MAX_RUNTIMES
 from edgora.wire.tasks.classes import ModelClass, Tariff

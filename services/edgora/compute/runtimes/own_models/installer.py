@@ -18,7 +18,7 @@ from edgora.compute.runtimes.own_models.graph import Graph, weight_locations
 from edgora.compute.runtimes.own_models.pool import Worker
 from edgora.compute.runtimes.own_models.tariff import fit
 from edgora.compute.stop import Stop
-from edgora.user_files import read_file
+from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused, TooLarge, Unavailable
 from edgora.wire.market.terms import MAX_NAME_LENGTH
 from edgora.wire.tasks.classes import MARK_BYTES, ModelClass, model_digest

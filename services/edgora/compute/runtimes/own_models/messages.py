@@ -5,7 +5,7 @@ from typing import Final, Literal, TypeVar
 import msgspec
 
 from edgora.compute.runtimes.children.channel import Channel
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 
 __all__ = ["CACHE_S", "Answer", "GenerationRequest", "Ready", "Request", "receive", "send"]
 

@@ -26,8 +26,8 @@ from edgora.compute.runtimes.own_models.messages import (
     send,
 )
 from edgora.compute.stop import Stop, Stopped
+from edgora.foundation.extras import install_command
 from edgora.wire.errors import Unavailable
-from edgora.wire.extras import install_command
 from edgora.wire.market.times import LONG_MS
 
 __all__ = ["Pool", "Worker", "require_native"]

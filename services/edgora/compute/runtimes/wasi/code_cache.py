@@ -24,7 +24,7 @@ from edgora.compute.runtimes.wasi.compiler import PORTABLE_MARK, OverLimits, is_
 from edgora.compute.runtimes.wasi.engine import engine_id, shared_engine
 from edgora.compute.runtimes.wasi.execution import Code
 from edgora.compute.stop import Stop, Stopped
-from edgora.systems import lock_file
+from edgora.foundation.systems import lock_file
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.tasks.module import BadModule
 

@@ -14,7 +14,7 @@ from typing import Final, Self
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.tasks.runtimes import PAGE
 
 __all__ = ["Image"]

@@ -34,7 +34,7 @@ from edgora.compute.runtimes.wasi.execution import execute
 from edgora.compute.runtimes.wasi.file_system import BLOCK_BYTES
 from edgora.compute.runtimes.wasi.resident import ResidentRun
 from edgora.compute.stop import Stop, Stopped
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Unavailable
 
 __all__ = ["Entry", "has_idle_worker", "open_in_worker", "run_in_worker"]

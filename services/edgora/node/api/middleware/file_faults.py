@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from edgora.node.api.middleware.problems import error_response
 from edgora.ports.faults import Lie
+from edgora.web.problems import error_response
 from edgora.wire.errors import Conflict, NoSpace
 
 __all__ = ["FileFaults"]

@@ -8,11 +8,11 @@ from contextlib import ExitStack, suppress
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from edgora.adapters.net.http_connections import client_key
-from edgora.node.api.middleware.problems import problem, problem_response
 from edgora.node.api.middleware.traffic import BodyRule, TrafficLimits
 from edgora.node.api.middleware.uploaders import UploadAuthenticator
 from edgora.node.host.settings import LimitSettings
 from edgora.node.limits.rate_limits import TokenBuckets
+from edgora.web.problems import problem, problem_response
 from edgora.wire.errors import EdgoraError
 
 __all__ = ["BodyRule", "IngressMiddleware", "RateLimits", "TokenBuckets", "client_address"]

@@ -20,14 +20,14 @@ from typing import IO, NamedTuple
 
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from edgora.node.api.middleware.problems import problem, problem_response
+from edgora.foundation.timeouts import MIN_BYTES_PER_S, postpone
 from edgora.node.api.middleware.uploaders import Uploader
 from edgora.node.data.storage import LEDGER_RESERVE, disk_full
 from edgora.node.limits.fair_share import FairShare
 from edgora.node.limits.threads import MAX_INLINE_OCTETS
-from edgora.timeouts import MIN_BYTES_PER_S, postpone
+from edgora.web.problems import SlowBody, problem, problem_response
+from edgora.wire.encoding.large_json import LARGE_BYTES, check_count
 from edgora.wire.errors import Refused, TooLarge, TooMany
-from edgora.wire.large_json import LARGE_BYTES, check_count
 
 __all__ = ["BodyRule", "TrafficLimits"]
 
@@ -39,11 +39,6 @@ _PIECE_OCTETS, _LAST_PIECE_OCTETS = 2**19, 1024
 _CONTENT_LENGTH = b"content-length"
 _MSGPACK_ARRAYS = frozenset((*range(0x90, 0xA0), 0xDC, 0xDD))
 """The bytes with which they begin."""
-
-
-class SlowBody(Refused):
-    code = "slow_body"
-    status = 408
 
 
 class BodyRule(NamedTuple):

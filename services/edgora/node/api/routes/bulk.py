@@ -8,11 +8,8 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, Query, Request, Response
 
-from edgora.node.api.middleware.disconnects import unless_disconnected
-from edgora.node.api.middleware.problems import errors, extra_response
 from edgora.node.api.middleware.uploaders import UPLOADER_PARAMETERS, uploader_of
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.parameters import DEFAULT_TIMEOUT_MS, Hash, TimeoutMs
 from edgora.node.data.bulk import Bulk, no_module
 from edgora.node.data.deliveries import Deliveries
 from edgora.node.data.uploads import Uploads
@@ -21,6 +18,9 @@ from edgora.node.view import resources
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
 from edgora.ports.runner import Runner
+from edgora.web.disconnects import unless_disconnected
+from edgora.web.parameters import DEFAULT_TIMEOUT_MS, Hash, TimeoutMs
+from edgora.web.problems import errors, extra_response
 from edgora.wire import rest
 from edgora.wire.encoding.hashing import keccak_large
 from edgora.wire.errors import NotFound, Refused, TooLarge

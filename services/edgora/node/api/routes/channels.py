@@ -5,11 +5,11 @@ from contextlib import suppress
 
 from fastapi import APIRouter, WebSocket, WebSocketDisconnect
 
+from edgora.foundation.timeouts import within
 from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.runs.channels.executor import OpenPack
 from edgora.node.runs.runs import Runs
 from edgora.node.view.member import Member
-from edgora.timeouts import within
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.channels import Greeting

@@ -3,13 +3,13 @@
 from fastapi import APIRouter
 
 from edgora import contracts
-from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.parameters import Hash
 from edgora.node.chain.creation import CreationSearch
 from edgora.node.view import resources
 from edgora.node.view.proofs import Proofs
 from edgora.node.view.task_evidence import payment_proof
+from edgora.web.parameters import Hash
+from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 

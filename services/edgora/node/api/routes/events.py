@@ -10,13 +10,10 @@ from starlette.types import Receive, Scope, Send
 from edgora.node.api.middleware.ingress import client_address
 from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.serving.stream import EventStreams
-from edgora.wire.errors import Refused
+from edgora.web.events import MAX_EVENT_ID, SSE_MEDIA_TYPE, resume_from
 
-__all__ = ["EVENT_STREAM", "MAX_EVENT_ID", "event_stream", "resume_from", "router"]
+__all__ = ["EVENT_STREAM", "event_stream", "router"]
 
-SSE_MEDIA_TYPE = "text/event-stream"
-MAX_EVENT_ID = 2**62
-_MAX_ID_DIGITS = len(str(MAX_EVENT_ID))
 EVENT_STREAM: dict[int | str, dict[str, Any]] = {
     200: {
         "description": "id: event id; event: its type; data: an Event in JSON",
@@ -24,19 +21,6 @@ EVENT_STREAM: dict[int | str, dict[str, Any]] = {
     }
 }
 """The `responses=` entry that declares an event stream in OpenAPI."""
-
-
-def resume_from(last_event_id: str | None, after: int | None) -> int | None:
-    """Return the event id after which to resume. The Last-Event-ID header, which browsers send, overrides `after`."""
-    if last_event_id is None:
-        return after
-    if not (last_event_id.isascii() and last_event_id.isdigit() and len(last_event_id) <= _MAX_ID_DIGITS):
-        raise Refused(
-            f"Last-Event-ID {last_event_id[:40]!r} is not an event id",
-            field="header.Last-Event-ID",
-            fix="send the id of the last event that you saw, or leave the header out",
-        )
-    return min(int(last_event_id), MAX_EVENT_ID)
 
 
 class _CountedStream(StreamingResponse):

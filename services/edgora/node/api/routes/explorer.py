@@ -5,17 +5,18 @@ from typing import Annotated
 
 from fastapi import APIRouter, Query
 
-from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Address, Cursor, Hash, Height, Limit
 from edgora.node.chain.contract_use import ContractUse
 from edgora.node.chain.receipts import Receipts
 from edgora.node.view import resources
 from edgora.node.view.archive_records import TransferRecord
 from edgora.node.view.member import Member
 from edgora.node.view.payments import payments_of
-from edgora.node.view.queries import Queries, page
+from edgora.node.view.queries import Queries
 from edgora.node.view.search import search
+from edgora.web.pages import page
+from edgora.web.parameters import DEFAULT_LIMIT, Address, Cursor, Hash, Height, Limit
+from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.errors import NotFound
 

@@ -8,12 +8,12 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, Path, Query, Request, Response
 
-from edgora.node.api.middleware.problems import errors
 from edgora.node.api.middleware.uploaders import UPLOADER_PARAMETERS, uploader_of
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.parameters import Hash
 from edgora.node.data.files import Files, KeptFile
 from edgora.node.view.resources import hex_of, unhex
+from edgora.web.parameters import Hash
+from edgora.web.problems import errors
 from edgora.wire.rest.files import StoredFile
 from edgora.wire.tasks.files import MAX_CHUNKS, MAX_RUN_CHUNKS, MEDIA_TYPE, Manifest
 

@@ -3,13 +3,13 @@
 from fastapi import APIRouter
 
 from edgora.compute.generations import generation_of
-from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.host.settings import NodeSettings
 from edgora.node.view.consortium import consortium_resource
 from edgora.node.view.member import Member
 from edgora.node.view.resources import hex_of
 from edgora.ports.consensus import Consensus
+from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import NotFound

@@ -4,12 +4,12 @@ import msgspec
 from fastapi import APIRouter, Response
 
 from edgora import kernels
-from edgora.decoding import prepared
-from edgora.node.api.middleware.problems import errors
+from edgora.foundation.decoding import prepared
 from edgora.node.api.routes.bulk import WASM_CONTENT, WASM_MEDIA_TYPE
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.lists import page_if_asked
-from edgora.node.api.routes.parameters import Cursor, OptionalLimit
+from edgora.web.pages import page_if_asked
+from edgora.web.parameters import Cursor, OptionalLimit
+from edgora.web.problems import errors
 from edgora.wire import rest
 
 __all__ = ["router"]

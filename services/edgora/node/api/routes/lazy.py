@@ -7,7 +7,7 @@ from fastapi import APIRouter, Request, Response
 from fastapi.routing import APIRoute
 from starlette.routing import compile_path
 
-from edgora.node.api.routes.known_query import refuse_unknown_query
+from edgora.web.known_query import refuse_unknown_query
 
 __all__ = ["LazyRoute", "lazy_router"]
 

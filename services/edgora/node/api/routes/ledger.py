@@ -7,20 +7,19 @@ from typing import Annotated, Literal
 from fastapi import APIRouter, Path, Query
 
 from edgora.ledger.execution.proofs import prove_value
-from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.lists import page_if_asked
-from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Hash, Height, Limit, OptionalLimit
 from edgora.node.data.peers import Peers
 from edgora.node.serving.linear_reads import LinearReads
 from edgora.node.view import resources
 from edgora.node.view.follower import Follower
 from edgora.node.view.phases import block_phases
 from edgora.node.view.proofs import Proofs
-from edgora.node.view.queries import page
 from edgora.ports.clock import Clock
 from edgora.ports.consensus import Consensus, EvidenceView, ViewStep
 from edgora.ports.store import StoredBlock
+from edgora.web.pages import page, page_if_asked
+from edgora.web.parameters import DEFAULT_LIMIT, Cursor, Hash, Height, Limit, OptionalLimit
+from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode

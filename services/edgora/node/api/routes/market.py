@@ -13,10 +13,7 @@ from edgora.market.model.records import Server
 from edgora.market.reasons import explain_winner, reason_sentence, skipped_sentence
 from edgora.market.tasks.ending import ends_ms
 from edgora.market.tasks.permits import may_sell
-from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.lists import page_if_asked
-from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Height, Limit, OptionalLimit
 from edgora.node.api.routes.tx import MAX_TXS
 from edgora.node.chain.receipts import Receipts
 from edgora.node.data.directory import Directory
@@ -27,8 +24,10 @@ from edgora.node.serving.membership import membership
 from edgora.node.view import resources
 from edgora.node.view.archive import BatchRecord, LateProposal, RoundRecord
 from edgora.node.view.member import Member
-from edgora.node.view.queries import page
 from edgora.ports.bus import Skipped
+from edgora.web.pages import page, page_if_asked
+from edgora.web.parameters import DEFAULT_LIMIT, Cursor, Height, Limit, OptionalLimit
+from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import NotFound

@@ -5,13 +5,13 @@ from typing import Annotated
 
 from fastapi import APIRouter, Query, Request, Response
 
-from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.lists import page_if_asked
-from edgora.node.api.routes.parameters import Cursor, IdempotencyKey, OptionalLimit
 from edgora.node.serving.development import Faucet, Positions
 from edgora.node.serving.roll_call import RollCall
 from edgora.node.view.resources import unhex
+from edgora.web.pages import page_if_asked
+from edgora.web.parameters import Cursor, IdempotencyKey, OptionalLimit
+from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.errors import Forbidden, NotFound
 

@@ -3,20 +3,17 @@
 from dataclasses import replace
 from typing import Annotated, Literal
 
-from fastapi import APIRouter, Path, Query
+from fastapi import APIRouter, Query
 
-from edgora.node.api.middleware.problems import errors
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.lists import page_if_asked
-from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Limit, OptionalLimit
 from edgora.node.duties.decisions import DecisionLog
-from edgora.node.view.queries import page
+from edgora.web.pages import page, page_if_asked
+from edgora.web.parameters import DEFAULT_LIMIT, Cursor, Limit, OptionalLimit, PaperName
+from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.errors import NotFound
 
-__all__ = ["PaperName", "router"]
-
-PaperName = Annotated[str, Path(pattern=r"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,199}$", description="such as tcr")]
+__all__ = ["router"]
 
 
 def router(log: DecisionLog, *, development: bool) -> APIRouter:

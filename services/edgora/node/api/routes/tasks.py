@@ -6,19 +6,8 @@ from typing import Annotated
 from fastapi import APIRouter, Header, Query, Request, Response
 
 from edgora.node.api.middleware.ingress import client_address
-from edgora.node.api.middleware.problems import errors
-from edgora.node.api.routes.events import EVENT_STREAM, MAX_EVENT_ID, event_stream, resume_from
+from edgora.node.api.routes.events import EVENT_STREAM, event_stream
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.parameters import (
-    DEFAULT_LIMIT,
-    DEFAULT_TIMEOUT_MS,
-    Address,
-    Cursor,
-    Hash,
-    IdempotencyKey,
-    Limit,
-    TimeoutMs,
-)
 from edgora.node.chain.exits import ExitRelay
 from edgora.node.duties.decisions import DecisionLog
 from edgora.node.limits.rate_limits import TokenBuckets
@@ -29,7 +18,20 @@ from edgora.node.serving.submissions import Submissions
 from edgora.node.view import resources
 from edgora.node.view.member import Member
 from edgora.node.view.proofs import Proofs
-from edgora.node.view.queries import Queries, account_of, page
+from edgora.node.view.queries import Queries, account_of
+from edgora.web.events import MAX_EVENT_ID, resume_from
+from edgora.web.pages import page
+from edgora.web.parameters import (
+    DEFAULT_LIMIT,
+    DEFAULT_TIMEOUT_MS,
+    Address,
+    Cursor,
+    Hash,
+    IdempotencyKey,
+    Limit,
+    TimeoutMs,
+)
+from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import TaskState

@@ -16,12 +16,12 @@ from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
 from edgora.node.api.middleware.ingress import client_address
-from edgora.node.api.middleware.problems import errors, extra_response, from_validation, problem, problem_response
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.parameters import MAX_TIMEOUT_MS
 from edgora.node.limits.rate_limits import TokenBuckets
 from edgora.node.serving.gateway import Gateway, Level, TxProgress
 from edgora.node.view import resources
+from edgora.web.parameters import MAX_TIMEOUT_MS
+from edgora.web.problems import errors, extra_response, from_validation, problem, problem_response
 from edgora.wire import rest
 from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import EdgoraError, TooLarge, WireError

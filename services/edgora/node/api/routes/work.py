@@ -11,11 +11,11 @@ from edgora.market.mining.grants import power_limit
 from edgora.market.mining.reputation import miner_of, reputation_ppm
 from edgora.market.model.work_records import LatencySample
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.api.routes.parameters import DEFAULT_LIMIT, Cursor, Limit
 from edgora.node.view import resources
 from edgora.node.view.archive_records import WorkRoundRecord
 from edgora.node.view.member import Member
-from edgora.node.view.queries import page
+from edgora.web.pages import page
+from edgora.web.parameters import DEFAULT_LIMIT, Cursor, Limit
 from edgora.wire import rest
 from edgora.wire.market.transactions import Reason
 from edgora.wire.market.work import PPM

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from edgora.adapters.background import BackgroundTasks
+from edgora.foundation.timeouts import within
 from edgora.node.consensus.link.connection import Connection, socket_address
 from edgora.node.consensus.link.frames import (
     AskHandover,
@@ -27,7 +28,6 @@ from edgora.node.consensus.link.frames import (
 )
 from edgora.ports.consensus import Admission, ConsensusStatus, PeerHandler, PhaseMark
 from edgora.ports.store import PastBlock
-from edgora.timeouts import within
 from edgora.wire.errors import Unavailable, WireError
 from edgora.wire.ledger.blocks import SignedTx
 from edgora.wire.ledger.members import Handover

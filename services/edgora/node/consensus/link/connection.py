@@ -10,7 +10,7 @@ from typing import TypeVar
 import msgspec
 
 from edgora.adapters.background import BackgroundTasks, PendingRequests
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.node.consensus.link.frames import Answer, Asked, Message, Question, Serve, Stored, read_frame, write_frame
 from edgora.wire.errors import EdgoraError, Unavailable
 

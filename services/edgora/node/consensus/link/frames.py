@@ -9,7 +9,7 @@ import asyncio
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
 from edgora.ports.store import PastBlock
 from edgora.wire.encoding.codec import B32, U16, U32, U64
 from edgora.wire.errors import WireError

@@ -24,6 +24,7 @@ from edgora.wire.rest.shapes import WrongChecksum
 
 __all__ = [
     "PROBLEM_JSON",
+    "SlowBody",
     "error_response",
     "errors",
     "extra_response",
@@ -77,6 +78,11 @@ def problem_response(document: Problem, headers: Mapping[str, str] | None = None
     if document.retry_after_s is not None:
         extra["Retry-After"] = str(document.retry_after_s)
     return Response(_encoder.encode(document), document.status, extra, PROBLEM_JSON)
+
+
+class SlowBody(Refused):
+    code = "slow_body"
+    status = 408
 
 
 class _WrongMethod(Refused):

@@ -6,9 +6,10 @@ import os
 from pathlib import Path
 from typing import BinaryIO, Final, cast
 
-from edgora.systems import IS_WINDOWS
+from edgora.foundation.systems import IS_WINDOWS
+from edgora.foundation.wording import format_bytes
+from edgora.reading.text import decode_text, find_encoding, plain_utf8
 from edgora.wire.errors import Refused, TooLarge
-from edgora.wire.text import decode_text, find_encoding, format_bytes, plain_utf8
 
 __all__ = ["SMALL_FILE_BYTES", "denial_fix", "open_text", "read_file", "read_stream", "read_text"]
 

@@ -3,7 +3,7 @@
 import ast
 from contextlib import AbstractContextManager
 
-from edgora.wire.warning_filters import ignoring
+from edgora.foundation.warning_filters import ignoring
 
 __all__ = ["QUIET_FILE", "parse_quietly", "quietly"]
 

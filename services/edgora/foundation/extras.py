@@ -3,8 +3,8 @@
 import importlib.util
 import sys
 
-from edgora.container_advice import step_for_extra
-from edgora.systems import shell_line
+from edgora.foundation.container_advice import step_for_extra
+from edgora.foundation.systems import shell_line
 
 __all__ = ["install_command"]
 

@@ -7,29 +7,15 @@ The local locale is ignored, because the file may come from another machine.
 import math
 import re
 import tomllib
-import unicodedata
 from typing import Any, Final, TypeVar
 
 import msgspec
 
-from edgora.decoding import prepared
+from edgora.foundation.decoding import prepared
+from edgora.wire.encoding.large_json import MAX_DEPTH, check_json_depth, too_deep
 from edgora.wire.errors import Refused
-from edgora.wire.large_json import structure
 
-__all__ = [
-    "as_utf8",
-    "check_json_depth",
-    "decode_text",
-    "find_encoding",
-    "format_bytes",
-    "format_ms",
-    "parse_json",
-    "parse_toml",
-    "plain",
-    "plain_utf8",
-    "three_digits",
-    "with_line_number",
-]
+__all__ = ["as_utf8", "decode_text", "find_encoding", "parse_json", "parse_toml", "plain_utf8", "with_line_number"]
 
 T = TypeVar("T")
 
@@ -38,12 +24,7 @@ _PIECE: Final = 2**16
 _END_MARKS: Final = "\0\x1a"
 """0x1a is the end-of-file mark of DOS."""
 _CURLY_QUOTES: Final = re.compile("[\u2018\u2019\u201c\u201d\u00ab\u00bb]")
-_MAX_DEPTH: Final = 32
-"""Our deepest file nests about six levels. Parsers and their callers recurse, and a dotted key takes quadratic time."""
-_LONG_DOTTED_KEY: Final = re.compile(rf"^[^=#.\n]*+(?:\.[^=#.\n]++){{{_MAX_DEPTH}}}", re.MULTILINE)
-_BRACKETS_AT_ONCE: Final = re.compile(rb"(?s).{1,262144}\]?")
-"""Other threads run between such parts. No part ends within a pair."""
-_TO_SQUARE: Final = bytes.maketrans(b"{}", b"[]")
+_LONG_DOTTED_KEY: Final = re.compile(rf"^[^=#.\n]*+(?:\.[^=#.\n]++){{{MAX_DEPTH}}}", re.MULTILINE)
 _NOT_JSON: Final = {
     b"NaN": "NaN",
     b"Infinity": "Infinity",
@@ -96,11 +77,11 @@ def parse_toml(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
     """Parse a TOML file. Raises Refused, naming the line."""
     text = decode_text(data, what, field)
     if _LONG_DOTTED_KEY.search(text):
-        raise _too_deep(what, field)
+        raise too_deep(what, field)
     try:
         tables = tomllib.loads(text)
     except RecursionError:
-        raise _too_deep(what, field) from None
+        raise too_deep(what, field) from None
     except tomllib.TOMLDecodeError as error:
         match = re.search(r"line (\d+)", str(error))
         line = text.split("\n")[int(match[1]) - 1] if match else ""
@@ -115,11 +96,11 @@ def parse_toml(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
     except ValueError as error:  # an integer of thousands of digits
         raise Refused(f"{what}: {str(error).partition(';')[0]}", field=field) from None
     level: list[Any] = [tables]
-    for _ in range(_MAX_DEPTH):
+    for _ in range(MAX_DEPTH):
         nested = (value for value in level if isinstance(value, dict | list))
         level = [inner for value in nested for inner in (value.values() if isinstance(value, dict) else value)]
     if level:
-        raise _too_deep(what, field)
+        raise too_deep(what, field)
     return tables
 
 
@@ -135,48 +116,6 @@ def parse_json(data: bytes, kind: type[T], what: str, field: str, expected: str 
         is_curly = not isinstance(error, msgspec.ValidationError) and _CURLY_QUOTES.search(data.decode())
         fix = 'use straight quotes: "' if is_curly else None
         raise Refused(f"{what} is not {expected}: {with_line_number(data, str(error))}", field=field, fix=fix) from None
-
-
-def check_json_depth(text: str | bytes, what: str, field: str) -> None:
-    """Raise Refused for deep nesting. A RecursionError cannot be relied on: py_ecc raises Python's limit past the stack."""
-    brackets = structure(text.encode(errors="replace") if isinstance(text, str) else text).translate(_TO_SQUARE, b",")
-    for _ in range(_MAX_DEPTH):
-        brackets = b"".join([part.replace(b"[]", b"") for part in _BRACKETS_AT_ONCE.findall(brackets)])
-    if brackets.count(b"[") > _MAX_DEPTH:
-        raise _too_deep(what, field)
-
-
-def _too_deep(what: str, field: str) -> Refused:
-    return Refused(f"{what} is nested too deeply: over {_MAX_DEPTH} levels", field=field, fix="is it the right file?")
-
-
-def plain(text: str) -> str:
-    """Return a value that was copied from a page without its invisible characters, and with plain spaces."""
-    visible = "".join(char for char in text if unicodedata.category(char) != "Cf")
-    return " ".join(visible.replace("\u2019", "'").split())
-
-
-def format_bytes(count: int) -> str:
-    """Format a size. Limits are mostly whole binary units, and are shown as such."""
-    for unit, size in (("GiB", 2**30), ("MiB", 2**20)):
-        if count and not count % size:
-            return f"{count // size:,} {unit}"
-    for unit, size in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
-        if count >= size:
-            return f"{three_digits(count / size)} {unit}"
-    return f"{count} bytes"
-
-
-def format_ms(ms: int) -> str:
-    """Format a duration, such as 250 ms, 1.5 s, 3.12 min or 2.08 h."""
-    for unit, size, least in (("h", 3_600_000, 2), ("min", 60_000, 2), ("s", 1000, 1)):
-        if ms >= least * size:
-            return f"{three_digits(ms / size)} {unit}"
-    return f"{max(0, ms)} ms"
-
-
-def three_digits(number: float) -> str:
-    return f"{number:,.0f}" if number >= 100 else f"{number:.3g}"
 
 
 def with_line_number(text: str | bytes, error: str) -> str:

@@ -19,11 +19,11 @@ from operator import methodcaller
 from pathlib import Path
 from typing import BinaryIO, NamedTuple, TextIO, cast
 
-from edgora.tables.times import TIME_FIX, parse_time
-from edgora.user_files import open_text
+from edgora.foundation.wording import format_bytes
+from edgora.reading.times import TIME_FIX, parse_time
+from edgora.reading.user_files import open_text
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.numerals import decimal_marks, readings, to_float
-from edgora.wire.text import format_bytes
 
 __all__ = ["ARCHIVES", "HEAD_LINES", "HeadLine", "Row", "Table", "read_whole"]
 

@@ -17,22 +17,24 @@ from typing import Any, Final
 import msgspec
 from msgspec import Raw
 
-from edgora.decoding import prepared
-from edgora.wire.errors import TooLarge
+from edgora.foundation.decoding import prepared
+from edgora.wire.errors import Refused, TooLarge
 
 __all__ = [
     "LARGE_BYTES",
     "LONG_TEXT",
+    "MAX_DEPTH",
     "MOST_VALUES",
     "PIECE_BYTES",
     "check_count",
+    "check_json_depth",
     "decode_part",
     "few_items",
     "is_array",
     "is_object",
     "members",
     "pieces",
-    "structure",
+    "too_deep",
 ]
 
 LARGE_BYTES: Final = 10**6
@@ -43,6 +45,11 @@ PIECE_BYTES: Final = 2**13
 """A part of this size is parsed at once. With more short rows at a time, Python's garbage collector would run often."""
 LONG_TEXT: Final = "(a very long text)"
 """It stands for a name that an error could not quote without many copies of the body."""
+MAX_DEPTH: Final = 32
+"""Our deepest file nests about six levels. Parsers and their callers recurse, and a dotted key takes quadratic time."""
+_BRACKETS_AT_ONCE: Final = re.compile(rb"(?s).{1,262144}\]?")
+"""Other threads run between such parts. No part ends within a pair."""
+_TO_SQUARE: Final = bytes.maketrans(b"{}", b"[]")
 _MOST_MEMBERS: Final = 1_024
 _FEW_ITEMS: Final = 2_048
 _NO_STRUCTURE: Final = bytes(set(range(256)) - set(b'[]{},"'))
@@ -61,6 +68,19 @@ def structure(text: bytes) -> bytes:
         outside.append(b"".join(parts[quotes % 2 :: 2]))
         quotes += len(parts) - 1
     return b"".join(outside)
+
+
+def check_json_depth(text: str | bytes, what: str, field: str) -> None:
+    """Raise Refused for deep nesting. A RecursionError cannot be relied on: py_ecc raises Python's limit past the stack."""
+    brackets = structure(text.encode(errors="replace") if isinstance(text, str) else text).translate(_TO_SQUARE, b",")
+    for _ in range(MAX_DEPTH):
+        brackets = b"".join([part.replace(b"[]", b"") for part in _BRACKETS_AT_ONCE.findall(brackets)])
+    if brackets.count(b"[") > MAX_DEPTH:
+        raise too_deep(what, field)
+
+
+def too_deep(what: str, field: str) -> Refused:
+    return Refused(f"{what} is nested too deeply: over {MAX_DEPTH} levels", field=field, fix="is it the right file?")
 
 
 def check_count(body: bytes, fix: str, what: str = "the body", field: str = "body") -> None:

@@ -1,19 +1,32 @@
-"""Pages of short lists."""
+"""Pages of lists."""
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
 from operator import itemgetter
 from typing import Final, TypeVar
 
-from edgora.node.view.queries import PAGE, page
-
-__all__ = ["page_if_asked"]
+__all__ = ["MAX_PAGE", "PAGE", "page", "page_if_asked"]
 
 T = TypeVar("T")
 
+PAGE = 50
+"""The default number of items on a page of a list."""
+MAX_PAGE = 200
 _MAX_RANK: Final = 10**13
 _MAX_TIES: Final = 10**4
 """Their product fits the 18 digits of a cursor."""
+
+
+def page(items: Iterable[tuple[int, T]], cursor: str | None, limit: int) -> tuple[list[T], str | None]:
+    """Return up to `limit` items numbered below `cursor`, and the cursor of the next page (None on the last page).
+
+    `items` yields (number, item), newest first.
+    """
+    below_cursor = ((number, item) for number, item in items if cursor is None or number < int(cursor))
+    entries = list(islice(below_cursor, limit + 1))  # one more, to learn whether there is a next page
+    next_cursor = str(entries[limit - 1][0]) if len(entries) > limit else None
+    return [item for _, item in entries[:limit]], next_cursor
 
 
 def page_if_asked(

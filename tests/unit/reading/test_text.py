@@ -6,9 +6,9 @@ from itertools import product
 
 import pytest
 
-from edgora.user_files import open_text
+from edgora.reading.text import decode_text, parse_toml
+from edgora.reading.user_files import open_text
 from edgora.wire.errors import Refused
-from edgora.wire.text import decode_text, parse_toml
 
 TEXT = "name = 'Zoë'  # Ångström\nseed = 3\n"
 

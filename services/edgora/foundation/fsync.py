@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from edgora.systems import IS_WINDOWS, when_not_in_use
+from edgora.foundation.systems import IS_WINDOWS, when_not_in_use
 
 if not IS_WINDOWS:
     import fcntl

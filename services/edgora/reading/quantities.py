@@ -4,9 +4,9 @@ import re
 from collections.abc import Mapping
 from fractions import Fraction
 
+from edgora.foundation.wording import plain
 from edgora.wire.errors import Refused
 from edgora.wire.numerals import parse_decimal
-from edgora.wire.text import plain
 
 __all__ = ["BYTES", "SECONDS", "Units", "parse_quantity"]
 

@@ -4,10 +4,10 @@ from typing import Annotated
 
 from fastapi import Header, Path, Query
 
-from edgora.node.view.queries import MAX_PAGE, PAGE
+from edgora.web.pages import MAX_PAGE, PAGE
 from edgora.wire.rest import Hex20
 
-__all__ = ["Address", "Cursor", "Hash", "Height", "IdempotencyKey", "Limit", "OptionalLimit", "TimeoutMs"]
+__all__ = ["Address", "Cursor", "Hash", "Height", "IdempotencyKey", "Limit", "OptionalLimit", "PaperName", "TimeoutMs"]
 
 MAX_TIMEOUT_MS = 60_000
 Hash = Annotated[str, Path(pattern="^0x[0-9a-f]{64}$", description="32 bytes, 0x-hex")]
@@ -21,3 +21,4 @@ IdempotencyKey = Annotated[str | None, Header(max_length=128, pattern="^[ -~]+$"
 TimeoutMs = Annotated[int, Query(ge=1, le=MAX_TIMEOUT_MS, description="the longest time to wait, in ms")]
 DEFAULT_LIMIT = PAGE
 DEFAULT_TIMEOUT_MS = 15_000
+PaperName = Annotated[str, Path(pattern=r"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,199}$", description="such as tcr")]

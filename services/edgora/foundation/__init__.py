@@ -1,0 +1,1 @@
+"""What Edgora needs of Python and the operating system. These modules import nothing else of ours."""
