@@ -37,7 +37,11 @@ export function formatMoney(exact) {
 }
 
 /** @param {number} ms */
-export const formatMs = (ms) => (ms < 120_000 ? `${threeDigits(ms / 1000)} s` : `${threeDigits(ms / 60_000)} min`);
+export function formatMs(ms) {
+  if (ms >= 7_200_000) return `${threeDigits(ms / 3_600_000)} h`;
+  if (ms >= 120_000) return `${threeDigits(ms / 60_000)} min`;
+  return ms >= 1000 ? `${threeDigits(ms / 1000)} s` : `${Math.max(0, Math.round(ms))} ms`;
+}
 
 /** @param {number | bigint} count */
 export const formatCount = (count) => count.toLocaleString("en-US");

@@ -117,7 +117,7 @@ def members(value: Raw) -> dict[str, Raw]:
             raise TooLarge(f"an object has more than {_MOST_MEMBERS:,} fields", field="$", fix="is it the right file?")
         return _Name(name if len(name) <= PIECE_BYTES else LONG_TEXT)
 
-    found = msgspec.json.decode(value, type=dict[_Name, Raw], dec_hook=counted)
+    found = msgspec.json.decode(value, type=prepared(dict[_Name, Raw]), dec_hook=counted)
     return {str(name): member for name, member in found.items()}
 
 
