@@ -37,6 +37,7 @@ __all__ = ["RestRow", "RestSizes", "bench_rest"]
 
 _PATH = "/v1/run/matmul"
 _POLL_S = 0.5
+_TURNS_WITH_FILES = 3
 _PATIENCE_S = 300
 _numbers = count()
 
@@ -174,7 +175,7 @@ async def _measure(gateways: list[_Server], loads: list[_Load], sizes: RestSizes
         for _, group in groupby(loads, lambda load: load.what.partition(",")[0] if load.file else load.what):
             rivals = list(group)
             progress.print(rivals[0].what)
-            for _ in range(sizes.turns):
+            for _ in range(min(sizes.turns, _TURNS_WITH_FILES) if rivals[0].file else sizes.turns):
                 for load in rivals:
                     async with _backlog(load, callers[-1], sizes.backlog) if load.has_backlog else nullcontext():
                         await _take_turn(load, callers, sizes.turn_s)
@@ -212,7 +213,7 @@ async def _take_turn(load: _Load, callers: list[httpx2.AsyncClient], seconds: fl
         while load.callers and time.perf_counter() < began + seconds:
             load.times_ms.append(await call(http))
 
-    if load.callers:
+    if load.callers and not load.file:
         await call(callers[0])  # opens the channel
     height, cpu_ms, began = await _height(callers[0], server), _cpu_ms(server), time.perf_counter()
     await asyncio.gather(*map(call_in_a_row, callers[: load.callers or 1]))
