@@ -21,7 +21,7 @@ import warnings
 from collections.abc import Sequence
 from contextlib import suppress
 
-from setproctitle import setproctitle
+from setproctitle import setproctitle, setthreadtitle
 
 from edgora.foundation.gc_at_start import collect_seldom
 
@@ -70,6 +70,7 @@ def _fork_on_request(requests: socket.socket) -> list[str]:
                 inherited.close()
             _renumber(descriptors, numbers)
             setproctitle(" ".join([sys.executable, "-m", *words]))  # so that `ps` tells the forks apart
+            setthreadtitle("python")  # the name in `top`, which would be the title's first 15 letters
             os.environ.clear()
             os.environ.update(environment)
         else:

@@ -14,6 +14,7 @@ import zlib
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing
 from functools import cached_property
+from inspect import GEN_CLOSED, getgeneratorstate
 from itertools import islice, zip_longest
 from operator import methodcaller
 from pathlib import Path
@@ -214,7 +215,11 @@ class Table:
 
     def _body(self) -> Iterator[Row]:
         above = self._start.line - 1
-        for line, cells in self._split(islice(self._lines(), above, None), self._start.separator, above):
+        lines = self._lines()
+        for line, cells in self._split(islice(lines, above, None), self._start.separator, above):
+            if getgeneratorstate(lines) == GEN_CLOSED:  # only inside quotes does a row need more than the last line
+                detail = f"{self.name} has a quote that is never closed, before {cells[-1][:40]!r}"
+                raise Refused(detail, field=self.field, fix="close it, or remove it")
             cells[0] = cells[0].removeprefix("\ufeff")  # where files were joined, the headings come again
             if cells != self.headings and not (self._has_comments and _COMMENT.match(cells[0])):
                 yield line, cells
@@ -248,21 +253,26 @@ class Table:
 
     def _adds_up(self, cells: Sequence[str]) -> list[bool]:
         """Tell for each number of a row whether it sums up its column. A spreadsheet shows the sums rounded."""
+        is_mean = next(filter(None, cells)).casefold().startswith(("mean", "average"))
         return [
-            any(math.isclose(float(text), total, rel_tol=0.005) for text in found.values() for total in totals)
-            for cell, totals in zip(cells, self._sums, strict=False)
+            any(
+                math.isclose(float(text), total / (is_mean * count or 1), rel_tol=0.005)
+                for text in found.values()
+                for total in totals
+            )
+            for cell, (*totals, count) in zip(cells, self._sums, strict=False)
             if (found := readings(cell))
         ]
 
     @cached_property
     def _sums(self) -> list[list[float]]:
-        """Each column's sum, mean and count, with either decimal mark."""
+        """Each column's sum with either decimal mark, and its count of numbers."""
         columns = [[0.0, 0.0, 0] for _ in self._start.cells]
         for _, cells in self._body():
             for sums, cell in zip(() if _is_labelled(cells) else columns, cells, strict=False):
                 if found := [cell] if _PLAIN.fullmatch(cell) else list(readings(cell).values()):
                     sums[:] = sums[0] + float(found[0]), sums[1] + float(found[-1]), sums[2] + 1
-        return [[*sums, *(total / (sums[2] or 1) for total in sums[:2])] for sums in columns]
+        return columns
 
 
 def _is_labelled(cells: Sequence[str]) -> bool:

@@ -93,6 +93,7 @@ FAULTY: dict[str, tuple[Callable[[Reader], str | bytes], str]] = {
     ),
     "subtotals": (lambda r: table(r).replace("€uro", "Total,2100.5\n€uro"), "line 3 is a row of totals among"),
     "wrong totals": (lambda r: table(r, more="Total,77\n"), "line 4 is called 'Total', but does not add up"),
+    "an open quote": (lambda r: table(r).replace("€uro", '"€uro'), "a quote that is never closed"),
     "cut gzip": (lambda r: gzip.compress(table(r).encode())[:-9], "cannot be read"),
     "a workbook": (lambda _: b"PK\x03\x04" + bytes(100), "is a workbook"),
     "UTF-16 without its mark": (lambda r: table(r).encode("utf-16-le"), "without a byte order mark"),
@@ -124,6 +125,25 @@ def test_a_number_far_below_decides_what_a_point_means(tmp_path: Path) -> None:
     assert read_column(str(written(tmp_path, "n;x\n" + "a;1.200\n" * 5000 + "b;0,5")), "x", None)[0] == 1200
 
 
+@pytest.mark.parametrize("number", [2, 4], ids=["the count", "the mean"])
+def test_a_sum_that_is_another_figure_of_its_column_is_not_skipped(tmp_path: Path, number: int) -> None:
+    with pytest.raises(Refused, match="does not add up"):
+        read_column(str(written(tmp_path, f"name,fuel\nsort,1\nblur,7\nsum,{number}")), "fuel", None)
+
+
+def test_a_trace_may_have_an_app_called_sum_but_no_time_without_a_date(tmp_path: Path) -> None:
+    path = written(tmp_path, "app,func,end_timestamp,duration\nsum,f,10,1\nb,g,20,1")
+    assert read_trace(path).values.tolist() == [9, 19]
+    with pytest.raises(Refused, match="line 2: time is '23:59:58', which has no date"):
+        read_trace(written(tmp_path, "time\n23:59:58\n00:00:01"))
+
+
+def test_an_instance_in_json_may_have_gzip_too(tmp_path: Path) -> None:
+    problem = registry.problem("tcr")
+    document = problem.dump_instance(problem.draw(1, {}))
+    assert problem.dump_instance(problem.load_instance(gzip.compress(document))) == document
+
+
 def test_degrees_have_no_thousands(tmp_path: Path) -> None:
     assert read_trace(written(tmp_path, "lat;lon\n48.137;11.575")).values.tolist() == [[48.137, 11.575]]
 
@@ -136,7 +156,7 @@ def test_degrees_have_no_thousands(tmp_path: Path) -> None:
         ("priority", ("high", "low"), False),
         ("latency", ("5 ms", "9 ms"), False),
         ("Notes", ("no", "12"), True),
-        ("checked by", ("the night shift", ""), True),
+        ("runs on", ("server y", ""), False),
     ],
 )
 def test_only_remarks_are_skipped(tmp_path: Path, heading: str, cells: tuple[str, str], is_skipped: bool) -> None:

@@ -78,6 +78,10 @@ class ChildProcess:
     def has_ended(self) -> bool:
         return self._process.returncode is not None
 
+    @property
+    def pid(self) -> int:
+        return self._process.pid
+
     def close_stdin(self) -> None:
         """Close the child's stdin, so that it exits after the current call. A call can watch stdin to end early."""
         self._calls.close()

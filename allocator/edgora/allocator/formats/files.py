@@ -19,10 +19,11 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import FieldRule, Ints, Seed, Settings, checked_array
 from edgora.allocator.formats.long_lists import decode_in_pieces, refuse_long_names
-from edgora.allocator.formats.spreadsheets import MAX_FILE_BYTES, PACKED, read_csv
+from edgora.allocator.formats.spreadsheets import MAX_FILE_BYTES, PACKED, as_csv, read_csv
 from edgora.foundation import fsync
 from edgora.foundation.decoding import prepared
 from edgora.foundation.numpy_values import from_numpy
+from edgora.reading.tables import read_whole
 from edgora.reading.text import as_utf8, with_line_number
 from edgora.wire.encoding.exact_json import MAX_EXACT
 from edgora.wire.encoding.large_json import LARGE_BYTES, check_json_depth, is_object, members
@@ -110,8 +111,9 @@ def read_instance(
     A refusal names all the fields that are missing. `in_pieces` is that of `read_json`.
     `sizes` maps a field of `params` to the list whose length it holds. A CSV or Parquet table may omit these fields.
     """
-    is_packed = data.startswith(PACKED)
-    if not is_packed and _JSON_START.match((text := as_utf8(data, what))[:_START_BYTES].decode(errors="ignore")):
+    if data.startswith(PACKED):
+        data = read_whole(as_csv(data, what), what, "$", MAX_FILE_BYTES).encode()
+    if _JSON_START.match((text := as_utf8(data, what))[:_START_BYTES].decode(errors="ignore")):
         try:
             return read_json(text, kind, what, in_pieces=in_pieces)
         except Refused as refusal:

@@ -35,10 +35,6 @@ PACKED = (b"PAR1", *ARCHIVES)
 """How Parquet, gzip and workbooks begin."""
 _log = logging.getLogger(__name__)
 _REMARKS = re.compile(r"(.*[ _])?(note|remark|comment|description)s?|(task[ _]?)?(name|label|id)|task", re.IGNORECASE)
-_PROSE = re.compile(
-    r"(?!(yes|no|not|never|only|true|false)\b)(?=.*[^\W\d]{3})(?![\d.,]+ )\S+ .+", re.IGNORECASE | re.DOTALL
-)
-"""Several words that begin neither with a number nor with an answer."""
 _IMPLIED_FIELDS = ("problem", "version")  # each has only one allowed value, so it needs no column
 _MAX_PARQUET_CELLS = 50_000_000
 """A small file can hold billions of equal cells. The largest instance has 20 million."""
@@ -100,7 +96,7 @@ def read_csv(data: bytes, kind: type[Any], what: str) -> dict[str, Any]:
             continue
         if not heading:
             raise Refused(f"{where}: column {position + 1} has values and no name", field="$", fix="name it")
-        if _is_remarks(heading, [cell for _, cell in column], field_types):
+        if _REMARKS.fullmatch(heading) and _match_name(heading, field_types) is None:
             _log.warning("%s: the column %.40r is no field, and is skipped as remarks", where, heading)
             continue
         target = _parse_heading(heading, field_types, where)
@@ -133,15 +129,6 @@ def _leaves(kind: msgspec.inspect.Type, param: str = "") -> set[type]:
     if isinstance(kind, msgspec.inspect.StructType):
         return next((_leaves(field.type) for field in kind.fields if field.encode_name == param), {type(kind)})
     return {type(kind)}
-
-
-def _is_remarks(heading: str, cells: Sequence[str], names: Collection[str]) -> bool:
-    """Whether a column is called so or holds prose. Numbers and single words, such as `no`, could change the problem."""
-    if _REMARKS.fullmatch(heading):
-        return _match_name(heading, names) is None
-    if difflib.get_close_matches(_field_name(heading).casefold(), [name.casefold() for name in names], 1, cutoff=0.75):
-        return False
-    return all(map(_PROSE.fullmatch, filter(None, cells)))
 
 
 def _parse_heading(

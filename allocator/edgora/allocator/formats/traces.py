@@ -16,7 +16,7 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import Floats
 from edgora.reading.tables import HEAD_LINES, Table
-from edgora.reading.times import plain_seconds
+from edgora.reading.times import CLOCK, plain_seconds
 from edgora.wire.errors import Refused
 
 __all__ = ["LAYOUTS", "MAX_ROWS", "Layout", "Trace", "TraceKind", "TraceSource", "read_trace", "read_trace_or_list"]
@@ -115,9 +115,10 @@ def read_trace_or_list(path: Path, field: str) -> tuple[Trace, bool]:
 
 def _read_values(table: Table, layout: Layout, indices: Sequence[int]) -> Floats:
     """Return the values of the layout's columns, with shape (rows, columns)."""
-    columns = [(_READERS.get(name, Table.time), index) for name, index in zip(layout.columns, indices, strict=True)]
+    columns = [(_READERS.get(name, _time), index) for name, index in zip(layout.columns, indices, strict=True)]
     values = array("d")
-    for line, cells in table.rows(has_free_end=len(table.headings) - 1 not in indices):
+    unread = [index for index in range(len(table.headings)) if index not in indices]
+    for line, cells in table.rows(unread, has_free_end=len(table.headings) - 1 not in indices):
         if cells[indices[0]] or cells[indices[-1]]:
             if len(values) == MAX_ROWS * len(columns):
                 detail = f"{table.name} has more than {MAX_ROWS:,} rows"
@@ -127,6 +128,13 @@ def _read_values(table: Table, layout: Layout, indices: Sequence[int]) -> Floats
     if not values:
         raise Refused(f"{table.name} has names of columns and no row", field=table.field, fix="download it again")
     return np.frombuffer(values, dtype=np.float64).reshape(-1, len(columns))
+
+
+def _time(table: Table, cell: str, line: int, column: int) -> float:
+    """Arrivals may come in any order, so a time of day does not tell whether a midnight has passed."""
+    if CLOCK.fullmatch(cell):
+        raise table.refusal(cell, line, column, "has no date", "write seconds, or 2024-05-17 14:30:05")
+    return table.time(cell, line, column)
 
 
 def _find_layout(table: Table) -> tuple[Layout, list[int]]:

@@ -16,6 +16,7 @@ from typing import Annotated, BinaryIO, Literal, TypeVar
 
 import msgspec
 
+from edgora import kernels
 from edgora.client.keys.trust import Trust, hex0x
 from edgora.client.maps.sizing import Unit
 from edgora.client.maps.work import Form
@@ -183,6 +184,7 @@ def check_map_proof(
     if not faults:
         checks.append(Check("tasks", ok=True, sentence=f"all {len(tasks):,} are certified, with the outputs here"))
     (owner, module), *others = sorted(makers)
+    others = [other for other in others if other[0] != owner or not _are_one_kernel(module, other[1])]
     sentence = "the tasks differ in their owner or module" if others else f"signed by {owner}, for module {module}"
     checks += [Check("map", ok=not others, sentence=sentence), _check_cover(spans, footer)]
     if compare is not None and not faults:
@@ -192,6 +194,11 @@ def check_map_proof(
         )
         checks.append(Check("files", ok=not names, sentence=sentence))
     return checks
+
+
+def _are_one_kernel(*modules: str) -> bool:
+    """A map may go on under a later release, whose kernel has another binary with the same results."""
+    return any(set(modules) <= set(map(hex0x, kernels.load(name).digests)) for name in kernels.names())
 
 
 def _check_answers(part: Part, output: ChannelOutput) -> None:

@@ -1,6 +1,7 @@
 """The allocator as a newcomer's curl, a generated client and a web page use it."""
 
 import json
+import os
 import re
 import subprocess
 from functools import partial
@@ -232,6 +233,17 @@ async def test_the_first_caller_finds_the_solvers_imported(tmp_path, monkeypatch
     finally:
         await jobs.close()
     assert {"cvxpy", "edgora.allocator.tcr.problem"} <= loaded
+
+
+@slow
+async def test_a_process_that_keeps_much_memory_is_replaced(tmp_path):
+    jobs = Jobs(tmp_path)
+    try:
+        first, second = await jobs.short.call(os.getpid), await jobs.short.call(os.getpid)
+        await jobs.short.call(exec, "import sys; sys.kept = b'x' * 2**29")
+        assert first == second != await jobs.short.call(os.getpid)
+    finally:
+        await jobs.close()
 
 
 @slow

@@ -31,7 +31,7 @@ ROWS = (
 )
 
 
-@pytest.mark.parametrize(("heading", "cell"), [("Notes", "12"), ("checked by", "3rd shift")])
+@pytest.mark.parametrize(("heading", "cell"), [("Notes", "12"), ("my comment", "3rd shift")])
 def test_a_column_of_remarks_is_named_and_skipped(heading: str, cell: str, caplog: pytest.LogCaptureFixture) -> None:
     headings, row = ROWS.splitlines()
     instance = registry.problem("mta").load_instance(f"{heading},{headings}\n,{row}\n{cell},5,10,2,0\n".encode())

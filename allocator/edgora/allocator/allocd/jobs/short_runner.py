@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TypeVar
 
+import psutil
+
 from edgora.allocator.allocd.child import ChildDied, ChildProcess
 from edgora.allocator.allocd.jobs.process import call_limited, start_child
 from edgora.allocator.allocd.jobs.short_work import JOB_FIX, import_solvers
@@ -17,6 +19,7 @@ T = TypeVar("T")
 _MAX_REQUESTS = 8
 _WALL_S = 300.0
 """The limit for a request that gets little of the processor, with its wait for those before it."""
+_MOST_KEPT_BYTES = 2**29
 _WARM_UP_DELAY_S = 10.0
 """A platform that starts has better uses for its cores."""
 
@@ -73,7 +76,7 @@ class ShortRunner:
             is_usable = True
             return result
         finally:
-            if not is_usable:
+            if not is_usable or _has_grown(child):
                 self._child = None
                 await child.kill()
 
@@ -88,6 +91,13 @@ class ShortRunner:
         self._is_closed = True
         if self._child is not None:
             await self._child.kill()
+
+
+def _has_grown(child: ChildProcess) -> bool:
+    """Solvers keep their compiled programs, which would leave too little memory for a later request."""
+    with suppress(psutil.Error):
+        return bool(psutil.Process(child.pid).memory_info().rss > _MOST_KEPT_BYTES)
+    return False
 
 
 def _call_timed(cpu_s: float, work: Callable[..., T], *arguments: object) -> T:
