@@ -24,6 +24,7 @@ import { SHIPPED } from "./shipped.js";
  * @property {string} data what follows the arguments
  * @property {string} result
  * @property {boolean} [splittable]
+ * @property {string[]} [earlier_digests]
  * @property {"picture" | "octets" | "json" | "optional" | "nothing"} [file] the kind of input
  * @property {{name: string, type: string, flag?: boolean}[]} [fields] the output's layout, if that is fixed
  * @property {[string, number][]} [example] the arguments of simulated tasks
