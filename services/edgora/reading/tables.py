@@ -16,7 +16,7 @@ from contextlib import closing
 from functools import cached_property
 from inspect import GEN_CLOSED, getgeneratorstate
 from itertools import islice, zip_longest
-from operator import methodcaller
+from operator import methodcaller, or_
 from pathlib import Path
 from typing import BinaryIO, NamedTuple, TextIO, cast
 
@@ -252,11 +252,18 @@ class Table:
         return has_name and not all(self._adds_up(cells))
 
     def _adds_up(self, cells: Sequence[str]) -> list[bool]:
-        """Tell for each number of a row whether it sums up its column. A spreadsheet shows the sums rounded."""
-        is_mean = next(filter(None, cells)).casefold().startswith(("mean", "average"))
+        """Tell for each number of a row whether it sums up its column. A spreadsheet shows the sums rounded.
+
+        A row may mix sums and means, as for a capacity that every row repeats. But one must be what its label says.
+        """
+        sums, means = self._are_totals(cells, as_means=False), self._are_totals(cells, as_means=True)
+        named = means if next(filter(None, cells)).casefold().startswith(("mean", "average")) else sums
+        return list(map(or_, sums, means)) if any(named) else named
+
+    def _are_totals(self, cells: Sequence[str], *, as_means: bool) -> list[bool]:
         return [
             any(
-                math.isclose(float(text), total / (is_mean * count or 1), rel_tol=0.005)
+                math.isclose(float(text), total / (count if as_means and count else 1), rel_tol=0.005)
                 for text in found.values()
                 for total in totals
             )
