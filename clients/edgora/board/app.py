@@ -43,6 +43,7 @@ from edgora.board.problems import answer_problem
 from edgora.board.relay import calls_route, relay_route, solver_route
 from edgora.board.settings import BoardSettings, proxy_names, proxy_origins
 from edgora.board.trainings import trainings_route
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.web.own_hosts import NAMES_FIX, OwnHosts, OwnHostsMiddleware, named_origins
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.urls import NOT_A_NODE_FIX
@@ -194,8 +195,7 @@ def build_board(
         try:
             yield
         finally:
-            discovery.cancel()
-            await asyncio.gather(discovery, return_exceptions=True)
+            await cancel_and_wait(discovery)
             await relay.close()
 
     def node_origins() -> list[str]:

@@ -5,7 +5,7 @@ reports, and transactions other than those of UEs. To the allocator it forwards 
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import suppress
 
 from starlette.exceptions import HTTPException
@@ -18,6 +18,7 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 from edgora.adapters.net.http_relay import HttpRelay
 from edgora.board.nodes import BoardNodes
 from edgora.board.settings import CLIENT_HEADER
+from edgora.foundation.stopping import until_first_ends
 from edgora.outbound.websocket import Socket
 from edgora.wire.errors import NotFound, Unavailable
 from edgora.wire.rest.cors import is_open_to_browsers
@@ -43,7 +44,7 @@ class _Forwarded(Response):
                 pass
 
         with suppress(ClientDisconnect):  # during its upload
-            await _first_of(self._pass_on(send), until_left())
+            await until_first_ends(self._pass_on(send), until_left())
 
     async def _body(self) -> AsyncIterator[bytes]:
         async for chunk in self._request.stream():
@@ -59,19 +60,6 @@ class _Forwarded(Response):
             given = answer.headers.get("content-type", "").partition(";")[0]
             headers = {**answer.headers, "content-type": given if given in _DATA_TYPES else "application/octet-stream"}
             await StreamingResponse(answer.body, answer.status, headers).stream_response(send)
-
-
-async def _first_of(*works: Awaitable[None]) -> None:
-    """Run all until one has ended, and raise its error."""
-    tasks = [asyncio.ensure_future(work) for work in works]
-    try:
-        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-    for task in done:
-        task.result()
 
 
 def calls_route(nodes: BoardNodes, relay: HttpRelay) -> WebSocketRoute:
@@ -95,7 +83,7 @@ def calls_route(nodes: BoardNodes, relay: HttpRelay) -> WebSocketRoute:
                     greeting = await node.receive()
                     await phone.accept()
                     with suppress(Exception):  # either side may break off in any way
-                        await _first_of(to_node(phone, node), to_phone(phone, node, greeting))
+                        await until_first_ends(to_node(phone, node), to_phone(phone, node, greeting))
         with suppress(RuntimeError, WebSocketDisconnect):  # the phone has closed it
             await phone.close()
 

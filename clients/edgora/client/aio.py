@@ -62,6 +62,7 @@ from edgora.client.tasks.lies import look_for_lies
 from edgora.client.tasks.locks import unless_open
 from edgora.client.tasks.stored.database import DiskFull
 from edgora.foundation.decoding import prepared
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.foundation.timeouts import within
 from edgora.outbound.clients import async_http_client
 from edgora.outbound.websocket import Socket
@@ -339,9 +340,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
         try:
             return await asyncio.gather(*tasks)
         finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_and_wait(*tasks)
 
     def _survey(self) -> None:
         if not self.session.is_closing and (survey := survey_if_due(self.session, loop_ms())):
@@ -368,9 +367,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
                         schedule.record_answer(index, task.result(), loop_ms())
         finally:
             schedule.close()
-            for task in in_flight:
-                task.cancel()
-            await asyncio.gather(*in_flight, return_exceptions=True)
+            await cancel_and_wait(*in_flight)
         return schedule.answers()
 
     async def _send(self, transfer: Transfer) -> Reply | Unreachable:
@@ -413,8 +410,7 @@ class _EventStream:
             return None
 
     async def close(self) -> None:
-        self._task.cancel()
-        await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_and_wait(self._task)
 
     async def _read(self, http: httpx2.AsyncClient, url: str, arguments: Mapping[str, Any]) -> None:
         reason = "the event stream has ended"

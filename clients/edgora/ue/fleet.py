@@ -22,6 +22,7 @@ from edgora.allocator.radio import Channel
 from edgora.allocator.registry import PolicyError
 from edgora.client import AsyncClient, Done, Wallet
 from edgora.client.keys.trust import hex0x
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.foundation.systems import on_stop_signal
 from edgora.ue.decisions import DecisionReporter
 from edgora.ue.equipment import Equipment
@@ -219,9 +220,7 @@ async def run_fleet(
     except ExceptionGroup as failures:
         raise next((error for error in failures.exceptions if isinstance(error, PolicyError)), failures) from None
     finally:
-        for reporter in reporters:
-            reporter.cancel()
-        await asyncio.gather(*reporters, return_exceptions=True)
+        await cancel_and_wait(*reporters)
         if waves is not None:
             await waves.end()
         for ue in ues:

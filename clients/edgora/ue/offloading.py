@@ -15,6 +15,7 @@ from edgora.allocator.fleet.plan_messages import PPM, UeShare
 from edgora.client import Order
 from edgora.client.kernels import order_for_input
 from edgora.client.split import Halves, SplitRefused, split
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.ue.records import FollowedPlan, TaskRecord
 from edgora.ue.workload import DrawnTask, air_bits
 
@@ -47,9 +48,7 @@ class SplitTask:
 
     async def cancel_local(self) -> None:
         """Cancel the UE's part if it is still running."""
-        if self.local is not None:
-            self.local.cancel()
-            await asyncio.gather(self.local, return_exceptions=True)
+        await cancel_and_wait(self.local)
 
 
 def follow(work: DrawnTask, record: TaskRecord, wave: int, share: UeShare, device: "Device | None") -> SplitTask:

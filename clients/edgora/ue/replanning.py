@@ -35,6 +35,7 @@ from edgora.allocator.fleet.radio_plan import fallback_plan
 from edgora.city.city import City
 from edgora.client.split import splittable
 from edgora.foundation.decoding import prepared
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.foundation.timeouts import shielded
 from edgora.outbound.clients import async_http_client, describe
 from edgora.ue.plan import Arrival, Fleet
@@ -198,9 +199,7 @@ class Waves:
 
     async def end(self) -> None:
         """Cancel any planning in progress."""
-        if self._making is not None:
-            self._making.cancel()
-            await asyncio.gather(self._making, return_exceptions=True)
+        await cancel_and_wait(self._making)
 
     def latest_share(self, ue: int) -> tuple[int, UeShare] | None:
         """Return the number of the newest wave that includes this UE, and the UE's share in it; None if none does."""

@@ -1,11 +1,11 @@
-"""How a server waits for the signal that ends it."""
+"""How asyncio's work ends: at a signal, when other work has ended, or by cancellation."""
 
 import asyncio
 import signal
 from collections.abc import Awaitable
 from typing import Any
 
-__all__ = ["stop_on_signal", "wait_until_stopped"]
+__all__ = ["cancel_and_wait", "stop_on_signal", "until_first_ends", "wait_until_stopped"]
 
 
 def stop_on_signal() -> asyncio.Event:
@@ -27,3 +27,22 @@ async def wait_until_stopped(stop: asyncio.Event, *jobs: Awaitable[None]) -> Non
             await future
     finally:
         stopped.cancel()  # the caller ends the jobs
+
+
+async def until_first_ends(*jobs: Awaitable[object]) -> None:
+    """Run `jobs` until one has ended, and raise its error if it has one. The others are cancelled."""
+    tasks = [asyncio.ensure_future(job) for job in jobs]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        await cancel_and_wait(*tasks)
+    for task in done:
+        task.result()
+
+
+async def cancel_and_wait(*tasks: asyncio.Future[Any] | None) -> None:
+    """Cancel the tasks, and wait until they have ended. Their errors are dropped. None is one that never started."""
+    started = [task for task in tasks if task is not None]
+    for task in started:
+        task.cancel()
+    await asyncio.gather(*started, return_exceptions=True)

@@ -23,6 +23,7 @@ from edgora.allocator.live import LivePolicy, propose, propose_grants
 from edgora.allocator.policies import is_available, live_policy, paper_of
 from edgora.allocator.registry import PolicyError
 from edgora.allocator.sole import SolePolicy
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.foundation.timeouts import shielded
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
@@ -220,10 +221,7 @@ class ProcessEngine:
         return outcome[0]
 
     async def close(self) -> None:
-        tasks = [task for task in (self._solve_task, self._restart_task) if task is not None]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(self._solve_task, self._restart_task)
         if self._child is not None:
             await self._child.kill()
 

@@ -21,6 +21,7 @@ from edgora.cli.observe.top_source import NodePoller, query_nodes
 from edgora.cli.options import TIMEOUT_S, Json, Timeout, nodes_or_local
 from edgora.cli.output import CommandResult, cli_command, console, print_json, progress
 from edgora.client.tools import unhex
+from edgora.foundation.stopping import until_first_ends
 from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Refused, Unavailable
@@ -107,17 +108,7 @@ async def _run_live(poller: NodePoller, screen: Screen, every_s: float) -> None:
                 live.refresh()
                 await asyncio.sleep(every_s)
 
-        polling = asyncio.ensure_future(poll())
-        key_handling = asyncio.ensure_future(_handle_keys(screen, live))
-        try:
-            await asyncio.wait((polling, key_handling), return_when=asyncio.FIRST_COMPLETED)
-            for future in (polling, key_handling):
-                if future.done():
-                    future.result()  # raises the error that ended it, if any
-        finally:
-            for task in (polling, key_handling):
-                task.cancel()
-            await asyncio.gather(polling, key_handling, return_exceptions=True)
+        await until_first_ends(poll(), _handle_keys(screen, live))
 
 
 async def _handle_keys(screen: Screen, live: Live) -> None:

@@ -17,6 +17,7 @@ from edgora.cli.observe.top_model import UNDER_WAY, Picture, StatusProbe
 from edgora.cli.options import TIMEOUT_S, nodes_or_local
 from edgora.client.tools import node_urls
 from edgora.foundation.decoding import prepared
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.outbound.clients import async_http_client, failure_name
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotANode, Refused, Unavailable
@@ -130,9 +131,7 @@ class NodePoller:
             )
             pages = await asyncio.gather(*page_requests)
         finally:
-            for page in page_requests:
-                page.cancel()
-            await asyncio.gather(*page_requests, return_exceptions=True)
+            await cancel_and_wait(*page_requests)
         # A task may change its state between two requests. If it is on two pages, keep the later state.
         under_way = {task.id: task for page in pages for task in page.items}
         self._server_ids[url] = info.server

@@ -12,6 +12,7 @@ from edgora.client.channels.packs import Packs
 from edgora.client.channels.proof import ChannelProof
 from edgora.client.keys.trust import Untrusted, hex0x
 from edgora.client.tasks.delivery import Delivery, NoResult
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.wire.errors import EdgoraError
 
 __all__ = ["Checks"]
@@ -101,6 +102,4 @@ class Checks:
             await asyncio.wait(self._watching)
 
     async def close(self) -> None:
-        for watch in self._watching:
-            watch.cancel()
-        await asyncio.gather(*self._watching, return_exceptions=True)
+        await cancel_and_wait(*self._watching)

@@ -21,6 +21,7 @@ from edgora.client.maps.work import Computation
 from edgora.client.network.outages import through_outages
 from edgora.client.tasks import losses
 from edgora.client.tasks.delivery import NoResult
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.wire.errors import DepositShort, EdgoraError, OverBudget, Refused, Unavailable
 from edgora.wire.market.channels import MAX_CALLS, CallResult
 from edgora.wire.market.times import HAND_BACK_MS
@@ -170,9 +171,7 @@ class Dispatcher:
             self._has_ended = True
             if unchecked := ", ".join(hex0x(_carrier(slot).pack.ticket.task) for slot in self._schedule.slots):
                 _log.warning("edgora: the channel was closed before it could end and check %s", unchecked)
-            for task in self._tasks:
-                task.cancel()
-            await asyncio.gather(*self._tasks, return_exceptions=True)
+            await cancel_and_wait(*self._tasks)
             await self.checks.close()
         if not (is_interrupted or self._failure_was_raised):
             self._raise_failure()

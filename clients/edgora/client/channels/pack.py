@@ -19,6 +19,7 @@ from edgora.client.tasks.ticket import Ticket
 from edgora.crypto.channels import MessageSeal
 from edgora.crypto.sign import SigningKey, recover
 from edgora.foundation.decoding import prepared
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.outbound.websocket import Socket
 from edgora.wire.encoding.codec import decode, decode_with, encode
 from edgora.wire.errors import Unavailable, WireError
@@ -129,9 +130,7 @@ class Pack:
             next(task for task in tasks if task in done).result()
         finally:
             self.is_ended = True
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_and_wait(*tasks)
             await self._socket.close()
 
     async def _write(self) -> None:

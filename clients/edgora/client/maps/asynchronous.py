@@ -18,6 +18,7 @@ from edgora.client.raising import fix_shown
 from edgora.client.shell import loop_ms, now_ms
 from edgora.client.tasks.stored.database import DiskFull
 from edgora.client.tasks.transactions import post_cancel
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.wire.errors import EdgoraError, RuleRefused
 
 __all__ = ["AsyncMap", "AsyncMaps"]
@@ -92,13 +93,13 @@ class AsyncMaps:
         self.before_close()
         self._session.is_closing = True
         try:
-            await _end(self._beside)
+            await cancel_and_wait(*self._beside)
             for pairs in list(self.running.values()):
                 await _close(pairs)
             if self._cancelling:
                 await asyncio.wait(self._cancelling, timeout=CLOSE_S)
         finally:
-            await _end(self._cancelling)
+            await cancel_and_wait(*self._cancelling)
             warn_of_uncancelled(self._session)
         left, self.left = self.left, []
         for driver in left:
@@ -108,15 +109,9 @@ class AsyncMaps:
         # Side by side, so that one cancellation reaches them all.
         closing = [channel.aclose(is_interrupted=is_interrupted) for channel in self.channels]
         failures = await asyncio.gather(*closing, return_exceptions=True)
-        await _end(self._beside)  # what their last calls have started
+        await cancel_and_wait(*self._beside)  # what their last calls have started
         for failure in filter(None, failures):
             raise failure
-
-
-async def _end(tasks: set[asyncio.Task[None]]) -> None:
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
 
 
 class AsyncMap(Generic[T]):
@@ -210,7 +205,7 @@ async def _perform(maps: AsyncMaps, driver: Driver, items: Any) -> _Pairs:
     async def stop(cause: BaseException | None) -> None:
         del maps.running[driver]
         try:
-            await _end(tasks)
+            await cancel_and_wait(*tasks)
         finally:
             if rest := await maps.run(driver.begin_stop(cause)):
                 await maps.cancel_beside(rest, waits=not isinstance(cause, asyncio.CancelledError | TimeoutError))

@@ -15,6 +15,7 @@ from edgora.client.maps.calls import Call, FunctionWork
 from edgora.client.offload.comparing import Expected
 from edgora.client.offload.settings import OffloadSettings
 from edgora.client.programs.findings import LOOKUPS
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.wire.errors import EdgoraError
 
 __all__ = ["Remote"]
@@ -84,13 +85,9 @@ class Remote:
 
     async def close(self, *, is_interrupted: bool) -> None:
         """Wait until the answers are certified, unless the client is offline. Raises Untrusted if no call has."""
-        for task in self._calls:
-            task.cancel()
-        await asyncio.gather(*self._calls, return_exceptions=True)
+        await cancel_and_wait(*self._calls)
         channels, self._channel = [*self._retired, *filter(None, [self._channel])], None
-        for task in self._retired.values():
-            task.cancel()
-        await asyncio.gather(*self._retired.values(), return_exceptions=True)
+        await cancel_and_wait(*self._retired.values())
         self._retired.clear()
         is_brief = is_interrupted and not self._is_lie_raised  # the audit of a lie must end, to fine its server
         await asyncio.gather(*(self._close(channel, is_interrupted=is_brief) for channel in channels))

@@ -24,7 +24,7 @@ from edgora.deploy.scenario import Scenario
 from edgora.deploy.setup.faucets import FAUCET_KEY
 from edgora.deploy.setup.founding import check_all_signed
 from edgora.deploy.setup.run_folder import read_endpoint
-from edgora.foundation.stopping import stop_on_signal
+from edgora.foundation.stopping import cancel_and_wait, stop_on_signal
 from edgora.node.host.settings import read_settings, stated_settings
 from edgora.reading.user_files import read_text
 from edgora.wire.errors import Refused
@@ -334,9 +334,7 @@ async def until_signal(
             await on_signal()
         return None
     finally:
-        for task in (*tasks, stop):
-            task.cancel()
-        await asyncio.gather(*tasks, stop, return_exceptions=True)
+        await cancel_and_wait(*tasks, stop)
 
 
 async def run_children(children: Sequence[Child]) -> int:

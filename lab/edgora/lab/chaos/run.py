@@ -16,6 +16,7 @@ from edgora.client import Wallet
 from edgora.deploy.launch.link_relays import LinkRelays
 from edgora.deploy.scenario import Chaos, PlannedFault, Scenario
 from edgora.deploy.scenario.effects import unused_keys
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.foundation.timeouts import within
 from edgora.lab.benchmarks.machine import Machine
 from edgora.lab.benchmarks.nodes import node_processes
@@ -157,9 +158,7 @@ async def _run(scenario: Scenario, folder: Path, progress: Console) -> ChaosResu
             if supervisor.done():
                 await supervisor  # it ends only on an error; raise that error
         finally:
-            for task in (load, heavy_load, supervisor):
-                task.cancel()
-            await asyncio.gather(load, heavy_load, supervisor, return_exceptions=True)
+            await cancel_and_wait(load, heavy_load, supervisor)
             injector.resume_paused()
     return ChaosResult(
         machine=machine,

@@ -32,6 +32,7 @@ from edgora.deploy.reports.run import Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.environments import await_environments, science_offered
 from edgora.deploy.setup.runtimes import runtimes_offered
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.foundation.timeouts import within
 from edgora.lab.demo.all_papers import SERVED_SETTINGS, grants_policy, paper_settings, with_few_slots
 from edgora.lab.demo.loop_lag import mean_lag_ms, overload_of
@@ -210,8 +211,7 @@ async def run_scenario(
             call, lag_ms = await calling, await lagging
         finally:
             lagging.cancel()
-            calling.cancel()
-            await asyncio.gather(calling, return_exceptions=True)
+            await cancel_and_wait(calling)
         if with_call and call is None:
             progress.out("after `edgora runtime install python`, this demo also calls a function", highlight=False)
         if with_call and (paid := next((record for record in run.records if record.state == "SETTLED"), None)):

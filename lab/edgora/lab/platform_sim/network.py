@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 import httpx2
 
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.lab.platform_sim.seeds import Delays
 from edgora.lab.platform_sim.sockets import SimulatedSocket
 
@@ -47,10 +48,7 @@ class OpenRequests:
         return task.result()
 
     async def abort(self, node: int) -> None:
-        tasks = list(self._tasks[node])
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks[node])
 
 
 class Network:

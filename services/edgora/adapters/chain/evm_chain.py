@@ -23,6 +23,7 @@ from edgora.adapters.chain.eth_keys_backend import use_libsecp256k1
 from edgora.adapters.chain.json_rpc import NonceTaken
 from edgora.adapters.chain.transactions import signed_transaction
 from edgora.crypto.sign import SigningKey
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.foundation.timeouts import shielded
 from edgora.ports.chain import ChainBlock, Creation, Mined
 from edgora.wire.chain.settlement import created_address
@@ -84,9 +85,7 @@ class EvmChain(ContractChain):
         self._miner: asyncio.Task[None] | None = None
 
     async def close(self) -> None:
-        if self._miner is not None:
-            self._miner.cancel()
-            await asyncio.gather(self._miner, return_exceptions=True)
+        await cancel_and_wait(self._miner)
         for tx in self._pending:
             tx.mined.cancel()
 

@@ -38,6 +38,7 @@ from edgora.adapters.links.handshake import (
     refuse,
 )
 from edgora.adapters.links.peer import MAX_REQUESTS, Connection, Peer
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.foundation.timeouts import MIN_BYTES_PER_S
 from edgora.ports.clock import Clock
 from edgora.ports.transport import MAX_ANSWER, LinkView, Receiver
@@ -462,9 +463,7 @@ class Links:
         except WireError as error:
             self.cut(peer.index, error.detail)
         finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_and_wait(*tasks)
             if peer.connections.get(connection.traffic) is connection:  # no newer one has replaced it
                 del peer.connections[connection.traffic]
                 if connection.traffic is TrafficClass.SYNC:

@@ -20,6 +20,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import NamedTuple, Protocol
 
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.foundation.timeouts import shielded
 from edgora.ledger.effects import (
     ALL,
@@ -180,9 +181,7 @@ class Driver:
         self.failed.cancel()
         for timer in self._timers.values():
             timer.cancel()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
         await self._transport.stop()
         self._fail_waiters(Unavailable("the consensus process is stopping"))
         for end_threads in (self._writer.close, self._signature_checks.close):

@@ -13,6 +13,7 @@ from typing import TypeVar
 from edgora.crypto.files import SealedBytes
 from edgora.crypto.seal import Envelope, SealError
 from edgora.crypto.sign import recover
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.foundation.timeouts import shielded, within
 from edgora.market.audits.auditors import holders_in_order
 from edgora.node.data.content_keys import ContentKeys
@@ -416,9 +417,7 @@ class Bulk:
             overtaken = (server for server in asked[:needed] if pending and server not in confirmations)
             self._slow_until_ms |= dict.fromkeys(overtaken, self._member.clock.now_ms() + _SLOW_HOLDER_MS)
         finally:
-            for task in pending:
-                task.cancel()
-            await asyncio.gather(*pending, return_exceptions=True)  # one may have failed meanwhile
+            await cancel_and_wait(*pending)  # one may have failed meanwhile
 
     async def _hold(self, server: int, result: ResultRecord, ahead: LongOffer | None) -> HeldPart:
         """Have a server hold a result. Raises Unavailable for a confirmation that would cost us the task."""

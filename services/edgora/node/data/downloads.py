@@ -16,6 +16,7 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from edgora.foundation.decoding import prepared
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.node.data.files import Files, KeptFile
 from edgora.node.data.peers import SILENCE_S, first_of
 from edgora.ports.clock import Clock
@@ -163,9 +164,7 @@ class Downloads:
                         self._give_another_chance(holders)
                 on_chunk()
         finally:
-            for request in requests:
-                request.cancel()
-            await asyncio.gather(*requests, return_exceptions=True)
+            await cancel_and_wait(*requests)
 
     def _give_another_chance(self, holders: Sequence[_Holder]) -> None:
         due_ms = self._clock.now_ms() - _ASK_AGAIN_MS

@@ -18,6 +18,7 @@ import msgspec
 from edgora.crypto.results import is_reference
 from edgora.crypto.seal import Envelope
 from edgora.foundation.decoding import prepared
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.node.data.records import ResultRecord
 from edgora.ports.consensus import Consensus
 from edgora.wire.encoding.codec import decode, decode_with, encode
@@ -275,6 +276,4 @@ async def first_of(servers: Sequence[int], ask: Callable[[int], Awaitable[T]], o
                 except Unavailable as error:
                     errors[asked] = error.detail
     finally:
-        for request in pending:
-            request.cancel()
-        await asyncio.gather(*pending, return_exceptions=True)
+        await cancel_and_wait(*pending)

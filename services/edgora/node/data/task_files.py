@@ -9,6 +9,7 @@ from itertools import islice
 from edgora.crypto.files import SealedBytes
 from edgora.crypto.results import referenced_file
 from edgora.crypto.seal import Envelope
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.market.model.records import FINISHED, UNFINISHED
 from edgora.node.data.directory import Directory
 from edgora.node.data.downloads import Downloads
@@ -53,9 +54,7 @@ class TaskFiles:
 
     async def close(self) -> None:
         holds = [download for _, download in self._holds.values()]
-        for download in holds:
-            download.cancel()
-        await asyncio.gather(*holds, return_exceptions=True)
+        await cancel_and_wait(*holds)
         await self._http.close()
         await asyncio.to_thread(self.kept.close)
 

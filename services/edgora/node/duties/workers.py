@@ -5,6 +5,7 @@ import logging
 from collections.abc import Callable, Container, Coroutine
 from functools import partial
 
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.wire.errors import EdgoraError
 
 __all__ = ["TaskWorkers"]
@@ -51,7 +52,4 @@ class TaskWorkers:
             task.cancel()
 
     async def stop(self) -> None:
-        tasks = list(self._tasks.values())
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks.values())

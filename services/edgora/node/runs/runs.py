@@ -22,6 +22,7 @@ from typing import NamedTuple, TypeVar
 from msgspec.structs import replace
 
 from edgora.crypto.results import proof_of_run
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.market.duties import RunDuty, runs_owed
 from edgora.market.model.costs import auditable
 from edgora.node.data.bulk import Bulk, has_stated_size
@@ -448,8 +449,7 @@ class Runs:
                 await asyncio.wait([from_source], timeout=FETCH_RETRY_S)
             return from_source.result() if from_source.done() else await fetch()
         finally:
-            from_source.cancel()
-            await asyncio.gather(from_source, return_exceptions=True)
+            await cancel_and_wait(from_source)
 
     async def _fetch(self, duty: RunDuty, work: _ActiveTask, pins: AsyncExitStack) -> _Fetched | RunOutcome:
         offer = duty.offer

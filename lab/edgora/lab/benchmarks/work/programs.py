@@ -26,6 +26,7 @@ from edgora.compute.limits import MAX_WALL_MS, Limits
 from edgora.compute.sandbox import Sandbox
 from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import load
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.lab.benchmarks.load import sample_picture
 from edgora.lab.benchmarks.machine import Machine
 from edgora.lab.benchmarks.nodes import node_processes
@@ -232,5 +233,4 @@ async def _long_run(urls: Sequence[str], wallet: Wallet, measured: _Measured) ->
             yield
             await is_computing()
         finally:
-            run.cancel()
-            await asyncio.gather(run, return_exceptions=True)
+            await cancel_and_wait(run)

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 from fastapi import APIRouter, WebSocket, WebSocketDisconnect
 
+from edgora.foundation.stopping import cancel_and_wait
 from edgora.foundation.timeouts import within
 from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.runs.channels.executor import OpenPack
@@ -86,6 +87,4 @@ async def _serve(socket: WebSocket, pack: OpenPack) -> None:
         await asyncio.wait([writing], timeout=_LAST_ANSWERS_S)
     finally:
         pack.close()
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*tasks)
