@@ -23,7 +23,6 @@ from edgora.allocator.registry import PolicyError
 from edgora.client import AsyncClient, Done, Wallet
 from edgora.client.keys.trust import hex0x
 from edgora.foundation.stopping import cancel_and_wait
-from edgora.foundation.systems import on_stop_signal
 from edgora.ue.decisions import DecisionReporter
 from edgora.ue.equipment import Equipment
 from edgora.ue.miner import PUZZLE_KERNEL, MinedSlot, load_baseline, load_miner, mine
@@ -40,7 +39,7 @@ from edgora.wire.errors import Refused
 if TYPE_CHECKING:
     from edgora.ue.device import Device
 
-__all__ = ["run_fleet", "until_interrupted"]
+__all__ = ["run_fleet"]
 
 _log = logging.getLogger(__name__)
 _WEI_PER_GWEI = 10**9
@@ -243,22 +242,6 @@ async def _wait_for_event(event: asyncio.Event, deadline: float) -> bool:
         async with asyncio.timeout(max(0.0, deadline - time.monotonic())):
             await event.wait()
     return event.is_set()
-
-
-def until_interrupted(say: Callable[[str], None]) -> asyncio.Event:
-    """Return an event that the first SIGINT or SIGTERM sets. A second signal ends the process as usual.
-
-    `say` is called with a message for the user at the first signal.
-    """
-    stop = asyncio.Event()
-
-    def interrupt() -> None:
-        on_stop_signal(None)
-        say("no further tasks; waiting for those under way. Interrupt again to stop at once")
-        stop.set()
-
-    on_stop_signal(interrupt)
-    return stop
 
 
 def _make_devices(fleet: Fleet) -> "list[Device]":

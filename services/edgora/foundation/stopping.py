@@ -1,19 +1,31 @@
 """How asyncio's work ends: at a signal, when other work has ended, or by cancellation."""
 
 import asyncio
-import signal
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
-__all__ = ["cancel_and_wait", "stop_on_signal", "until_first_ends", "wait_until_stopped"]
+from edgora.foundation.systems import on_stop_signal
+
+__all__ = ["cancel_and_wait", "stop_on_signal", "until_first_ends", "until_interrupted", "wait_until_stopped"]
 
 
 def stop_on_signal() -> asyncio.Event:
     """Return an event that is set on SIGTERM or SIGINT."""
     stop = asyncio.Event()
-    loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stop.set)
+    on_stop_signal(stop.set)
+    return stop
+
+
+def until_interrupted(say: Callable[[], object] = lambda: None) -> asyncio.Event:
+    """Return an event that the first SIGINT or SIGTERM sets, after calling `say`. A second ends the process as usual."""
+    stop = asyncio.Event()
+
+    def interrupt() -> None:
+        on_stop_signal(None)
+        say()
+        stop.set()
+
+    on_stop_signal(interrupt)
     return stop
 
 

@@ -13,6 +13,7 @@ from edgora.cli.local_defaults import IfNeeded, announced
 from edgora.cli.options import GenesisId, NodeUrls, ScenarioFile, ScenarioOverrides, nodes_or_local
 from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.cli.waiting import retry_until_available
+from edgora.foundation.stopping import until_interrupted
 from edgora.foundation.timeouts import within
 
 __all__ = ["app_commands"]
@@ -79,7 +80,7 @@ def fleet(
     from edgora.deploy.scenario import load
     from edgora.deploy.scenario.files import PENDING_EDITS
     from edgora.telemetry.tracing import client_span, from_environment, open_tracing
-    from edgora.ue.fleet import run_fleet, until_interrupted
+    from edgora.ue.fleet import run_fleet
     from edgora.ue.plan import Refunds
     from edgora.ue.records import FleetRun, TaskRecord
     from edgora.ue.replanning import PlanService
@@ -124,7 +125,7 @@ def fleet(
             for line in (scenario / PENDING_EDITS).read_text("utf-8").splitlines():
                 progress.out(line, highlight=False)
         # Once the event `enough` is set, the fleet sends no new tasks.
-        sent = await send(planned, positions, None if minutes is None else until_interrupted(progress.print))
+        sent = await send(planned, positions, None if minutes is None else until_interrupted(_say_ending))
         await asyncio.gather(*stories)
         return sent
 
@@ -134,10 +135,10 @@ def fleet(
         last = FleetRun(records=[], addresses=[], rates_bits_s=[], positions_m=[], wall_ms=0)
         if not per_minute:  # a service that ended would be started again and again
             progress.out("fleet.ongoing_per_minute is 0, so no tasks follow; Ctrl-C ends it", highlight=False)
-            await until_interrupted(lambda _: None).wait()
+            await until_interrupted().wait()
             return last
         positions, delay_s = await await_servers(), _OWN_RUN_MARGIN_S + planned.length_s
-        enough = until_interrupted(progress.print)
+        enough = until_interrupted(_say_ending)
         progress.out(f"{per_minute:g} tasks a minute follow in {delay_s:.0f} s; Ctrl-C ends it", highlight=False)
         with contextlib.suppress(TimeoutError):
             await within(enough.wait(), delay_s)
@@ -183,6 +184,10 @@ def fleet(
     tasks = len(outcome.records)
     summary = f"{ended} of {tasks} tasks settled or refunded in {outcome.wall_ms / 1000:.1f} s"
     return CommandResult(outcome, summary, success=ended == tasks)
+
+
+def _say_ending() -> None:
+    progress.print("no further tasks; waiting for those under way. Interrupt again to stop at once")
 
 
 def app_commands(app: typer.Typer) -> None:

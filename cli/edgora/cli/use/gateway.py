@@ -13,7 +13,7 @@ import typer
 
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls, nodes_or_local
 from edgora.cli.output import announce_server, cli_command, progress
-from edgora.foundation.systems import on_stop_signal
+from edgora.foundation.stopping import stop_on_signal
 from edgora.wire.errors import Refused
 
 __all__ = ["app_commands"]
@@ -148,8 +148,7 @@ def _offered(given: list[str]) -> dict[str, Path]:
 
 
 async def _until_signal(server: AbstractAsyncContextManager[str], announce: Callable[[str], None]) -> None:
-    stop = asyncio.Event()
-    on_stop_signal(stop.set)
+    stop = stop_on_signal()
     async with server as url:
         announce(url)
         await stop.wait()

@@ -7,7 +7,6 @@ the platform running instead.
 """
 
 import asyncio
-import signal
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
@@ -32,7 +31,7 @@ from edgora.deploy.reports.run import Report, report_run
 from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.environments import await_environments, science_offered
 from edgora.deploy.setup.runtimes import runtimes_offered
-from edgora.foundation.stopping import cancel_and_wait
+from edgora.foundation.stopping import cancel_and_wait, until_interrupted
 from edgora.foundation.timeouts import within
 from edgora.lab.demo.all_papers import SERVED_SETTINGS, grants_policy, paper_settings, with_few_slots
 from edgora.lab.demo.loop_lag import mean_lag_ms, overload_of
@@ -339,7 +338,7 @@ async def serve(
         allocator_url = await cluster.serve_allocator(scenario.ports.allocator, progress.print)
         await _announce_when_live(cluster, progress)
         await await_environments([*cluster.urls.values()])
-        interrupted = _on_interrupt()
+        interrupted = until_interrupted()
         cluster.failures.report = partial(progress.out, highlight=False)
         for line in (describe_allocator(allocator_url), *describe_gateway(url)):
             progress.print(line, highlight=False, soft_wrap=True)
@@ -355,20 +354,6 @@ async def serve(
         if cluster.failures.sentences:
             raise PolicyError(cluster.failures.sentences[0])
         return run
-
-
-def _on_interrupt() -> asyncio.Event:
-    """Return an event that the first SIGINT or SIGTERM sets. A second signal ends the process as usual."""
-    interrupted, loop = asyncio.Event(), asyncio.get_running_loop()
-
-    def interrupt() -> None:
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.remove_signal_handler(number)
-        interrupted.set()
-
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, interrupt)
-    return interrupted
 
 
 async def _load_until(interrupted: asyncio.Event, cluster: Cluster, tasks: Load, errors: Console | None) -> FleetRun:
