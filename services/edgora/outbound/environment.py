@@ -8,6 +8,8 @@ import ipaddress
 import os
 import socket
 import ssl
+import subprocess
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 from typing import NamedTuple
@@ -19,7 +21,7 @@ import httpx2
 from edgora.wire.errors import Refused
 from edgora.wire.urls import shown_url
 
-__all__ = ["CA_VARIABLES", "Proxy", "child_environment", "is_loopback", "proxy_for", "tls_context"]
+__all__ = ["CA_VARIABLES", "Proxy", "child_environment", "is_loopback", "proxy_for", "run_child", "tls_context"]
 
 CA_VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
 
@@ -61,6 +63,22 @@ def child_environment() -> dict[str, str]:
     if not has_proxy or exceptions == "*":  # on macOS and Windows, `no_proxy` alone would hide the system's settings
         return dict(os.environ)
     return {**os.environ, "no_proxy": f"{exceptions},localhost,127.0.0.0/8,::1"}
+
+
+def run_child(
+    command: Sequence[str], environment: Mapping[str, str], timeout_s: float | None = None
+) -> subprocess.CompletedProcess[str]:
+    """Run a tool such as pip, which can ask nothing, and return its output as text. Raises TimeoutExpired."""
+    return subprocess.run(
+        command,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        errors="replace",
+        check=False,
+        env=environment,
+        timeout=timeout_s,
+    )
 
 
 def is_loopback(host: str) -> bool:

@@ -1,11 +1,10 @@
 """Has npm download a package. So the registry, login and proxy are those of npm's own settings, wherever they stand."""
 
 import shutil
-import subprocess
 from pathlib import Path
 from typing import Final
 
-from edgora.outbound.environment import CA_VARIABLES, child_environment
+from edgora.outbound.environment import CA_VARIABLES, child_environment, run_child
 from edgora.wire.errors import Unavailable
 
 __all__ = ["download_package"]
@@ -28,15 +27,7 @@ def download_package(name: str, version: str, folder: Path) -> Path:
         if Path(authorities := environment.get(variable, "")).is_file():
             environment.setdefault("NODE_EXTRA_CA_CERTS", authorities)
     command = [npm, "pack", f"{name}@{version}", f"--pack-destination={folder}", *_OPTIONS.split()]
-    ended = subprocess.run(
-        command,
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        errors="replace",
-        check=False,
-        env=environment,
-    )
+    ended = run_child(command, environment)
     archive = next(folder.glob("*.tgz"), None)
     if ended.returncode or archive is None:
         # Only its code: npm's sentences name the registry, and a node passes this on to its users.

@@ -1,13 +1,13 @@
 """Have torch export a model. That runs in a process of its own, so that the caller keeps neither torch nor its memory."""
 
 import os
-import subprocess
 import sys
 from importlib.util import find_spec
 from pathlib import Path
 
 from edgora.client.models.convert.saved import Saved
 from edgora.foundation.extras import install_command
+from edgora.outbound.environment import run_child
 from edgora.wire.errors import Refused
 
 __all__ = ["LABELS", "export", "missing_libraries"]
@@ -42,15 +42,7 @@ def export(saved: Saved, folder: Path, task: str, why: str, *, tells: bool) -> N
         )
     command = [sys.executable, "-P", "-m", f"{__package__}.exporter", str(source.absolute()), str(folder), task]
     environment = os.environ | {"HF_HUB_OFFLINE": "1", "ORT_DISABLE_TELEMETRY": "1"}
-    ended = subprocess.run(
-        command,
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        errors="replace",
-        check=False,
-        env=environment,
-    )
+    ended = run_child(command, environment)
     if ended.returncode:
         cause = (
             ended.stderr.strip().rpartition("\n")[2] if ended.returncode > 0 else "it was killed, perhaps for memory"

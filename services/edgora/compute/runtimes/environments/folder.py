@@ -24,7 +24,7 @@ from edgora.compute.runtimes.environments.warm import Warm
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.stop import Stop
 from edgora.foundation.fsync import write_atomically
-from edgora.outbound.environment import child_environment
+from edgora.outbound.environment import child_environment, run_child
 from edgora.wire.errors import NotFound, Refused, Unavailable
 from edgora.wire.tasks.environments import SCIENCE
 
@@ -146,14 +146,6 @@ def _fill(folder: Path, pins: Path, lock: Lock, report: Callable[[str], None]) -
 def _python(*arguments: str) -> "subprocess.CompletedProcess[str]":
     command = [sys.executable, "-P", "-m", *arguments]
     try:
-        return subprocess.run(
-            command,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            check=False,
-            env=child_environment(),
-            timeout=_STEP_TIMEOUT_S,
-        )
+        return run_child(command, child_environment(), _STEP_TIMEOUT_S)
     except subprocess.TimeoutExpired:
         raise Unavailable(f"{arguments[0]} has not ended after {_STEP_TIMEOUT_S // 3600} hours") from None

@@ -19,7 +19,7 @@ from edgora.compute.runtimes.installed.builds import Build, NpmPackage, Wheel
 from edgora.compute.runtimes.installed.folder import RuntimeFolder
 from edgora.compute.runtimes.installed.recipes import RECIPES
 from edgora.compute.stop import Stop
-from edgora.outbound.environment import child_environment
+from edgora.outbound.environment import child_environment, run_child
 from edgora.wire.errors import Refused, Unavailable
 
 __all__ = ["install", "keep_packages"]
@@ -108,15 +108,7 @@ def _download_wheel(name: str, parent: Path, wheel: Wheel) -> Path:
     command = [sys.executable, "-P", "-m", "pip", "download", *_PIP_OPTIONS.split()]
     command += ["--platform", wheel.platform, "--dest", str(folder), wanted]
     try:
-        ended = subprocess.run(
-            command,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            check=False,
-            env=child_environment(),
-            timeout=_DOWNLOAD_TIMEOUT_S,
-        )
+        ended = run_child(command, child_environment(), _DOWNLOAD_TIMEOUT_S)
     except subprocess.TimeoutExpired:
         raise Unavailable(f"pip has not downloaded {wanted} after {_DOWNLOAD_TIMEOUT_S // 60} minutes") from None
     if ended.returncode:
