@@ -5,18 +5,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from edgora.web.own_hosts import is_loopback
 from edgora.wire.errors import Refused
+from edgora.wire.urls import is_loopback
 
-__all__ = [
-    "DEFAULT_LIMIT",
-    "DEFAULT_PORT",
-    "PLAY_LIMIT",
-    "TOKEN_VARIABLE",
-    "GatewaySettings",
-    "curl_line",
-    "is_loopback",
-]
+__all__ = ["DEFAULT_LIMIT", "DEFAULT_PORT", "PLAY_LIMIT", "TOKEN_VARIABLE", "GatewaySettings", "curl_line"]
 
 DEFAULT_PORT = 8070
 DEFAULT_LIMIT = 10**16

@@ -6,7 +6,6 @@ A paced run imitates a slower server: it holds its result back for as long as th
 keep its promise for every module: `calibrate` measures the slowest known ones, a thousand times slower.
 """
 
-import os
 import threading
 import time
 from collections.abc import Callable
@@ -17,6 +16,7 @@ from edgora.compute import worst_case
 from edgora.compute.limits import MAX_FUEL, MAX_MEMORY_PAGES, MAX_WALL_MS, Limits
 from edgora.compute.runtimes.classic.engine import compile_module
 from edgora.compute.sandbox import Sandbox
+from edgora.foundation.systems import usable_cores
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import TaskInput
@@ -75,7 +75,7 @@ def calibrate(
                 extra_s = long_s - min(short_before_s, short_after_s)
                 speeds.append((long_fuel - short_fuel) / max(extra_s, 1e-9))
 
-    thread_count = min(slots, cores or _usable_cores())
+    thread_count = min(slots, cores or usable_cores())
     threads = [threading.Thread(target=measure) for _ in range(thread_count)]
     for thread in threads:
         thread.start()
@@ -110,7 +110,3 @@ def _cached_ordinary_speed() -> int:
     from edgora.compute.runtimes.wasi.speed import measure_speed
 
     return measure_speed()
-
-
-def _usable_cores() -> int:
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1

@@ -28,6 +28,8 @@ __all__ = [
     "shell_line",
     "trim_heap",
     "unlock_byte",
+    "usable_cores",
+    "user_cache",
     "when_not_in_use",
 ]
 
@@ -107,6 +109,13 @@ def is_byte_locked(descriptor: int, position: int) -> bool:
 # ---- files
 
 
+def user_cache(name: str, variable: str = "") -> Path:
+    """Return our folder of this name among the user's caches, or the one that the environment's `variable` names."""
+    if named := os.environ.get(variable):
+        return Path(named).absolute()
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "edgora" / name
+
+
 def portable_path(path: PurePath) -> str:
     """Return a path as a task spells it: with "/", and without a drive."""
     return path.as_posix()[len(path.drive) :]
@@ -144,6 +153,10 @@ def when_not_in_use(operation: Callable[[], T]) -> T:
 
 
 # ---- processes
+
+
+def usable_cores() -> int:
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def around_fork(before: Callable[[], object], after: Callable[[], object]) -> None:

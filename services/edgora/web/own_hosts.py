@@ -15,6 +15,7 @@ import msgspec
 
 from edgora.wire.errors import Forbidden, Refused
 from edgora.wire.problems import problem_from_error
+from edgora.wire.urls import is_loopback
 
 __all__ = [
     "NAMES_FIX",
@@ -22,7 +23,6 @@ __all__ = [
     "ORIGINS_VARIABLE",
     "OwnHosts",
     "OwnHostsMiddleware",
-    "is_loopback",
     "named_origins",
     "parse_origins",
     "problem_body",
@@ -43,13 +43,6 @@ _READING = frozenset(("GET", "HEAD", "OPTIONS"))
 _Message = MutableMapping[str, Any]
 _Receive = Callable[[], Awaitable[_Message]]
 _Send = Callable[[_Message], Awaitable[None]]
-
-
-def is_loopback(host: str) -> bool:
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
 
 
 def parse_origins(given: str | Iterable[object]) -> tuple[str, ...]:

@@ -5,6 +5,7 @@ passes through `redact`, which has to guess at paths. Code that knows that a URL
 """
 
 import re
+from ipaddress import ip_address
 from typing import Final
 from urllib.parse import unquote
 
@@ -14,6 +15,7 @@ __all__ = [
     "LOCAL_NODES",
     "NOT_A_NODE_FIX",
     "base_url",
+    "is_loopback",
     "redact",
     "shown_url",
     "split_urls",
@@ -35,6 +37,13 @@ _PLAIN_SEGMENT: Final = r"[a-z_-]{0,15}|v?\d{1,10}|0x[0-9a-fA-F]+|[\w.+%-]+\.[a-
 """A word, a number, one of our ids, a file's name or a placeholder. Any other part of a path may be a key."""
 _MIN_SECRET_CHARS: Final = 6
 """Shorter parts of a known URL, such as `v3` or `eth`, are not searched for: they also occur in ordinary words."""
+
+
+def is_loopback(host: str) -> bool:
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
 
 
 def with_scheme(text: str) -> str:

@@ -8,7 +8,6 @@ import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from getpass import getpass
-from ipaddress import ip_address
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -21,7 +20,7 @@ from edgora.foundation.systems import when_not_in_use
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, WireError
-from edgora.wire.urls import HIDDEN, redact, without_userinfo
+from edgora.wire.urls import HIDDEN, is_loopback, redact, without_userinfo
 
 __all__ = ["Pins", "edgora_home", "is_loopback_url", "journal_path", "open_key", "pin_name"]
 
@@ -33,11 +32,7 @@ def edgora_home() -> Path:
 
 def is_loopback_url(node: str) -> bool:
     """Return whether a node's URL points to localhost or a loopback address."""
-    host = urlsplit(node).hostname or ""
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
+    return is_loopback(urlsplit(node).hostname or "")
 
 
 def open_key(

@@ -10,7 +10,6 @@ Normalising, pooling and softmax are inside the graph. So every model of one tas
 A box is left, top, right and bottom, as fractions of the picture. Each object has one box.
 """
 
-import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, NamedTuple
@@ -18,6 +17,7 @@ from typing import Annotated, Any, Final, Literal, NamedTuple
 import msgspec
 
 from edgora.foundation.decoding import prepared
+from edgora.foundation.systems import user_cache
 from edgora.reading.user_files import read_text
 from edgora.wire.errors import Refused
 
@@ -123,9 +123,7 @@ def read_card(folder: Path) -> Card:
 
 def cache_folder() -> Path:
     """Return where converted models are kept."""
-    if named := os.environ.get("EDGORA_MODEL_CACHE"):
-        return Path(named).absolute()
-    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "edgora" / "converted"
+    return user_cache("converted", "EDGORA_MODEL_CACHE")
 
 
 def folder_for(name: str, revision: str) -> Path:

@@ -6,7 +6,6 @@ A node has two addresses: the URL of its REST API, and its link address (`links`
 """
 
 from collections.abc import Sequence
-from ipaddress import ip_address
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
@@ -14,7 +13,7 @@ from edgora.adapters.links.address_book import MAX_ADDRESS
 from edgora.wire.consortium.genesis import LinkEndpoint
 from edgora.wire.consortium.member_document import MemberDocument
 from edgora.wire.errors import Refused
-from edgora.wire.urls import shown_url
+from edgora.wire.urls import is_loopback, shown_url
 
 __all__ = [
     "LOOPBACK_LISTEN",
@@ -58,7 +57,7 @@ def moved_link_address(links: str, old_url: str, url: str) -> str:
 
 def check_stays_reachable(old_links: str, links: str) -> None:
     """Raise Refused if a link that other hosts could dial would move to loopback."""
-    was_local, is_local = (_is_loopback(LinkEndpoint.parse(at, "links").host) for at in (old_links or links, links))
+    was_local, is_local = (is_loopback(LinkEndpoint.parse(at, "links").host) for at in (old_links or links, links))
     if is_local and not was_local:
         raise Refused(f"other hosts cannot reach {links}", field="links", fix="give the name of this host")
 
@@ -93,17 +92,10 @@ def _host_and_port(url: str) -> tuple[str, int]:
     return host, port or (443 if parts.scheme == "https" else 80)
 
 
-def _is_loopback(host: str) -> bool:
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
-
-
 def check_reachable(members: Sequence[MemberDocument]) -> None:
     """Raise Refused if some members, but not all, have a loopback link address: the others could not reach them."""
     hosts = [LinkEndpoint.parse(member.links, "links").host for member in members]
-    on_loopback = [i for i, host in enumerate(hosts) if _is_loopback(host)]
+    on_loopback = [i for i, host in enumerate(hosts) if is_loopback(host)]
     if on_loopback and len(on_loopback) < len(hosts):
         raise Refused(
             f"other hosts cannot reach {members[on_loopback[0]].links}, the link address of member {on_loopback[0]}",
@@ -120,7 +112,7 @@ def default_listen_addresses(url: str, links: str) -> ListenAddresses:
     """
     host, port = _host_and_port(url)
     link_endpoint = LinkEndpoint.parse(links, "links")
-    if _is_loopback(link_endpoint.host):
+    if is_loopback(link_endpoint.host):
         return ListenAddresses(f"{host}:{port}", links)
     api = LOOPBACK_LISTEN.api if url.startswith("https") else f":{port}"
     return ListenAddresses(api, f":{link_endpoint.port}")

@@ -26,7 +26,6 @@ from edgora.foundation.decoding import prepared
 from edgora.node.host.settings import read_settings
 from edgora.reading.text import parse_json
 from edgora.reading.user_files import SMALL_FILE_BYTES, read_file
-from edgora.web.own_hosts import is_loopback
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
 from edgora.wire.encoding.codec import encode
@@ -35,6 +34,7 @@ from edgora.wire.ledger.blocks import quorum
 from edgora.wire.ledger.members import Member
 from edgora.wire.market.transactions import MAX_SERVERS
 from edgora.wire.market.votes import Endorsed
+from edgora.wire.urls import is_loopback
 from edgora.wire.versions import check_version
 
 __all__ = [

@@ -1,6 +1,5 @@
 """A development chain as a child process: how npm fetches its program, and how it starts behind a door."""
 
-import os
 import shutil
 import subprocess
 import tempfile
@@ -14,6 +13,7 @@ import httpx2
 from edgora.adapters.chain.door import Door, hidden_address
 from edgora.adapters.child_group import ChildGroup, ServiceProcess, default_group
 from edgora.adapters.net.loopback import describe_listener, free_port, is_port_free
+from edgora.foundation.systems import user_cache
 from edgora.outbound.clients import http_client
 from edgora.wire.errors import Unavailable
 
@@ -24,18 +24,14 @@ _INSTALL_S = 300
 """Enough for anvil's 43 MB on a slow line."""
 
 
-def _cache_folder(name: str) -> Path:
-    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "edgora" / name
-
-
 def package_roots(name: str) -> list[Path]:
     """Return the folders whose node_modules may have the chain `name`. The last is that of `fetch_package`."""
-    return [Path.cwd(), *Path.cwd().parents, *Path(__file__).resolve().parents, _cache_folder(name)]
+    return [Path.cwd(), *Path.cwd().parents, *Path(__file__).resolve().parents, user_cache(name)]
 
 
 def fetch_package(name: str, package: str, report: Callable[[str], None]) -> str:
     """Have npm fetch a chain into the user's cache. Return the reason to give if it is still missing afterwards."""
-    folder = _cache_folder(name)
+    folder = user_cache(name)
     problem = "npm, which would fetch it, is not installed"
     if (npm := shutil.which("npm")) is not None:
         report(f"fetching {name}, the development chain, into {folder}")

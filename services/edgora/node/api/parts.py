@@ -34,7 +34,8 @@ from edgora.node.view.member import Member
 from edgora.ports.bus import Skipped
 from edgora.ports.consensus import Consensus
 from edgora.ports.runner import Runner
-from edgora.web.own_hosts import NAMES_FIX, OwnHosts, is_loopback
+from edgora.web.own_hosts import NAMES_FIX, OwnHosts
+from edgora.wire.urls import is_loopback
 
 __all__ = ["create_app"]
 

@@ -5,6 +5,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
+from edgora.foundation.systems import usable_cores
+
 __all__ = ["Machine", "this_machine"]
 
 
@@ -16,7 +18,7 @@ class Machine:
 
 def this_machine(containers: int = 1, root: Path = Path("/")) -> Machine:
     """Return what this process may use, if so many containers divide the host. /proc and /sys are found in `root`."""
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    cores = usable_cores()
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     return Machine(
         min([1000 * cores // containers, *_core_limits(root)]), min([memory // containers, *_memory_limits(root)])

@@ -8,9 +8,10 @@ from starlette.middleware.cors import CORSMiddleware
 from edgora.adapters.net.access import Access, GuardMiddleware, NoToken
 from edgora.adapters.net.idempotency_key import REPLAYED_HEADER
 from edgora.allocator.access_token import TOKEN_VARIABLE, read_token
-from edgora.web.own_hosts import NAMES_FIX, NAMES_VARIABLE, ORIGINS_VARIABLE, OwnHosts, is_loopback, named_origins
+from edgora.web.own_hosts import NAMES_FIX, NAMES_VARIABLE, ORIGINS_VARIABLE, OwnHosts, named_origins
 from edgora.web.problems import problem, problem_response
 from edgora.wire.errors import Refused
+from edgora.wire.urls import is_loopback
 
 __all__ = ["add_guards", "read_access"]
 

@@ -4,7 +4,6 @@ Both get the same functions and one call to warm up. They run one after the othe
 """
 
 import asyncio
-import os
 import runpy
 import tempfile
 import time
@@ -24,6 +23,7 @@ from edgora.client import Client, Journal
 from edgora.client.functions.calls import Function
 from edgora.compute.sandbox import Sandbox
 from edgora.deploy.scenario import load
+from edgora.foundation.systems import usable_cores
 from edgora.lab.benchmarks.machine import Machine
 from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.lab.benchmarks.transactions import new_wallets
@@ -91,7 +91,7 @@ _Map = Callable[[Callable[[int], Any], Sequence[int]], Iterable[Any]]
 
 
 def bench_calls(sizes: Sizes, progress: Console) -> CallsResult:
-    machine, cores = Machine.measure(), _cores()
+    machine, cores = Machine.measure(), usable_cores()
     with tempfile.TemporaryDirectory(prefix="edgora-bench-") as name:
         script = Path(name, "script.py")
         script.write_text(_SCRIPT)
@@ -150,10 +150,6 @@ def bench_calls(sizes: Sizes, progress: Console) -> CallsResult:
     return CallsResult(
         machine=machine, rows=rows, native_s=round(native_s, 2), sandbox_s=round(sandbox_s, 2), channels=channels
     )
-
-
-def _cores() -> int:
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def _timed(function: Callable[..., Any], *args: Any) -> tuple[float, Any]:

@@ -28,6 +28,7 @@ from edgora.compute.runtimes.own_models.folder import ModelFolder
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.own_models import install_model
 from edgora.deploy.setup.runtimes import install_with_progress
+from edgora.foundation.systems import usable_cores
 from edgora.kernels.images import photo
 from edgora.lab.benchmarks.machine import Machine
 from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
@@ -219,7 +220,7 @@ class _User(NamedTuple):
 
     def bulk(self, count: int) -> Bulk:
         ready, texts = Ready("embed", "embed", {}), _sentences(count)
-        cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+        cores = usable_cores()
         session = _session(ready)  # its runs may overlap, each in the thread that calls it
         with ThreadPoolExecutor(cores) as pool:
             for some in (texts[: count // 4], texts):  # the first round warms up

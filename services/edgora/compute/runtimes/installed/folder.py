@@ -17,6 +17,7 @@ from edgora.compute.runtimes.wasi.code_cache import exclusive
 from edgora.compute.runtimes.wasi.runtime import WasiRuntime
 from edgora.compute.stop import Stop
 from edgora.foundation.fsync import write_atomically
+from edgora.foundation.systems import user_cache
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule, module_digest
 
@@ -31,7 +32,7 @@ class RuntimeFolder:
 
     def __init__(self, path: Path | None = None, *, compiles_here: bool = False, portable: bool = False) -> None:
         """Without a path it is $EDGORA_RUNTIMES_DIR, or else in the user's cache. A node compiles in a child process."""
-        self.path = path or _default_path()
+        self.path = path or user_cache("runtimes", "EDGORA_RUNTIMES_DIR")
         self.wasi = WasiRuntime(self.path / "code", _CODE_BYTES, is_trusted=lambda _: compiles_here, portable=portable)
 
     def is_writable(self) -> bool:
@@ -100,12 +101,6 @@ class RuntimeFolder:
 
     def _choice_path(self, name: str) -> Path:
         return self.path / name / RECIPES[name].fingerprint
-
-
-def _default_path() -> Path:
-    if named := os.environ.get("EDGORA_RUNTIMES_DIR"):
-        return Path(named).absolute()
-    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "edgora" / "runtimes"
 
 
 def _replace(path: Path, content: bytes) -> None:
