@@ -5,13 +5,13 @@ Runs only say what happened to each task. The figures are computed here, so they
 
 import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from operator import attrgetter
 
 import msgspec
 import numpy as np
 
-__all__ = ["STAGES", "RunOutcome", "TaskOutcome"]
+__all__ = ["STAGES", "RunOutcome", "TaskOutcome", "mean_of_known"]
 
 STAGES = ("parents_ms", "upload_ms", "order_ms", "queue_ms", "run_ms", "certify_ms", "download_ms", "local_ms")
 """The parts of a task's latency, in order. They add up to it."""
@@ -135,11 +135,11 @@ class RunOutcome(msgspec.Struct, kw_only=True):
             "missed": missed,
             "device_energy_j": self.device_energy_j,
             "server_energy_j": self.server_energy_j,
-            "latency_mean_ms": _mean(latencies),
-            **{stage: _mean(list(map(attrgetter(stage), answered))) for stage in (*STAGES, "compute_ms")},
+            "latency_mean_ms": mean_of_known(latencies),
+            **{stage: mean_of_known(map(attrgetter(stage), answered)) for stage in (*STAGES, "compute_ms")},
             **self._rates(),
-            "offloaded_share": _mean([task.offloaded for task in tasks]),
-            "cost": _mean([task.cost for task in tasks]),
+            "offloaded_share": mean_of_known([task.offloaded for task in tasks]),
+            "cost": mean_of_known([task.cost for task in tasks]),
             **_graph_figures(tasks),
             **_group_figures(tasks, self.groups),
             **self.more,
@@ -159,17 +159,19 @@ class RunOutcome(msgspec.Struct, kw_only=True):
         return {"utilisation": busy_ms / span_ms / self.slots, "throughput_per_s": 1000 * results / span_ms}
 
 
-def _mean(values: Sequence[float]) -> float | None:
-    return math.fsum(values) / len(values) if values else None
+def mean_of_known(values: Iterable[float | None]) -> float | None:
+    """Return the mean of the values that are not None, or None if there is none."""
+    known = [value for value in values if value is not None]
+    return math.fsum(known) / len(known) if known else None
 
 
 def _group_figures(tasks: Sequence[TaskOutcome], groups: Sequence[str]) -> dict[str, float | None]:
     figures: dict[str, float | None] = {}
     for group in groups:
         own = [task for task in tasks if task.group == group]
-        figures[f"{group}.missed_share"] = _mean([task.missed for task in own])
-        figures[f"{group}.latency_mean_ms"] = _mean([task.latency_ms for task in own if task.latency_ms is not None])
-        figures[f"{group}.cost"] = _mean([task.cost for task in own])
+        figures[f"{group}.missed_share"] = mean_of_known([task.missed for task in own])
+        figures[f"{group}.latency_mean_ms"] = mean_of_known(task.latency_ms for task in own)
+        figures[f"{group}.cost"] = mean_of_known([task.cost for task in own])
     return figures
 
 
@@ -184,7 +186,7 @@ def _graph_figures(tasks: Sequence[TaskOutcome]) -> dict[str, float | None]:
         return {}
     return {
         "graph_missed_share": len({task.graph for task in tasks if task.missed} - {None}) / len(ends_ms),
-        "graph_latency_mean_ms": _mean(list(filter(math.isfinite, ends_ms.values()))),
+        "graph_latency_mean_ms": mean_of_known(filter(math.isfinite, ends_ms.values())),
     }
 
 

@@ -2,11 +2,11 @@
 
 import math
 import statistics
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 
 from edgora.allocator.live import LiveRound
-from edgora.allocator.outcomes import RunOutcome, TaskOutcome
+from edgora.allocator.outcomes import RunOutcome, TaskOutcome, mean_of_known
 from edgora.deploy.load import Load, uncounted
 from edgora.deploy.misses import LEFT_BY_POLICY, WRONG_RESULT, passed_over
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
@@ -147,8 +147,8 @@ def papers_figures(report: Report, events: Sequence[TimedEvent]) -> dict[str, fl
     """Return the measures of the papers that took part, under the names that virtual time gives them."""
     figures: dict[str, float | None] = {}
     if report.waves:
-        figures["plan_objective"] = _mean(wave.objective for wave in report.waves)
-        figures["plan_met_objective"] = _mean(wave.met for wave in report.waves)
+        figures["plan_objective"] = mean_of_known(wave.objective for wave in report.waves)
+        figures["plan_met_objective"] = mean_of_known(wave.met for wave in report.waves)
     if report.privacy:  # the run's own policy comes first
         figures |= {
             f"mining_{name}": getattr(report.privacy[0], name) for name in ("reward", "privacy", "guessed", "cost")
@@ -157,15 +157,10 @@ def papers_figures(report: Report, events: Sequence[TimedEvent]) -> dict[str, fl
         races = [opened for _, opened in of_kind(events, WorkRoundOpened)]
         # Grants are proposed for the reputations of the round before.
         ranked = [dict(race.trusted) for race in (races[0], *races[:-1])]
-        figures["grants_reputation"] = _mean(
+        figures["grants_reputation"] = mean_of_known(
             statistics.fmean([trust[server] / PPM for server, _ in race.grants], [power for _, power in race.grants])
             for race, trust in zip(races, ranked, strict=True)
         )
         reputations = [miner.reputation for miner in report.miners]
         figures |= {"reputation_least": min(reputations), "reputation_most": max(reputations)}
     return figures
-
-
-def _mean(values: Iterable[float | None]) -> float | None:
-    known = [value for value in values if value is not None]
-    return statistics.fmean(known) if known else None

@@ -7,8 +7,7 @@ time, or live as by `edgora demo`.
 import asyncio
 import json
 import re
-import statistics
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import get_args
 
@@ -20,7 +19,7 @@ from edgora.allocator.experiment.pieces import Cell, Columns, Detailed, Settings
 from edgora.allocator.experiment.runs import detailed
 from edgora.allocator.experiment.sweeps import Time
 from edgora.allocator.fleet.plan_messages import split_policies
-from edgora.allocator.outcomes import RunOutcome
+from edgora.allocator.outcomes import RunOutcome, mean_of_known
 from edgora.allocator.policies import policy_runner
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.load import Load
@@ -159,11 +158,6 @@ class ScenarioWork:
         return load_demo_scenario(Path(self.name), changes)
 
 
-def _mean(values: Iterable[float | None]) -> float | None:
-    present = [value for value in values if value is not None]
-    return statistics.fmean(present) if present else None
-
-
 def report_metrics(report: Report) -> dict[str, Cell]:
     """Flatten a report into named values. `problems` counts the report's problems, and `why` lists them.
 
@@ -179,10 +173,10 @@ def report_metrics(report: Report) -> dict[str, Cell]:
         "utility_share": report.utility / report.optimum if report.optimum else None,
         "round_wei": report.utility / len(report.rounds) if report.rounds else None,
         "charged_wei": report.money.charged,
-        "planned_objective": _mean(wave.planned for wave in report.waves),
-        "met_objective": _mean(wave.met for wave in report.waves),
-        "planner_s": _mean(wave.solver_s for wave in report.waves),
-        "fuel": _mean(record.fuel_used for record in report.records if record.state == "SETTLED"),
+        "planned_objective": mean_of_known(wave.planned for wave in report.waves),
+        "met_objective": mean_of_known(wave.met for wave in report.waves),
+        "planner_s": mean_of_known(wave.solver_s for wave in report.waves),
+        "fuel": mean_of_known(record.fuel_used for record in report.records if record.state == "SETTLED"),
     }
     for stage in report.latency_ms:
         metrics |= {f"{stage.stage}_p50_ms": stage.p50, f"{stage.stage}_p99_ms": stage.p99}
@@ -192,7 +186,7 @@ def report_metrics(report: Report) -> dict[str, Cell]:
         names = ("reward", "privacy", "guessed", "cost", "energy_mj", "latency_ms", "sent")
         metrics |= {f"mining_{name}": getattr(means, name) for name in names}
     if report.mined:
-        metrics["mining_met_ms"] = _mean(slot.met_ms for slot in report.mined)
+        metrics["mining_met_ms"] = mean_of_known(slot.met_ms for slot in report.mined)
     if batches := report.gas.get("settled_batches"):
         metrics["tasks_per_batch"] = report.settled / batches
     if published := sum(miner.published for miner in report.miners):

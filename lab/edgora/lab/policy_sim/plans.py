@@ -19,6 +19,7 @@ from edgora.allocator.fleet.plan_messages import (
     split_policies,
 )
 from edgora.allocator.fleet.radio_plan import solve_plan
+from edgora.allocator.outcomes import mean_of_known
 from edgora.allocator.radio import LogDistance, distances
 from edgora.city.city import City
 from edgora.city.jobs import DecidedTask
@@ -126,8 +127,8 @@ class Plans:
         if not self._policies:
             return {}
         return {
-            "plan_objective": _mean([wave.plan.objective for wave in self._waves]),
-            "plan_met_objective": _mean([wave.met_objective() for wave in self._waves]),
+            "plan_objective": mean_of_known([wave.plan.objective for wave in self._waves]),
+            "plan_met_objective": mean_of_known([wave.met_objective() for wave in self._waves]),
         }
 
     def _solve(self, request: PlanRequest) -> tuple[RadioPlan, int]:
@@ -199,8 +200,3 @@ class Plans:
             power_w=city.profiles[ue].power_w,
             fading=tuple((city.gains(now_ms)[ue, servers] / assumed).tolist()),
         )
-
-
-def _mean(values: Sequence[float | None]) -> float | None:
-    known = [value for value in values if value is not None]
-    return statistics.fmean(known) if known else None
