@@ -2,8 +2,8 @@
 
 Papers that give the gain as a number (mta) use only `shannon`. Models with positions on a map (the UE fleet, tcr, dpe,
 baas) combine `Channel(path_loss, fading)` with `shannon`. With powers in watts, bandwidth in hertz and gains as power
-ratios, rates are in bits per second; `octets_per_s` converts them to bytes per second, which servers advertise. In
-mta's abstract units, the same formula gives data units per time unit.
+ratios, rates are in bits per second, while servers advertise bytes per second. In mta's abstract units, the same
+formula gives data units per time unit.
 
 All functions are vectorised: they take scalars or arrays of matching shapes, and return arrays.
 """
@@ -14,7 +14,7 @@ from typing import Protocol
 import numpy as np
 from numpy.typing import ArrayLike
 
-from edgora.allocator.formats.arrays import Floats, Ints
+from edgora.allocator.formats.arrays import Floats
 
 __all__ = [
     "Channel",
@@ -25,7 +25,6 @@ __all__ = [
     "PowerLaw",
     "RayleighFading",
     "distances",
-    "octets_per_s",
     "shannon",
     "uniform_disc",
     "uniform_square",
@@ -36,11 +35,6 @@ def shannon(bandwidth: ArrayLike, snr: ArrayLike) -> Floats:
     """Return the Shannon rate, bandwidth * log2(1 + snr). It is accurate even for a tiny signal-to-noise ratio."""
     rate: Floats = np.asarray(bandwidth, dtype=np.float64) * np.log1p(np.asarray(snr, dtype=np.float64)) / np.log(2.0)
     return rate
-
-
-def octets_per_s(bits_per_s: ArrayLike) -> Ints:
-    """Convert bit/s to whole bytes per second, the unit of adverts, rounding down."""
-    return np.floor(np.asarray(bits_per_s, dtype=np.float64) / 8.0).astype(np.int64)
 
 
 def distances(a: ArrayLike, b: ArrayLike) -> Floats:

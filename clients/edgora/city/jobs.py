@@ -20,7 +20,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_DEADLINE_MS
 from edgora.wire.units import FINE_PER_WHOLE
 
-__all__ = ["MAX_JOBS", "DecidedTask", "draw_counted_jobs", "draw_jobs", "has_task_files", "in_ms"]
+__all__ = ["MAX_JOBS", "DecidedTask", "draw_counted_jobs", "has_task_files", "in_ms"]
 
 MAX_JOBS = 1_000_000
 """The most tasks of a run. Their records take about a gigabyte."""
@@ -89,16 +89,6 @@ class _Times(NamedTuple):
     """The rows of the file that lists them, if one does."""
 
 
-def draw_jobs(
-    workloads: Sequence[Workload], seconds: float, phones: Sequence[Profile], seed: int, slowest: int = 1
-) -> list[DecidedTask]:
-    """Draw all tasks of a run, in order of arrival. A change to one workload leaves the others' tasks as they are.
-
-    `slowest` is the speed of the slowest server.
-    """
-    return draw_counted_jobs(workloads, seconds, phones, seed, slowest)[0]
-
-
 def in_ms(at_s: Floats) -> Floats:
     """Return moments as tasks have them: rounded, so that those which differ only by floating point are equal."""
     return np.round(1000 * at_s, 6)
@@ -117,7 +107,10 @@ def draw_counted_jobs(
     slowest: int,
     recordings: Sequence[Recording] = (),
 ) -> tuple[list[DecidedTask], list[RowCount]]:
-    """Like `draw_jobs`. Also return what became of the rows of the workloads' files."""
+    """Draw all tasks of a run, in order of arrival. Also return what became of the rows of the workloads' files.
+
+    A change to one workload leaves the others' tasks as they are. `slowest` is the speed of the slowest server.
+    """
     parents, roots = _graphs(workloads)
     counts: list[RowCount] = []
     times: list[_Times] = []

@@ -54,7 +54,6 @@ __all__ = [
     "SharedKey",
     "Tampered",
     "WrongContext",
-    "add_recipient",
     "open_sealed",
     "open_with_key",
     "reseal",
@@ -343,14 +342,6 @@ def reseal(envelope: Envelope, own: SealingKey, recipient: SealingPublicKey, com
 def reseal_with_key(envelope: Envelope, key: ContentKey, recipient: SealingPublicKey) -> Envelope:
     """As `reseal`, with a content key that is unwrapped already."""
     return replace(envelope, recipients=(_wrap(key, recipient),))
-
-
-def add_recipient(envelope: Envelope, own: SealingKey, recipient: SealingPublicKey, commit: bytes | None) -> Envelope:
-    """Return an envelope with the same ciphertext and `recipient` added to its recipients."""
-    others = tuple(r for r in envelope.recipients if r.key != recipient.digest)
-    if len(others) >= MAX_RECIPIENTS:
-        raise TooLarge(f"the envelope has {MAX_RECIPIENTS} recipients already")
-    return replace(envelope, recipients=(*others, _wrap(unwrap(envelope, own, commit), recipient)))
 
 
 class SharedKey:

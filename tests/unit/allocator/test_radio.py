@@ -10,7 +10,6 @@ from edgora.allocator.radio import (
     PowerLaw,
     RayleighFading,
     distances,
-    octets_per_s,
     shannon,
     uniform_disc,
     uniform_square,
@@ -23,10 +22,6 @@ def test_shannon_at_powers_of_two() -> None:
 
 def test_shannon_of_a_vanishing_signal_is_linear_not_zero() -> None:
     assert float(shannon(1.0, 1e-30)) == pytest.approx(1e-30 / np.log(2.0))
-
-
-def test_octets_are_whole_and_never_more_than_the_link_carries() -> None:
-    assert octets_per_s([7.9, 8.0, 1e9]).tolist() == [0, 1, 125_000_000]
 
 
 def test_log_distance_at_one_and_ten_kilometres() -> None:

@@ -27,7 +27,6 @@ from edgora.crypto.seal import (
     SharedKey,
     Tampered,
     WrongContext,
-    add_recipient,
     open_sealed,
     reseal,
     result_digest,
@@ -313,15 +312,6 @@ def test_resealing_replaces_the_recipient_and_keeps_the_ciphertext(keys, sealed)
         open_sealed(handed, keys[0], CONTEXT, key.commit)
 
 
-def test_adding_a_recipient_keeps_the_others_and_never_doubles(keys, sealed):
-    envelope, key = sealed
-    two = add_recipient(envelope, keys[0], keys[1].public, key.commit)
-    again = add_recipient(two, keys[1], keys[1].public, key.commit)
-    assert [r.key for r in again.recipients] == [keys[0].public.digest, keys[1].public.digest]
-    for own in keys[:2]:
-        assert open_sealed(again, own, CONTEXT, key.commit).plaintext == SECRET
-
-
 def test_a_shared_key_hands_on_many_content_keys(keys, sealed):
     envelope, key = sealed[0], sealed[1]
     shared = SharedKey(keys[1].public, secrets.token_bytes)
@@ -344,13 +334,6 @@ def test_nobody_reseals_what_is_not_sealed_to_it_or_not_committed(keys, sealed):
         reseal(envelope, keys[1], keys[2].public, key.commit)
     with pytest.raises(KeyMismatch):
         reseal(envelope, keys[0], keys[2].public, bytes(32))
-
-
-def test_an_envelope_holds_at_most_a_consortium(keys, sealed):
-    envelope, key = sealed
-    crowd = (*envelope.recipients, *(Recipient(keccak(bytes((i,))), bytes(384)) for i in range(63)))
-    with pytest.raises(TooLarge):
-        add_recipient(changed(envelope, recipients=crowd), keys[0], keys[1].public, key.commit)
 
 
 # ---- digests ---------------------------------------------------------------------------------------------------------

@@ -328,11 +328,6 @@ class Instance:
             A, B = result.A[0], result.B[0]
             yield result
 
-    def singles(self) -> Iterator["Instance"]:
-        """Yield each slot as a separate instance, with the reputation history from before slot 0."""
-        for t in range(self.T):
-            yield of_slots(self.slot(t, self.A, self.B), self.seed)
-
 
 def of_slots(slots: Slots, seed: int | None = None) -> Instance:
     """Wrap the state of a single copy as a one-slot instance, without validation."""

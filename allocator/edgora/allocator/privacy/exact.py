@@ -32,7 +32,7 @@ from edgora.allocator.privacy.model import LOAD_TRANSITIONS, Instance
 from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
 from edgora.wire.errors import Refused
 
-__all__ = ["Averages", "MinerTables", "best_average", "miner_tables", "relative_values"]
+__all__ = ["Averages", "MinerTables", "best_average", "miner_tables"]
 
 MAX_STATES = 4_000_000
 """Upper limit on the number of state-action pairs in a table."""
@@ -208,11 +208,6 @@ _cached_miner = lru_cache(maxsize=8)(MinerTables)
 def miner_tables(instance: Instance) -> MinerTables:
     """Return the tables for one miner of the instance, ignoring the other miners. The result is cached."""
     return _cached_miner(replace(instance, seed=None, N=1, slots=1, params={}))
-
-
-def relative_values(instance: Instance) -> tuple[float, Floats]:
-    """Return the best average reward of a single miner of the instance, and its relative afterstate values."""
-    return miner_tables(instance).optimum
 
 
 def best_average(instance: Instance) -> float:

@@ -9,7 +9,7 @@ import pytest
 from edgora.allocator import solve
 from edgora.allocator.privacy import exact as room
 from edgora.allocator.privacy.evaluation import exact_averages, offload_probabilities, play, reference_rewards
-from edgora.allocator.privacy.exact import best_average, miner_tables, relative_values
+from edgora.allocator.privacy.exact import best_average, miner_tables
 from edgora.allocator.privacy.model import Instance, Params, make
 from edgora.allocator.privacy.policies import (
     Constant,
@@ -187,7 +187,7 @@ def test_lookahead_of_one_miner_is_optimal_and_of_many_beats_myopic() -> None:
     one = make(M=1)
     assert isinstance(lookahead(one), ValuePolicy)
     assert exact_averages(offload_probabilities(lookahead(one), one), one).reward == pytest.approx(
-        relative_values(one)[0], abs=1e-9
+        miner_tables(one).optimum[0], abs=1e-9
     )
     many = make(N=3, M=1)
     runs = [play(policy, many, 1, copies=100, slots=120, settling=40) for policy in (lookahead(many), Myopic(many))]

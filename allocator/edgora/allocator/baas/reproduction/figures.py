@@ -39,7 +39,6 @@ _RIVALS = {"dqn": "DQN", "qlearning": "Q-learning", "ga": "the genetic algorithm
 _ALL_SCHEMES = ("random", "constant", *PAPER_NAMES, "exact")
 _LEVELS = {1: "higher than", 0: "level with", -1: "lower than"}
 _SPEEDS = {1: "sooner than", 0: "as soon as", -1: "later than"}
-_LATENCIES = {1: "above that of", 0: "level with that of", -1: "below that of"}
 _TIMES = {1: "slower than", 0: "as fast as", -1: "faster than"}
 _TRENDS = {1: "rises", 0: "stays level", -1: "falls"}
 _AXES = {"utility": "utility, token/slot", "ecl": "latency, s/slot"}
