@@ -186,7 +186,7 @@ def _graph_figures(tasks: Sequence[TaskOutcome]) -> dict[str, float | None]:
         return {}
     return {
         "graph_missed_share": len({task.graph for task in tasks if task.missed} - {None}) / len(ends_ms),
-        "graph_latency_mean_ms": mean_of_known(filter(math.isfinite, ends_ms.values())),
+        "graph_latency_mean_ms": mean_of_known(ms for ms in ends_ms.values() if math.isfinite(ms)),
     }
 
 

@@ -15,6 +15,7 @@ from edgora.adapters.net.access import NoToken
 from edgora.adapters.net.idempotency_key import KEY_HEADER, KeyReused
 from edgora.client import NoResult, ProgramFailed, Untrusted
 from edgora.gateway.spool import disk_full
+from edgora.web.problems import WrongMethod
 from edgora.wire.errors import Conflict, EdgoraError, NotFound, Refused, Unavailable
 from edgora.wire.problems import problem_from_error
 from edgora.wire.rest import Problem
@@ -83,11 +84,6 @@ class BeyondEnd(Refused):
     status = 416
 
 
-class _WrongMethod(Refused):
-    code = "method_not_allowed"
-    status = 405
-
-
 class _NodesLie(Unavailable):
     """To the SDK this is a bad signature, whose status a caller would take for a wrong token."""
 
@@ -129,7 +125,7 @@ def problem_of(error: BaseException) -> Problem:
         case RequestValidationError() | ValidationError():
             known = _first_fault(error.errors())
         case HTTPException(status_code=405):
-            known = _WrongMethod("this path does not take that method", fix="/docs lists the requests")
+            known = WrongMethod("this path does not take that method", fix="/docs lists the requests")
         case HTTPException():
             known = NotFound("no such path", fix="/docs lists the requests")
         case _:

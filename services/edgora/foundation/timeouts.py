@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Awaitable
 from typing import TypeVar
 
-__all__ = ["MIN_BYTES_PER_S", "postpone", "shielded", "within"]
+__all__ = ["MIN_BYTES_PER_S", "postpone", "retrieve_error", "shielded", "within"]
 
 T = TypeVar("T")
 MIN_BYTES_PER_S = 2 * 1024
@@ -46,12 +46,13 @@ async def shielded(work: Awaitable[T]) -> T:
         if not future.done():
             await asyncio.wait([future])
     except asyncio.CancelledError:
-        future.remove_done_callback(_retrieve_error)  # one is enough, however many callers give up
-        future.add_done_callback(_retrieve_error)
+        future.remove_done_callback(retrieve_error)  # one is enough, however many callers give up
+        future.add_done_callback(retrieve_error)
         raise
     return future.result()
 
 
-def _retrieve_error(future: asyncio.Future[T]) -> None:
+def retrieve_error(future: asyncio.Future[T]) -> None:
+    """Retrieve the exception even if the caller is gone. Otherwise asyncio logs that it was never retrieved."""
     if not future.cancelled():
         future.exception()

@@ -31,4 +31,5 @@ def format_ms(ms: int) -> str:
 
 
 def three_digits(number: float) -> str:
-    return f"{number:,.0f}" if number >= 100 else f"{number:.3g}"
+    """Round to a whole number from 100 on, and else to three digits, with an exponent below 0.0001."""
+    return f"{number:,.0f}" if abs(number) >= 100 else f"{number:.3g}"

@@ -25,6 +25,7 @@ from edgora.wire.rest.shapes import WrongChecksum
 __all__ = [
     "PROBLEM_JSON",
     "SlowBody",
+    "WrongMethod",
     "error_response",
     "errors",
     "extra_response",
@@ -85,7 +86,7 @@ class SlowBody(Refused):
     status = 408
 
 
-class _WrongMethod(Refused):
+class WrongMethod(Refused):
     code = "method_not_allowed"
     status = 405
 
@@ -106,7 +107,7 @@ def error_response(error: Exception) -> Response:
         case HTTPException(status_code=404):
             converted: EdgoraError = NotFound("no such path", fix="see /openapi.json for the paths")
         case HTTPException(status_code=405):
-            converted = _WrongMethod("this path does not take that method", fix="see the Allow header")
+            converted = WrongMethod("this path does not take that method", fix="see the Allow header")
         case HTTPException():  # FastAPI could not read the body
             converted = Refused("the body is not JSON", field="body", fix=_JSON_FIX)
         case _:

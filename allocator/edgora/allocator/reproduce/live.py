@@ -11,8 +11,9 @@ from typing import Literal
 import msgspec
 
 from edgora.allocator.learn.problem import Statistic
+from edgora.foundation.wording import three_digits
 
-__all__ = ["LiveFigure", "LiveRow", "Trend", "format_number"]
+__all__ = ["LiveFigure", "LiveRow", "Trend"]
 
 Trend = Literal["rises", "falls", ""]
 
@@ -93,13 +94,4 @@ class LiveFigure(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 def _format_range(means: Sequence[float]) -> str:
     """Format the range of the means as "MIN to MAX", or as one number if both ends print the same."""
-    return " to ".join(dict.fromkeys((format_number(min(means)), format_number(max(means)))))
-
-
-def format_number(value: float) -> str:
-    """Format a number for a table.
-
-    A magnitude of 100 or more is rounded to an integer with thousands separators. A smaller one gets up to three
-    significant digits, with an exponent if it is below 0.0001.
-    """
-    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
+    return " to ".join(dict.fromkeys((three_digits(min(means)), three_digits(max(means)))))

@@ -13,10 +13,10 @@ import msgspec
 
 from edgora.allocator.learn.problem import Statistic
 from edgora.allocator.reproduce.item import Document, all_items
-from edgora.allocator.reproduce.live import LiveFigure, format_number
+from edgora.allocator.reproduce.live import LiveFigure
 from edgora.allocator.reproduce.verdict import listed
 from edgora.foundation.decoding import prepared
-from edgora.foundation.wording import format_ms
+from edgora.foundation.wording import format_ms, three_digits
 
 __all__ = ["VERDICTS", "main", "page"]
 
@@ -150,7 +150,7 @@ def _cell(value: Statistic | None) -> str:
     if value is None:
         return "-"
     # `high` is the upper end of the 95 % confidence interval. A single seed gives none.
-    return format_number(value.mean) + ("" if value.high is None else f" ± {format_number(value.high - value.mean)}")
+    return three_digits(value.mean) + ("" if value.high is None else f" ± {three_digits(value.high - value.mean)}")
 
 
 def main(arguments: list[str]) -> int:

@@ -12,6 +12,7 @@ from edgora.cli.options import Workers
 from edgora.cli.output import NOT_ON_WINDOWS, CommandResult, build_table, cli_command, progress
 from edgora.cli.research.allocate import PAPER_NAMES
 from edgora.foundation.systems import IS_WINDOWS
+from edgora.foundation.wording import three_digits
 from edgora.wire.errors import Refused
 
 if TYPE_CHECKING:
@@ -100,7 +101,6 @@ def reproduce(
 
 
 def _reproduce_live(items: list[str], out: Path, setting: "Setting") -> CommandResult:
-    from edgora.allocator.reproduce.live import format_number
     from edgora.lab.experiments.live_figures import measure_figure
 
     results = []
@@ -111,8 +111,7 @@ def _reproduce_live(items: list[str], out: Path, setting: "Setting") -> CommandR
     for live in results:
         parts.append(f"{live.item}: {live.summary()}")
         rows = [
-            (row.at, *("-" if value is None else format_number(value.mean) for value in row.values))
-            for row in live.rows
+            (row.at, *("-" if value is None else three_digits(value.mean) for value in row.values)) for row in live.rows
         ]
         if rows:  # `across` names the varied parameter; `differs` says how the live setup differs from the paper's
             parts += [build_table(live.item, [live.across, *live.columns], rows), live.differs, *live.problems]

@@ -281,6 +281,10 @@ def _check_primary(statuses: Mapping[str, rest.Status]) -> list[Finding]:
     return []
 
 
+async def _get(http: httpx2.AsyncClient, url: str, kind: type[T]) -> T:
+    return msgspec.json.decode((await http.get(url)).content, type=prepared(kind))
+
+
 async def _check_clock(http: httpx2.AsyncClient, url: str) -> Finding:
     """The node reads its clock at an unknown moment of the round trip, so only a time outside of it shows an error.
 
@@ -306,7 +310,7 @@ async def _check_node(http: httpx2.AsyncClient, url: str, statuses: dict[str, re
             refusal = error_from_response(reply.status_code, reply.content, "GET /v1/info")
             return [Finding(f"node {url}", "bad", refusal.detail, refusal.fix or "check the URL, or look into its log")]
         info = msgspec.json.decode(reply.content, type=prepared(rest.Info))
-        status = msgspec.json.decode((await http.get(f"{url}/v1/status")).content, type=prepared(rest.Status))
+        status = await _get(http, f"{url}/v1/status", rest.Status)
         clock = await _check_clock(http, url)
     except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError) as error:
         reason = describe(error)
@@ -334,8 +338,7 @@ async def _check_node(http: httpx2.AsyncClient, url: str, statuses: dict[str, re
 async def _check_openness(http: httpx2.AsyncClient, url: str) -> Finding:
     fix = "to choose the sellers, a quorum runs `edgora consortium sellers --remove anybody --home HOME`"
     try:
-        reply = await http.get(f"{url}/v1/consortium")
-        decided = msgspec.json.decode(reply.content, type=prepared(rest.Consortium))
+        decided = await _get(http, f"{url}/v1/consortium", rest.Consortium)
     except (httpx2.HTTPError, msgspec.DecodeError) as error:
         return Finding("sellers", "warn", f"{url} does not say who may sell: {describe(error)}", "ask again")
     if decided.anybody.allowed:
@@ -346,10 +349,8 @@ async def _check_openness(http: httpx2.AsyncClient, url: str) -> Finding:
 async def _check_servers(http: httpx2.AsyncClient, url: str, asked: set[int]) -> list[Finding]:
     """Check the ledger's list of servers. Those in `asked` have said themselves whether they sell."""
     try:
-        info = msgspec.json.decode((await http.get(f"{url}/v1/info")).content, type=prepared(rest.Info))
-        servers = msgspec.json.decode(
-            (await http.get(f"{url}/v1/servers")).content, type=prepared(rest.ServerList)
-        ).items
+        info = await _get(http, f"{url}/v1/info", rest.Info)
+        servers = (await _get(http, f"{url}/v1/servers", rest.ServerList)).items
     except (httpx2.HTTPError, msgspec.DecodeError) as error:
         return [Finding("classes", "warn", f"{url} does not list its servers: {describe(error)}", "ask again")]
     if rules_trouble(info.rules.version):  # the check of each node says so, and no server works meanwhile
@@ -372,15 +373,11 @@ async def find_validators(founders: Sequence[tuple[str, str]], own_url: str = ""
     Founders may have moved or left since their documents gave `founders`. Those fill in for what no node says.
     """
     async with async_http_client(timeout=3.0) as http:
-
-        async def get(url: str, kind: type[T]) -> T:
-            return msgspec.json.decode((await http.get(url)).content, type=prepared(kind))
-
         for url in filter(None, dict.fromkeys([own_url, *(url for url, _ in founders)])):
             try:
-                members = (await get(f"{url}/v1/joining", rest.Joining)).members
-                servers = (await get(f"{url}/v1/servers", rest.ServerList)).items
-                voters = (await get(f"{url}/v1/status", rest.Status)).voters[:MAX_SERVERS]
+                members = (await _get(http, f"{url}/v1/joining", rest.Joining)).members
+                servers = (await _get(http, f"{url}/v1/servers", rest.ServerList)).items
+                voters = (await _get(http, f"{url}/v1/status", rest.Status)).voters[:MAX_SERVERS]
             except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError, UnicodeDecodeError):
                 continue
             urls, links = ({i: founder[part] for i, founder in enumerate(founders)} for part in (0, 1))

@@ -26,7 +26,7 @@ from edgora.allocator.baas.reproduction.trial import (
     sign,
 )
 from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Setting, Spread, plot_lines, spread
-from edgora.allocator.reproduce.verdict import Finding, all_of, assess, exceeds, grade, unless_short
+from edgora.allocator.reproduce.verdict import Finding, all_of, assess, exceeds, grade, listed, unless_short
 from edgora.contracts import gas_table
 from edgora.gas.paper_trading import measure_paper_trading
 
@@ -152,16 +152,12 @@ def _paper(**settings: object) -> Params:
 def _standing(leads: Mapping[str, Spread], phrases: Mapping[int, str] = _LEVELS) -> str:
     """Say where double DQN stands, such as "higher than Q-learning and level with DQN"."""
     groups = {words: [name for name, lead in leads.items() if sign(lead) == level] for level, words in phrases.items()}
-    parts = [f"{words} {_listed(names)}" for words, names in groups.items() if names]
-    return ", and ".join(parts) if len(parts) == 2 else _listed(parts)
+    parts = [f"{words} {listed(names)}" for words, names in groups.items() if names]
+    return ", and ".join(parts) if len(parts) == 2 else listed(parts)
 
 
 def _wins(leads: Iterable[Spread]) -> list[bool]:
     return [sign(lead) > 0 for lead in leads]
-
-
-def _listed(words: Sequence[str]) -> str:
-    return " and ".join(filter(None, (", ".join(words[:-1]), words[-1])))
 
 
 def _lead_rows(leads: Mapping[str, Spread], what: str, paper: str = "above 0") -> list[Comparison]:
