@@ -116,19 +116,12 @@ class ConvexProgram:
     equilibration, which loses precision in such cones, and takes shorter steps, because long ones sometimes stall. If
     it still stalls, the solve is retried with other step lengths. `SolveResult.attempts` counts the tries.
 
-    `refined` keeps Clarabel's iterative refinement, which is otherwise on only for a `careful` program.
-
     `squares` adds a cost to the objective: the sum of weight * variable^2 for each pair, whose weights are
     parameters. Written into the objective, it would cost cvxpy a dense matrix of all variables by all parameters.
     """
 
     def __init__(
-        self,
-        problem: cp.Problem,
-        *,
-        squares: Sequence[tuple[cp.Expression, cp.Variable]] = (),
-        careful: bool = False,
-        refined: bool = False,
+        self, problem: cp.Problem, *, squares: Sequence[tuple[cp.Expression, cp.Variable]] = (), careful: bool = False
     ) -> None:
         assert problem.is_dpp(), "the program is not disciplined in its parameters"
         self._sign = -1.0 if isinstance(problem.objective, cp.Maximize) else 1.0
@@ -138,7 +131,6 @@ class ConvexProgram:
         objective = type(problem.objective)(problem.objective.expr + self._sign * cost)
         self.problem: Any = cp.Problem(objective, problem.constraints)
         self._careful = careful
-        self._refined = refined
         self._parameters = {parameter.name(): parameter for parameter in self.problem.parameters()}
         self._is_kept = max(map(_longest_product, (problem.objective, *problem.constraints))) <= _LONGEST_KEPT_PRODUCT
         """Whether the program is compiled once for all values of its parameters, and not for each solve."""
@@ -171,8 +163,6 @@ class ConvexProgram:
                 # The limit stays positive, because SCS takes 0 for no limit.
                 left_s = None if time_limit_s is None else max(began + time_limit_s - time.monotonic(), 1e-9)
                 options = _options(solver, tolerance, left_s, step)
-                if self._refined:
-                    options.pop("iterative_refinement_enable", None)
                 if max_iter and solver != "mosek":
                     options["max_iters" if solver == "scs" else "max_iter"] = max_iter
                 raw = chain.solve_via_data(self.problem, data, solver_opts=options)

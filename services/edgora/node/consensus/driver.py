@@ -37,7 +37,6 @@ from edgora.ledger.effects import (
     Send,
     TimerFired,
     ViewLeft,
-    VotingStatus,
 )
 from edgora.ledger.progress.status import ReplicaStatus
 from edgora.node.consensus.driver_threads import SignatureChecks, StoreJob, StoreWriter
@@ -112,7 +111,6 @@ class Driver:
         log: Log,
         store: BlockStore,
         on_alarm: Callable[[str], None],
-        on_voting_status: Callable[[VotingStatus], None] = lambda _: None,
         check_threads: int = 2,
         registration_of: Callable[[int], Registration | None] = lambda _: None,
         on_decision: Callable[[Effects], None] = lambda _: None,
@@ -121,11 +119,11 @@ class Driver:
         """`on_alarm` is called with the reason when the replica stops voting permanently. It should dump the state.
 
         `on_decision` is called with a step's effects when the replica begins or ceases to vote, and must persist that before
-        it returns. `on_voting_status` gets only the status. `registration_of` says which servers may follow the ledger.
+        it returns. `registration_of` says which servers may follow the ledger.
         `on_term` gets each epoch's validators once they are decided.
         """
         self._core, self._clock, self._transport, self._log = core, clock, transport, log
-        self._on_alarm, self._on_voting_status, self._on_decision = on_alarm, on_voting_status, on_decision
+        self._on_alarm, self._on_decision = on_alarm, on_decision
         self._on_term = on_term
         self.failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         """A future that raises the error that stopped the driver. `stop` cancels it."""
@@ -347,7 +345,6 @@ class Driver:
         self._want_sync |= effects.sync
         if effects.voting_status is not None:
             self._on_decision(effects)
-            self._on_voting_status(effects.voting_status)
         for member in effects.members:
             self.later_members.add(member.server)
             if member.link_key:  # a founder keeps its link, even if the application does not know the key
