@@ -168,7 +168,7 @@ def _names_our_columns(text: str) -> bool:
 
 
 def _is_matrix(rows: Sequence[object]) -> bool:
-    return bool(rows) and isinstance(rows[0], list | LongList)
+    return bool(rows) and isinstance(rows[0], list | LongList | np.ndarray)
 
 
 def _array(name: str, values: Any, limits: tuple[float, float], *shape: int) -> Floats:

@@ -58,15 +58,21 @@ def test_values_keep_their_order_over_many_pieces():
 def test_large_rows_and_integers_of_64_bits_are_read():
     numbers = np.arange(18_000).reshape(2, 9_000)
     assert (read(json.dumps(numbers.tolist()).encode(), "int32") == numbers).all()
-    numbers = [*range(3_000), 2**64 - 1, 5]
+    numbers = [*range(9_000), 2**64 - 1, *range(9_000)]
     assert read(json.dumps(numbers).encode(), "uint64").tolist() == numbers
-    assert read(b"[0.5,%d]" % 2**70, "float64").tolist() == [0.5, 2.0**70]
+    assert read(b"[%b%d,0.1]" % (b"0.5," * 9_000, 2**70), "float64").tolist() == [0.5] * 9_000 + [2.0**70, 0.1]
 
 
 @pytest.mark.parametrize("number", [b"1e999", b"1e" + b"9" * 30, b"9" * 5_000], ids=len)
-def test_an_endless_number_is_refused(number):
+@pytest.mark.parametrize("first", [1, 2**64])
+def test_an_endless_number_is_refused(first, number):
     with pytest.raises(Refused, match="'x'"):
-        read(b"[%b%b]" % (b"1," * 3_000, number), "float64")
+        read(b"[%d,%b%b]" % (first, b"1," * 20_000, number), "float64")
+
+
+def test_one_of_many_texts_may_be_far_longer():
+    texts = ["a"] * 3_000 + ["b, " * 50_000, "c"]
+    assert read(json.dumps(texts).encode(), "str").tolist() == texts
 
 
 @given(st.lists(st.text('[]{},"\\ é'), max_size=6), st.integers(PIECE_BYTES - 30, PIECE_BYTES))
@@ -101,6 +107,8 @@ WRONG = {
     "one wide text": (as_file(matmul), '{"b":1,"a":"😀'.encode(), b"a", b'"}'),
     "wide lines and a wrong end": (as_file(matmul), '{"b":"😀",\r\n"a":'.encode(), b"         \r\n", b"]"),
     "objects": (as_tensors("float32", None), b'{"x":[', b"{},", b"{}]}"),
+    "a large last row": (as_tensors("float32", None), b'{"x":[' + b"[]," * 3_000 + b"[", b"[],", b"[]]]}"),
+    "a long last name": (as_tensors("float32"), b'{"x":[' + b"1," * 70_000 + b'{"', b"a", b'":[[[[[[[[[1]]]]]]]]]}]}'),
     "members": (as_tensors("float32", None), b"{", b'"a":1,', b'"x":1}'),
     "nesting": (as_tensors("float32", None), b'{"x":[' + b"1," * 40, b"[[", b"]}"),
     "rows of matmul": (as_file(matmul), b'{"b":[[1]],"a":[', b"[1],", b"[1]]}"),

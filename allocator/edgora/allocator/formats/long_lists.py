@@ -1,14 +1,15 @@
 """Decodes a large instance or solution, so that a wrong one is refused before its values fill the memory.
 
 An instance may have millions of numbers, so their count alone cannot refuse it. As Python's objects they would take up
-to 30 times the memory of their text. A `LongList` keeps the text instead, and numpy reads it into 8 bytes for a number.
+to 30 times the memory of their text. A `LongList` keeps the text instead, and 8 bytes for each number.
 """
 
-import math
+import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
+from functools import cached_property
 from itertools import chain, islice
-from types import UnionType
+from types import GenericAlias, UnionType
 from typing import Any, Union, cast, get_args, get_origin
 
 import msgspec
@@ -17,15 +18,20 @@ from msgspec import Raw
 
 from edgora.allocator.formats.arrays import Floats
 from edgora.foundation.decoding import prepared
-from edgora.wire.encoding.large_json import LONG_TEXT, PIECE_BYTES, decode_part, is_array, is_object, members, pieces
+from edgora.wire.encoding.json_arrays import pieces, to_array
+from edgora.wire.encoding.large_json import LONG_TEXT, PIECE_BYTES, is_array, is_object, members
 from edgora.wire.errors import TooLarge
 
 __all__ = ["LongList", "decode_in_pieces", "refuse_long_names"]
 
+_AXES: Mapping[Any, set[int]] = {float: {1}, list[float]: {2}, float | list[float]: {1, 2}}
+"""By the type of the items of a list of floats, which one reading both checks and converts."""
+_ERROR_PLACE = re.compile(r"(?s)(?P<detail>.*?)(?: - at `\$(?:\[(?P<index>\d+)\])?(?P<rest>[^`]*)`)?")
+
 
 def decode_in_pieces(text: bytes, kind: Any) -> Any:
-    """Decode UTF-8 as msgspec does, with the same errors. But a long list is a `LongList`, and a large mapping is empty."""
-    return _decode(msgspec.json.decode(text, type=prepared(Raw)), kind, "$")
+    """Decode UTF-8 as msgspec does. But a long list is a `LongList`, and a large mapping is empty."""
+    return _decode(msgspec.json.decode(text, type=prepared(Raw)), kind)
 
 
 def refuse_long_names(text: bytes, decode: Callable[[bytes], object]) -> None:
@@ -48,75 +54,71 @@ def _shortened(value: Raw) -> object:
 
 
 class LongList:
-    """A list whose items all have their type, and are decoded anew whenever they are read."""
+    """A list whose items all have their type. Floats are kept in an array, and other items are decoded at each use."""
 
-    def __init__(self, value: Raw, item_kind: Any, path: str) -> None:
-        """Raises msgspec.ValidationError, whose place begins with `path`."""
-        self._value, self._item_kind, self._path, self._length = value, item_kind, path, 0
-        self._long_rows: dict[int, LongList] = {}
-        """By index. Any other item would take too much memory."""
-        for items in self._pieces():
-            if isinstance(items[0], LongList):
-                self._long_rows[self._length] = items[0]
-            self._length += len(items)
+    def __init__(self, value: Raw, item_kind: Any) -> None:
+        """Raises msgspec.ValidationError."""
+        self._value, self._item_kind, self._is_floats = value, item_kind, False
+        with suppress(ValueError, ArithmeticError, msgspec.ValidationError):  # `_pieces` is slower, but names the place
+            fits = item_kind in _AXES and self._numbers.ndim in _AXES[item_kind]
+            self._is_floats = fits and bool(np.isfinite(self._numbers).all())
+        self._length = len(self._numbers) if self._is_floats else sum(map(len, self._pieces()))
 
     def __len__(self) -> int:
         return self._length
 
     def __iter__(self) -> Iterator[Any]:
-        return chain.from_iterable(self._pieces())
+        return iter(self._numbers) if self._is_floats else chain.from_iterable(self._pieces())
 
     def __getitem__(self, index: int) -> Any:
         return next(islice(self, range(self._length)[index], None))
 
     def __array__(self, dtype: object = None, copy: object = None) -> Floats:
         """Raises ValueError unless all rows are equally long."""
-        shape: list[int] = []
-        first: Any = self
-        while isinstance(first, LongList | list):
-            shape.append(len(first))
-            first = next(iter(first), None)
-        if math.prod(shape) > len(self._value):  # the first row is far longer than the others
-            raise ValueError("the rows are not equally long")
-        self._fill(array := np.empty(shape))
-        return array
+        return self._numbers
 
-    def _fill(self, array: Floats) -> None:
-        if len(array) != self._length:
-            raise ValueError("the rows are not equally long")
-        end = 0
-        for items in self._pieces():
-            rows, end = array[end : end + len(items)], end + len(items)
-            if isinstance(items[0], LongList):
-                items[0]._fill(rows[0])  # noqa: SLF001 - a row is of this class too
-            elif (numbers := np.array(items, np.float64)).shape == rows.shape:
-                rows[:] = numbers
-            else:
-                raise ValueError("the rows are not equally long")
+    @cached_property
+    def _numbers(self) -> Floats:
+        return to_array(self._value, np.dtype(float))
 
     def _pieces(self) -> Iterator[list[Any]]:
-        index = 0
-        for piece in pieces(self._value, self._item_kind, self._path):
+        index, kind = 0, GenericAlias(list, self._item_kind)
+        for piece in pieces(self._value):
             if isinstance(piece, Raw):
-                yield [self._long_rows.get(index) or _decode(piece, self._item_kind, f"{self._path}[{index}]")]
+                with _inside(f"[{index}]"):
+                    items = [_decode(piece, self._item_kind)]
             else:
-                yield piece
-            index += 1 if isinstance(piece, Raw) else len(piece)
+                with _inside("", index):
+                    items = msgspec.convert(piece, prepared(kind))
+            yield items
+            index += len(items)
 
 
-def _decode(value: Raw, kind: Any, path: str) -> Any:
+def _decode(value: Raw, kind: Any) -> Any:
     if is_array(value) and (list_kind := _container(value, kind, (list, Sequence))):
-        return LongList(value, get_args(list_kind)[0], path)
+        return LongList(value, get_args(list_kind)[0])
     if len(value) <= PIECE_BYTES or not (is_object(value) and isinstance(kind, msgspec.StructMeta)):
-        return decode_part(value, kind, path)
+        return msgspec.json.decode(value, type=prepared(kind))
     given, long_lists = members(value), {}  # msgspec decodes the struct with its large members emptied
     for field in msgspec.structs.fields(cast("Any", kind)):
         member = given.get(name := field.encode_name, Raw())
         if is_array(member) and _container(member, field.type, (list, Sequence)):
-            given[name], long_lists[field.name] = Raw(b"[]"), _decode(member, field.type, f"{path}.{name}")
+            with _inside(f".{name}"):
+                given[name], long_lists[field.name] = Raw(b"[]"), _decode(member, field.type)
         elif is_object(member) and _container(member, field.type, (dict, Mapping)):
             given[name] = Raw(b"{}")
-    return msgspec.structs.replace(decode_part(msgspec.json.encode(given), kind, path), **long_lists)
+    return msgspec.structs.replace(msgspec.json.decode(msgspec.json.encode(given), type=prepared(kind)), **long_lists)
+
+
+@contextmanager
+def _inside(place: str, first_index: int = 0) -> Iterator[None]:
+    """Put `place` before the place that an error names, and count its first index from `first_index`."""
+    try:
+        yield
+    except msgspec.ValidationError as error:
+        detail, index, rest = cast("re.Match[str]", _ERROR_PLACE.fullmatch(str(error))).groups("")
+        place += f"[{first_index + int(index)}]" if index else ""
+        raise msgspec.ValidationError(f"{detail} - at `${place}{rest}`") from None
 
 
 def _container(value: Raw, kind: Any, origins: Collection[Any]) -> Any:

@@ -2,16 +2,14 @@
 
 Parsed, a value takes tens of times the memory of its text, and a parser stops all other threads until it is done. So a
 large body is either refused for its count of values, or read part by part. msgspec hands out the members of an object
-and the items of a short array unparsed, as `Raw`. It parses a long array in pieces, and only their ends are found here.
-ijson would spare us that, but it takes three to eight times as long for a table with short rows.
+and the items of a short array unparsed, as `Raw`. ijson reads long arrays, in `json_arrays`. It does not count values or
+levels, because it fails on some numbers that msgspec skips, and takes quadratic time for a long text.
 """
 
 import re
-from collections.abc import Iterator
 from contextlib import suppress
 from functools import cache
 from itertools import count
-from types import GenericAlias
 from typing import Any, Final
 
 import msgspec
@@ -28,12 +26,11 @@ __all__ = [
     "PIECE_BYTES",
     "check_count",
     "check_json_depth",
-    "decode_part",
     "few_items",
+    "has_many_values",
     "is_array",
     "is_object",
     "members",
-    "pieces",
     "too_deep",
 ]
 
@@ -42,7 +39,7 @@ LARGE_BYTES: Final = 10**6
 MOST_VALUES: Final = 2**16
 """Of a body, apart from its long arrays. No request that could be answered comes near it."""
 PIECE_BYTES: Final = 2**13
-"""A part of this size is parsed at once. With more short rows at a time, Python's garbage collector would run often."""
+"""A part of this size is parsed at once."""
 LONG_TEXT: Final = "(a very long text)"
 """It stands for a name that an error could not quote without many copies of the body."""
 MAX_DEPTH: Final = 32
@@ -53,12 +50,9 @@ _TO_SQUARE: Final = bytes.maketrans(b"{}", b"[]")
 _MOST_MEMBERS: Final = 1_024
 _FEW_ITEMS: Final = 2_048
 _NO_STRUCTURE: Final = bytes(set(range(256)) - set(b'[]{},"'))
-_ERROR_PLACE: Final = re.compile(r" - at `\$(?:\[(?P<index>\d+)\])?(?P<rest>[^`]*)`$")
-_DEPTH_STEPS: Final = bytes(((byte in b"[{") - (byte in b"]}")) % 256 for byte in range(256))
-_NEXT_ITEM: Final = re.compile(rb"\s*+[^\]]")
 
 
-def structure(text: bytes) -> bytes:
+def _structure(text: bytes) -> bytes:
     """Return the brackets and commas that are outside of texts."""
     if b"\\" in text:
         text = text.replace(b"\\\\", b"").replace(b'\\"', b"")
@@ -72,7 +66,7 @@ def structure(text: bytes) -> bytes:
 
 def check_json_depth(text: str | bytes, what: str, field: str) -> None:
     """Raise Refused for deep nesting. A RecursionError cannot be relied on: py_ecc raises Python's limit past the stack."""
-    brackets = structure(text.encode(errors="replace") if isinstance(text, str) else text).translate(_TO_SQUARE, b",")
+    brackets = _structure(text.encode(errors="replace") if isinstance(text, str) else text).translate(_TO_SQUARE, b",")
     for _ in range(MAX_DEPTH):
         brackets = b"".join([part.replace(b"[]", b"") for part in _BRACKETS_AT_ONCE.findall(brackets)])
     if brackets.count(b"[") > MAX_DEPTH:
@@ -85,8 +79,12 @@ def too_deep(what: str, field: str) -> Refused:
 
 def check_count(body: bytes, fix: str, what: str = "the body", field: str = "body") -> None:
     """Raise TooLarge if JSON has more than MOST_VALUES values."""
-    if _count_values(body) > MOST_VALUES and _count_values(structure(body)) > MOST_VALUES:
+    if has_many_values(body):
         raise TooLarge(f"{what} has more than {MOST_VALUES:,} values", field=field, fix=fix)
+
+
+def has_many_values(text: bytes) -> bool:
+    return _count_values(text) > MOST_VALUES and _count_values(_structure(text)) > MOST_VALUES
 
 
 def _count_values(text: bytes) -> int:
@@ -133,51 +131,3 @@ def _short_array() -> Any:
     """msgspec gives up at the first item that a struct has no field for. It would build a list to its end."""
     fields = [(f"item{index}", Raw, Raw()) for index in range(_FEW_ITEMS)]
     return msgspec.defstruct("ShortArray", fields, array_like=True, forbid_unknown_fields=True)
-
-
-def pieces(array: Raw, item_kind: Any = Any, path: str = "$") -> Iterator[list[Any] | Raw]:
-    """Yield the items of an array in order: a large one alone and unparsed, and the others decoded, in lists.
-
-    Raises msgspec.ValidationError, whose place begins with `path`. This needs numpy.
-    """
-    rest, index, kind = memoryview(array)[1:], 0, GenericAlias(list, item_kind)
-    while _NEXT_ITEM.match(rest):
-        if end := _end_of_items(bytes(rest[:PIECE_BYTES])):
-            yield (items := decode_part(b"[%b]" % bytes(rest[:end]), kind, path, index))
-            index += len(items)
-        else:
-            yield msgspec.json.decode(rest[: (end := _end_of_value(rest))], type=prepared(Raw))
-            index += 1
-        rest = rest[end + 1 :]
-
-
-def _end_of_items(text: bytes) -> int:
-    """Return the place of the last comma or bracket that ends an item, or 0. `text` begins where an item does."""
-    import numpy as np
-
-    text = text.replace(b"\\\\", b"__").replace(b'\\"', b"__") if b"\\" in text else text
-    marks = np.frombuffer(text, np.uint8)
-    is_outside = ~np.logical_xor.accumulate(marks == ord('"')) if b'"' in text else True
-    depths = np.cumsum(np.frombuffer(text.translate(_DEPTH_STEPS), np.int8) * is_outside, dtype=np.int8)
-    return int(np.flatnonzero((depths < 0) | (depths == 0) & (marks == ord(",")) & is_outside).max(initial=0))
-
-
-def _end_of_value(text: memoryview) -> int:
-    """Return the place of the first mark after the value with which a text begins. msgspec's error tells it."""
-    try:
-        msgspec.json.decode(text, type=prepared(Raw))
-    except msgspec.DecodeError as error:
-        return int(re.findall(r"\d+", str(error))[-1]) - 1
-    return len(text)
-
-
-def decode_part(text: bytes | Raw, kind: Any, path: str, first_index: int = 0) -> Any:
-    """Decode the part of a document that lies at `path`. An error names its place from the document's start."""
-    try:
-        return msgspec.json.decode(text, type=prepared(kind))
-    except msgspec.ValidationError as error:
-        message = str(error)
-    if place := _ERROR_PLACE.search(message):
-        index = "" if place["index"] is None else f"[{first_index + int(place['index'])}]"
-        message, path = message[: place.start()], f"{path}{index}{place['rest']}"
-    raise msgspec.ValidationError(message if path == "$" else f"{message} - at `{path}`")
