@@ -11,8 +11,6 @@ from typing import TYPE_CHECKING
 from edgora.foundation.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from edgora.allocator.registry import solve
+    from edgora.allocator.registry import solve as solve
 else:
     __getattr__, __dir__ = lazy_exports(globals())
-
-__all__ = ["solve"]

@@ -12,8 +12,8 @@ __all__ = ["lazy_exports"]
 def lazy_exports(namespace: dict[str, Any]) -> tuple[Callable[[str], object], Callable[[], list[str]]]:
     """Return `__getattr__` and `__dir__` for the module with these globals.
 
-    Its imports under `if TYPE_CHECKING` say where each name is. Call this under the `else`: a type checker that saw a
-    `__getattr__` would accept any misspelt name.
+    Its imports under `if TYPE_CHECKING` are the one list of its names, and `NAME as NAME` tells type checkers to export
+    them. Call this under the `else`: a type checker that saw a `__getattr__` would accept any misspelt name.
     """
 
     @cache
@@ -25,10 +25,12 @@ def lazy_exports(namespace: dict[str, Any]) -> tuple[Callable[[str], object], Ca
         }
 
     def find(name: str) -> object:
-        if name in namespace["__all__"]:
+        if name == "__all__":
+            return sorted(homes(), key=lambda each: (not each.isupper(), each))  # constants first
+        if name in homes():
             return namespace.setdefault(name, getattr(import_module(homes()[name]), name))
         if (submodule := f"{namespace['__name__']}.{name}") in homes().values():
             return import_module(submodule)
         raise AttributeError(f"module {namespace['__name__']!r} has no attribute {name!r}")
 
-    return find, lambda: sorted({*namespace, *namespace["__all__"]})
+    return find, lambda: sorted({*namespace, *homes()})

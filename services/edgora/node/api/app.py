@@ -68,7 +68,7 @@ _BODY_ERRORS = (408,)
 @cache
 def prepare_schemas() -> None:
     """Cache the pydantic schema of each REST resource on its class. Otherwise every route would rebuild it."""
-    for resource in (getattr(rest, name) for name in rest.__all__):
+    for resource in (getattr(rest, name) for name in dir(rest)):
         if isinstance(resource, type) and is_dataclass(resource):
             setattr(resource, "__pydantic_core_schema__", TypeAdapter(resource).core_schema)  # noqa: B010 - for mypy
 

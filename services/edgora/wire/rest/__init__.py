@@ -138,319 +138,161 @@ from typing import TYPE_CHECKING
 
 from edgora.foundation.lazy_exports import lazy_exports
 
-__all__ = [
-    "MAX_INSTANCE_CHARS",
-    "MAX_REPORTED",
-    "Account",
-    "Advert",
-    "Allocation",
-    "AllocationPage",
-    "Alternative",
-    "Audit",
-    "AuditPage",
-    "Batch",
-    "BatchPage",
-    "Block",
-    "BlockPage",
-    "BlockPhases",
-    "BlockSummary",
-    "CancelOrder",
-    "ChainTx",
-    "Checkpoint",
-    "CheckpointList",
-    "Choice",
-    "ConsensusParams",
-    "Consortium",
-    "Contract",
-    "ContractCall",
-    "ContractEvent",
-    "ContractMoney",
-    "ContractUse",
-    "Credit",
-    "Credits",
-    "Decision",
-    "DecisionInstance",
-    "DecisionPage",
-    "EpochInfo",
-    "Event",
-    "EvidenceItem",
-    "EvidenceList",
-    "Exit",
-    "ExitOrder",
-    "FaucetOrder",
-    "FaucetReceipt",
-    "FleetReport",
-    "FollowedChoice",
-    "FunctionUse",
-    "Grant",
-    "GrantsProposal",
-    "Header",
-    "HeaderList",
-    "Health",
-    "HeldEvidence",
-    "Hex",
-    "Hex20",
-    "Hex32",
-    "Hex65",
-    "Info",
-    "InputUpload",
-    "Installation",
-    "Joining",
-    "JweEnvelope",
-    "JweRecipient",
-    "JweRecipientHeader",
-    "Kernel",
-    "KernelPage",
-    "KeyDocument",
-    "Lane",
-    "LedgerLevel",
-    "LieOrder",
-    "Limits",
-    "LongOfferPart",
-    "MarketParams",
-    "Match",
-    "Matches",
-    "Membership",
-    "Miner",
-    "Module",
-    "MoveOrder",
-    "NextValidators",
-    "OfferBody",
-    "OfferFile",
-    "OwnModel",
-    "Pair",
-    "Paper",
-    "PaperPage",
-    "PaperPart",
-    "Payment",
-    "Payments",
-    "Permit",
-    "PhaseMark",
-    "Placement",
-    "Position",
-    "PositionList",
-    "PositionReport",
-    "Preference",
-    "Problem",
-    "Proof",
-    "Proposal",
-    "ReasonBody",
-    "Receipt",
-    "RefuteOrder",
-    "Reputation",
-    "Result",
-    "Rules",
-    "Runtime",
-    "SealedResult",
-    "SellerPermit",
-    "Server",
-    "ServerList",
-    "SkippedRound",
-    "StateValue",
-    "Status",
-    "StoredFile",
-    "StoredInput",
-    "Tally",
-    "TallyPoint",
-    "TariffTerm",
-    "Task",
-    "TaskAccepted",
-    "TaskDelivery",
-    "TaskEvidence",
-    "TaskLimits",
-    "TaskPage",
-    "TaskProgress",
-    "TaskProofs",
-    "TaskStateName",
-    "TaskSubmission",
-    "Terms",
-    "Tolerance",
-    "Totals",
-    "Transfer",
-    "TransferPage",
-    "Tx",
-    "TxOrder",
-    "TxOrders",
-    "TxOutcome",
-    "TxOutcomes",
-    "TxStatus",
-    "Upgrade",
-    "Validator",
-    "ViewHistory",
-    "ViewStep",
-    "Voter",
-    "Voucher",
-    "VoucherBody",
-    "WaitLevel",
-    "WalletPermit",
-    "Wei",
-    "Why",
-    "WorkPage",
-    "WorkRound",
-    "evidence_body",
-    "limits_body",
-    "offer_body",
-    "offer_of",
-    "terms_body",
-    "terms_of",
-    "tolerance_of",
-]
-
 if TYPE_CHECKING:
-    from edgora.wire.rest.consortium import Consortium, Permit, Preference, SellerPermit, WalletPermit
-    from edgora.wire.rest.contract import Contract, TaskEvidence, evidence_body
-    from edgora.wire.rest.development import (
-        FaucetOrder,
-        FaucetReceipt,
-        LieOrder,
-        PaperPart,
-        Position,
-        PositionList,
-        PositionReport,
-    )
-    from edgora.wire.rest.explorer import (
-        Audit,
-        AuditPage,
-        ChainTx,
-        ContractCall,
-        ContractEvent,
-        ContractMoney,
-        ContractUse,
-        FunctionUse,
-        Match,
-        Matches,
-        Payment,
-        Payments,
-        Totals,
-        Transfer,
-        TransferPage,
-    )
-    from edgora.wire.rest.files import StoredFile
-    from edgora.wire.rest.joining import Joining
-    from edgora.wire.rest.kernels import Kernel, KernelPage
-    from edgora.wire.rest.ledger import (
-        Block,
-        BlockPage,
-        BlockPhases,
-        BlockSummary,
-        Checkpoint,
-        CheckpointList,
-        EpochInfo,
-        EvidenceItem,
-        EvidenceList,
-        Header,
-        HeaderList,
-        Health,
-        HeldEvidence,
-        PhaseMark,
-        Proof,
-        Receipt,
-        StateValue,
-        Status,
-        Tx,
-        TxOrder,
-        TxOrders,
-        TxOutcome,
-        TxOutcomes,
-        TxStatus,
-        ViewHistory,
-        ViewStep,
-        Voter,
-    )
-    from edgora.wire.rest.market import (
-        Allocation,
-        AllocationPage,
-        Alternative,
-        Batch,
-        BatchPage,
-        Choice,
-        Event,
-        Pair,
-        Proposal,
-        SkippedRound,
-    )
-    from edgora.wire.rest.offers import limits_body, offer_body, offer_of, terms_body, terms_of
-    from edgora.wire.rest.papers import (
-        MAX_INSTANCE_CHARS,
-        MAX_REPORTED,
-        Credit,
-        Credits,
-        Decision,
-        DecisionInstance,
-        DecisionPage,
-        FleetReport,
-        FollowedChoice,
-        Paper,
-        PaperPage,
-        Placement,
-        Tally,
-        TallyPoint,
-    )
-    from edgora.wire.rest.platform import (
-        Account,
-        Advert,
-        ConsensusParams,
-        Exit,
-        ExitOrder,
-        Info,
-        Installation,
-        KeyDocument,
-        Lane,
-        Limits,
-        MarketParams,
-        Membership,
-        MoveOrder,
-        NextValidators,
-        OwnModel,
-        Reputation,
-        Rules,
-        Runtime,
-        Server,
-        ServerList,
-        TariffTerm,
-        TaskLimits,
-        Terms,
-        Upgrade,
-        Validator,
-        Voucher,
-    )
-    from edgora.wire.rest.shapes import (
-        Hex,
-        Hex20,
-        Hex32,
-        Hex65,
-        JweEnvelope,
-        JweRecipient,
-        JweRecipientHeader,
-        LedgerLevel,
-        LongOfferPart,
-        OfferBody,
-        OfferFile,
-        Problem,
-        ReasonBody,
-        TaskStateName,
-        VoucherBody,
-        WaitLevel,
-        Wei,
-    )
-    from edgora.wire.rest.tasks import (
-        CancelOrder,
-        InputUpload,
-        Module,
-        RefuteOrder,
-        Result,
-        SealedResult,
-        StoredInput,
-        Task,
-        TaskAccepted,
-        TaskDelivery,
-        TaskPage,
-        TaskProgress,
-        TaskProofs,
-        TaskSubmission,
-        Why,
-    )
-    from edgora.wire.rest.tolerance import Tolerance, tolerance_of
-    from edgora.wire.rest.work import Grant, GrantsProposal, Miner, WorkPage, WorkRound
+    from edgora.wire.rest.consortium import Consortium as Consortium
+    from edgora.wire.rest.consortium import Permit as Permit
+    from edgora.wire.rest.consortium import Preference as Preference
+    from edgora.wire.rest.consortium import SellerPermit as SellerPermit
+    from edgora.wire.rest.consortium import WalletPermit as WalletPermit
+    from edgora.wire.rest.contract import Contract as Contract
+    from edgora.wire.rest.contract import TaskEvidence as TaskEvidence
+    from edgora.wire.rest.contract import evidence_body as evidence_body
+    from edgora.wire.rest.development import FaucetOrder as FaucetOrder
+    from edgora.wire.rest.development import FaucetReceipt as FaucetReceipt
+    from edgora.wire.rest.development import LieOrder as LieOrder
+    from edgora.wire.rest.development import PaperPart as PaperPart
+    from edgora.wire.rest.development import Position as Position
+    from edgora.wire.rest.development import PositionList as PositionList
+    from edgora.wire.rest.development import PositionReport as PositionReport
+    from edgora.wire.rest.explorer import Audit as Audit
+    from edgora.wire.rest.explorer import AuditPage as AuditPage
+    from edgora.wire.rest.explorer import ChainTx as ChainTx
+    from edgora.wire.rest.explorer import ContractCall as ContractCall
+    from edgora.wire.rest.explorer import ContractEvent as ContractEvent
+    from edgora.wire.rest.explorer import ContractMoney as ContractMoney
+    from edgora.wire.rest.explorer import ContractUse as ContractUse
+    from edgora.wire.rest.explorer import FunctionUse as FunctionUse
+    from edgora.wire.rest.explorer import Match as Match
+    from edgora.wire.rest.explorer import Matches as Matches
+    from edgora.wire.rest.explorer import Payment as Payment
+    from edgora.wire.rest.explorer import Payments as Payments
+    from edgora.wire.rest.explorer import Totals as Totals
+    from edgora.wire.rest.explorer import Transfer as Transfer
+    from edgora.wire.rest.explorer import TransferPage as TransferPage
+    from edgora.wire.rest.files import StoredFile as StoredFile
+    from edgora.wire.rest.joining import Joining as Joining
+    from edgora.wire.rest.kernels import Kernel as Kernel
+    from edgora.wire.rest.kernels import KernelPage as KernelPage
+    from edgora.wire.rest.ledger import Block as Block
+    from edgora.wire.rest.ledger import BlockPage as BlockPage
+    from edgora.wire.rest.ledger import BlockPhases as BlockPhases
+    from edgora.wire.rest.ledger import BlockSummary as BlockSummary
+    from edgora.wire.rest.ledger import Checkpoint as Checkpoint
+    from edgora.wire.rest.ledger import CheckpointList as CheckpointList
+    from edgora.wire.rest.ledger import EpochInfo as EpochInfo
+    from edgora.wire.rest.ledger import EvidenceItem as EvidenceItem
+    from edgora.wire.rest.ledger import EvidenceList as EvidenceList
+    from edgora.wire.rest.ledger import Header as Header
+    from edgora.wire.rest.ledger import HeaderList as HeaderList
+    from edgora.wire.rest.ledger import Health as Health
+    from edgora.wire.rest.ledger import HeldEvidence as HeldEvidence
+    from edgora.wire.rest.ledger import PhaseMark as PhaseMark
+    from edgora.wire.rest.ledger import Proof as Proof
+    from edgora.wire.rest.ledger import Receipt as Receipt
+    from edgora.wire.rest.ledger import StateValue as StateValue
+    from edgora.wire.rest.ledger import Status as Status
+    from edgora.wire.rest.ledger import Tx as Tx
+    from edgora.wire.rest.ledger import TxOrder as TxOrder
+    from edgora.wire.rest.ledger import TxOrders as TxOrders
+    from edgora.wire.rest.ledger import TxOutcome as TxOutcome
+    from edgora.wire.rest.ledger import TxOutcomes as TxOutcomes
+    from edgora.wire.rest.ledger import TxStatus as TxStatus
+    from edgora.wire.rest.ledger import ViewHistory as ViewHistory
+    from edgora.wire.rest.ledger import ViewStep as ViewStep
+    from edgora.wire.rest.ledger import Voter as Voter
+    from edgora.wire.rest.market import Allocation as Allocation
+    from edgora.wire.rest.market import AllocationPage as AllocationPage
+    from edgora.wire.rest.market import Alternative as Alternative
+    from edgora.wire.rest.market import Batch as Batch
+    from edgora.wire.rest.market import BatchPage as BatchPage
+    from edgora.wire.rest.market import Choice as Choice
+    from edgora.wire.rest.market import Event as Event
+    from edgora.wire.rest.market import Pair as Pair
+    from edgora.wire.rest.market import Proposal as Proposal
+    from edgora.wire.rest.market import SkippedRound as SkippedRound
+    from edgora.wire.rest.offers import limits_body as limits_body
+    from edgora.wire.rest.offers import offer_body as offer_body
+    from edgora.wire.rest.offers import offer_of as offer_of
+    from edgora.wire.rest.offers import terms_body as terms_body
+    from edgora.wire.rest.offers import terms_of as terms_of
+    from edgora.wire.rest.papers import MAX_INSTANCE_CHARS as MAX_INSTANCE_CHARS
+    from edgora.wire.rest.papers import MAX_REPORTED as MAX_REPORTED
+    from edgora.wire.rest.papers import Credit as Credit
+    from edgora.wire.rest.papers import Credits as Credits
+    from edgora.wire.rest.papers import Decision as Decision
+    from edgora.wire.rest.papers import DecisionInstance as DecisionInstance
+    from edgora.wire.rest.papers import DecisionPage as DecisionPage
+    from edgora.wire.rest.papers import FleetReport as FleetReport
+    from edgora.wire.rest.papers import FollowedChoice as FollowedChoice
+    from edgora.wire.rest.papers import Paper as Paper
+    from edgora.wire.rest.papers import PaperPage as PaperPage
+    from edgora.wire.rest.papers import Placement as Placement
+    from edgora.wire.rest.papers import Tally as Tally
+    from edgora.wire.rest.papers import TallyPoint as TallyPoint
+    from edgora.wire.rest.platform import Account as Account
+    from edgora.wire.rest.platform import Advert as Advert
+    from edgora.wire.rest.platform import ConsensusParams as ConsensusParams
+    from edgora.wire.rest.platform import Exit as Exit
+    from edgora.wire.rest.platform import ExitOrder as ExitOrder
+    from edgora.wire.rest.platform import Info as Info
+    from edgora.wire.rest.platform import Installation as Installation
+    from edgora.wire.rest.platform import KeyDocument as KeyDocument
+    from edgora.wire.rest.platform import Lane as Lane
+    from edgora.wire.rest.platform import Limits as Limits
+    from edgora.wire.rest.platform import MarketParams as MarketParams
+    from edgora.wire.rest.platform import Membership as Membership
+    from edgora.wire.rest.platform import MoveOrder as MoveOrder
+    from edgora.wire.rest.platform import NextValidators as NextValidators
+    from edgora.wire.rest.platform import OwnModel as OwnModel
+    from edgora.wire.rest.platform import Reputation as Reputation
+    from edgora.wire.rest.platform import Rules as Rules
+    from edgora.wire.rest.platform import Runtime as Runtime
+    from edgora.wire.rest.platform import Server as Server
+    from edgora.wire.rest.platform import ServerList as ServerList
+    from edgora.wire.rest.platform import TariffTerm as TariffTerm
+    from edgora.wire.rest.platform import TaskLimits as TaskLimits
+    from edgora.wire.rest.platform import Terms as Terms
+    from edgora.wire.rest.platform import Upgrade as Upgrade
+    from edgora.wire.rest.platform import Validator as Validator
+    from edgora.wire.rest.platform import Voucher as Voucher
+    from edgora.wire.rest.shapes import Hex as Hex
+    from edgora.wire.rest.shapes import Hex20 as Hex20
+    from edgora.wire.rest.shapes import Hex32 as Hex32
+    from edgora.wire.rest.shapes import Hex65 as Hex65
+    from edgora.wire.rest.shapes import JweEnvelope as JweEnvelope
+    from edgora.wire.rest.shapes import JweRecipient as JweRecipient
+    from edgora.wire.rest.shapes import JweRecipientHeader as JweRecipientHeader
+    from edgora.wire.rest.shapes import LedgerLevel as LedgerLevel
+    from edgora.wire.rest.shapes import LongOfferPart as LongOfferPart
+    from edgora.wire.rest.shapes import OfferBody as OfferBody
+    from edgora.wire.rest.shapes import OfferFile as OfferFile
+    from edgora.wire.rest.shapes import Problem as Problem
+    from edgora.wire.rest.shapes import ReasonBody as ReasonBody
+    from edgora.wire.rest.shapes import TaskStateName as TaskStateName
+    from edgora.wire.rest.shapes import VoucherBody as VoucherBody
+    from edgora.wire.rest.shapes import WaitLevel as WaitLevel
+    from edgora.wire.rest.shapes import Wei as Wei
+    from edgora.wire.rest.tasks import CancelOrder as CancelOrder
+    from edgora.wire.rest.tasks import InputUpload as InputUpload
+    from edgora.wire.rest.tasks import Module as Module
+    from edgora.wire.rest.tasks import RefuteOrder as RefuteOrder
+    from edgora.wire.rest.tasks import Result as Result
+    from edgora.wire.rest.tasks import SealedResult as SealedResult
+    from edgora.wire.rest.tasks import StoredInput as StoredInput
+    from edgora.wire.rest.tasks import Task as Task
+    from edgora.wire.rest.tasks import TaskAccepted as TaskAccepted
+    from edgora.wire.rest.tasks import TaskDelivery as TaskDelivery
+    from edgora.wire.rest.tasks import TaskPage as TaskPage
+    from edgora.wire.rest.tasks import TaskProgress as TaskProgress
+    from edgora.wire.rest.tasks import TaskProofs as TaskProofs
+    from edgora.wire.rest.tasks import TaskSubmission as TaskSubmission
+    from edgora.wire.rest.tasks import Why as Why
+    from edgora.wire.rest.tolerance import Tolerance as Tolerance
+    from edgora.wire.rest.tolerance import tolerance_of as tolerance_of
+    from edgora.wire.rest.work import Grant as Grant
+    from edgora.wire.rest.work import GrantsProposal as GrantsProposal
+    from edgora.wire.rest.work import Miner as Miner
+    from edgora.wire.rest.work import WorkPage as WorkPage
+    from edgora.wire.rest.work import WorkRound as WorkRound
 else:
     __getattr__, __dir__ = lazy_exports(globals())
