@@ -160,5 +160,5 @@ async def test_without_any_allocator_greedy_goes_on(platform: Platform) -> None:
         "code": "NO_PROPOSAL",
         "subject": "greedy",
         "numbers": [],
-        "sentence": "no validator's proposal was ordered",
+        "sentence": "no proposed plan reached the ledger before the round closed",
     }

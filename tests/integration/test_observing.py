@@ -268,7 +268,7 @@ def test_a_task_under_way_is_shown_with_its_reason(platform: Embedded, rich: Wal
         shown = next(row for row in top("--node", platform.urls[0])["tasks"]["under_way"] if row["id"] == task)
         done = CliRunner().invoke(app, ["why", task[:12], *PATIENT, "--node", platform.urls[0]], catch_exceptions=False)
     assert (shown["state"], shown["kernel"]) == ("ASSIGNED", "spin")
-    assert f"server {shown['executor']} runs it, about" in shown["why"]
+    assert f"server {shown['executor']} has it, and may use" in shown["why"]
     assert done.stdout.startswith("ASSIGNED: ")
     assert f"it went to server {shown['executor']}" in done.stdout
     assert done.stdout.count("  not to ") == 3, "what made each other server worse"

@@ -127,10 +127,10 @@ def _explain_open(market: Market, task: Task, subject: str, now_ms: int) -> Iter
         if pair_value(open_task, seller, source) >= 0
     ]
     if any(obstacle is None for obstacle in obstacles):
-        yield Reason("NEXT_ROUND", subject, (max(0, opening_ms - now_ms),))
+        yield Reason("NEXT_ROUND", subject, (opening_ms - now_ms,) if opening_ms > now_ms else ())
     elif any(obstacle is not None and obstacle.code == "NO_ROOM" for obstacle in obstacles):
         room_at_ms = _first_room_ms(market)
-        if room_at_ms is None:
+        if room_at_ms is None or room_at_ms <= now_ms:  # an overdue task may end at any time
             yield Reason("NO_ROOM_YET", subject, (offer.fuel_limit,))
         else:
             yield Reason("ROOM_EXPECTED", subject, (offer.fuel_limit, room_at_ms))

@@ -85,7 +85,7 @@ SENTENCES = {
     "NOTHING_FITS": "no live server may take it: price, time, its source or an earlier failure forbid each",
     "ROUND_OPEN": "round {0} has been open for {1:,} ms, with {2} proposals",
     "NEXT_ROUND": "the next round opens within {0:,} ms",
-    "RUNNING": "server {0} runs it, about {1:,} of {2:,} fuel",
+    "RUNNING": "server {0} has it, and may use up to {2:,} fuel",
     "CANCELLING": "it is cancelled, and server {0} has until {1:unix_ms} to file what the run used",
     "DRAW_AWAITED": "server {0} draws by {1:unix_ms} whether it is audited",
     "DRAW_BY_BLOCK": "the next block after {0:unix_ms} decides by whom it is audited",
@@ -149,7 +149,7 @@ SENTENCES = {
     "EQUAL_TO_GREEDY": "greedy counts as first: no accepted proposal, of {0}, is worth more than its {1:,} gwei",
     "PROPOSALS_REFUSED": "each of {0} proposals was refused",
     "PROPOSALS_LATE": "every proposal, {0} in all, was ordered after the round had closed",
-    "NO_PROPOSAL": "no validator's proposal was ordered",
+    "NO_PROPOSAL": "no proposed plan reached the ledger before the round closed",
     "UNBEATABLE": "no plan could be worth a thousandth more than the built-in greedy's {0:,} gwei",
     # reputation in work rounds
     "TRUST_KEPT": "took {0:,} ms, {1:,} ms were desired",
@@ -207,6 +207,7 @@ STANDING_SENTENCES = {
     "WALL": "it ran out of wall time",
     "LOST_DISPUTE": "a verdict stands against what it filed",
     "CHAIN_NOT_SEEN_SINCE": "the validators have not seen the chain yet",
+    "NEXT_ROUND": "the next round is due, and waits for a block",
 }
 """The sentences for changes of a server's standing, or of its credit: the fuel that it may hold at once.
 

@@ -60,6 +60,8 @@ def test_an_open_task_says_what_is_missing():
     assert words(w, second) == (
         f"no server has capacity for 10,000,000 fuel now, the first is expected to have it at {utc(first.assigned_ms + first.expected_ms)}"
     )
+    [overdue] = explain_task(w.market, second, first.assigned_ms + first.expected_ms)
+    assert overdue.code == "NO_ROOM_YET", "a time that has passed is not expected"
     w.file(offer_id)
     w.run_until(lambda: w.market.round_state() is None and w.task(second).state == TaskState.ASSIGNED)
     assert reasons(w, second) == ["RUNNING"]
@@ -72,16 +74,18 @@ def test_between_rounds_a_task_waits_for_the_next_one():
     w.assigned(ue, flags=0)
     offer_id = w.submit(ue, flags=0)
     assert words(w, offer_id) == "the next round opens within 4,950 ms"
+    [due] = explain_task(w.market, offer_id, w.now_ms + 4_950)
+    assert reason_sentence(due) == "the next round is due, and waits for a block"
 
 
-def test_a_running_task_says_how_far_it_should_be():
+def test_a_running_task_keeps_its_estimate_out_of_its_sentence():
     w = World()
     w.advertise()
     offer_id = w.assigned(w.funded_ue(), flags=0, fuel_limit=100_000_000)
     executor = w.task(offer_id).executor
-    assert reason_sentence(explain_task(w.market, offer_id, w.now_ms + 250)[0]) == (
-        f"server {executor} runs it, about 25,000,000 of 100,000,000 fuel"
-    )
+    [running] = explain_task(w.market, offer_id, w.now_ms + 250)
+    assert reason_sentence(running) == f"server {executor} has it, and may use up to 100,000,000 fuel"
+    assert running.numbers[1] == 25_000_000
     assert explain_task(w.market, offer_id, w.now_ms + 10**6)[0].numbers[1] == 100_000_000
 
 
