@@ -39,11 +39,11 @@ def test_a_card_sums_a_papers_decisions_and_its_page_draws_the_training(platform
         web.post(f"{url}/v1/dev/decisions", json={"decisions": slots}).raise_for_status()
     page.goto(f"{platform.url}/#/papers")
     card = page.locator('[data-paper="privacy"]')
-    expect(card).to_contain_text("In this run, deep Q-network scores 25 % better than the simpler Q-learning.")
+    expect(card).to_contain_text("In this run, deep Q-network scores 2 points better than the simpler Q-learning.")
     expect(card.get_by_role("slider")).to_have_attribute("aria-valuetext", re.compile(r"3: method -2, baseline -4"))
     assert findings(page) == []
     card.get_by_role("link").first.click()
-    expect(page.locator(".gain")).to_contain_text("gains 25 % over Q-learning: 1 decision better, 1 equal, 1 worse.")
+    expect(page.locator(".gain")).to_contain_text("gains 2 points over Q-learning: 1 decision better, 1 equal")
     expect(page.locator(".paper-verdict")).to_contain_text("97 % of the time")
     expect(page.locator(".training .plot-legend li")).to_have_text(["deep Q-network", "Q-learning"])
     assert {"baas:ddqn", "baas:qlearning"} <= web.get(f"{platform.url}/trainings.json").json().keys()
@@ -144,7 +144,13 @@ def test_a_tie_and_a_loss_are_called_so_and_have_a_reason(platform, page):
     assert words(90, 100) == words(110, 100, is_lower_better=True) == ("loses 10 % to", True)
     assert words(0, 0) == ("ties (0 %) with", True)
     assert words(100.2, 100, uncontested=17) == ("ties (+0.2 %) with", True)
-    assert words(3, 0) == ("gains 3 over", False)
+    assert words(3, 0) == ("gains 3 points over", False)
+    assert words(135, 30, baseline_size=700) == ("gains 105 points over", False), "the chart ends at 135 and 30"
+    assert words(96, -15, baseline_size=1000) == ("gains 111 points over", False)
+    assert words(-90, -100, baseline_size=100) == ("gains 10 % over", False)
+    notes = [call(page, "papers/texts", "noteOn", {"paper": paper, "kind": "plan"}) for paper in ("tcr", "dpe")]
+    assert ["DASHF" in note for note in notes] == [True, False]
+    assert call(page, "market/rounds", "policyText", "*") == "all of its policies"
 
 
 def test_the_ledger_opens_with_one_column_for_each_phase_in_whatever_order_messages_came(platform, page):

@@ -8,7 +8,7 @@ import { getFromAllNodes, Poller } from "../requests.js";
 import { bars } from "../plot.js";
 import { formatGainOverGreedy, formatPercent, weiToGwei } from "./amounts.js";
 import { coresText, fineAsk, finePrice } from "./terms.js";
-import { winnerText } from "./rounds.js";
+import { policyText, winnerText } from "./rounds.js";
 
 const POLL_MS = 1_000;
 
@@ -79,7 +79,7 @@ function valuePlot(round) {
 }
 
 function proposalTable({ proposals: submitted }) {
-  if (!submitted.length) return h("p", {}, "None was ordered.");
+  if (!submitted.length) return h("p", {}, "None has reached the ledger.");
   return table("All that were ordered", ["Node", "Policy", "Outcome", { text: "Value", class: "num" }, { text: "Proven bound", class: "num" },
     { text: "Solver time", class: "num" }, "Why it was refused"], submitted.map((proposal) => (proposal.accepted
     ? [nodeLink(proposal.validator), proposal.policy, "accepted", money(proposal.value),
@@ -90,7 +90,7 @@ function proposalTable({ proposals: submitted }) {
 function skippedTable(skipped) {
   if (!skipped.length) return null;
   return table("Allocators that made no proposal", ["Node", "Policy", "Why"],
-    skipped.map(({ node, policy, reason }) => [nodeLink(node), policy, h("span", { title: reason.code }, reason.sentence)]));
+    skipped.map(({ node, policy, reason }) => [nodeLink(node), policyText(policy), h("span", { title: reason.code }, reason.sentence)]));
 }
 
 function choiceTable({ task, server, alternatives }) {

@@ -134,6 +134,9 @@ export class RoundTable {
   }
 }
 
+// A node names the policy "*" for a round that none of its policies got to see.
+export const policyText = (policy) => (policy === "*" ? "all of its policies" : policy);
+
 export function winnerText({ winner, winner_validator }) {
   if (winner === null) return "still open";
   return winner_validator === null ? "greedy (built in)" : `${winner}, by node ${winner_validator}`;
@@ -171,7 +174,7 @@ export class RefusedTable {
     const shown = [...refused, ...skipped].sort((a, b) => b.round - a.round || (a.key < b.key ? -1 : 1)).slice(0, MAX_ROWS);
     this.table.show(shown.map(({ key, round, node, policy, what, reason }) => ({
       key, version: reason.code, attrs: { "data-code": reason.code },
-      cells: () => [link(`#/round/${round}`, String(round)), nodeLink(node), policy, what, h("span", { title: reason.code }, withAmounts(reason.sentence))],
+      cells: () => [link(`#/round/${round}`, String(round)), nodeLink(node), policyText(policy), what, h("span", { title: reason.code }, withAmounts(reason.sentence))],
     })));
   }
 }

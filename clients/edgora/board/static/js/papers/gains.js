@@ -9,17 +9,19 @@ const TIE_PERCENT = 0.5; // as for the papers' figures
 const [FEW, TOO_FEW] = [10, "So few may be chance."];
 const rounded = (number) => formatNumber(Number(number.toPrecision(number < 1 ? 1 : number < 100 ? 2 : 3)));
 
-// Return the words for a rest.Tally: {outcome, size, verdict, counts, reason}.
+// Return the words for a rest.Tally: {outcome, size, verdict, counts, reason}. Its size follows from the two totals in which
+// the chart ends. A percentage of a total whose parts cancel out would mislead, so such a lead is given in points.
 export function describeGain(paper, tally) {
   const { decisions, value, baseline_value: theirs } = tally.sums.at(-1);
   const lead = tally.is_lower_better ? theirs - value : value - theirs;
-  const percent = lead && (100 * lead) / tally.baseline_size;
+  const percent = lead && (100 * lead) / Math.abs(theirs);
   const outcome = Math.abs(percent) < TIE_PERCENT ? "tie" : lead > 0 ? "gain" : "loss";
-  const size = tally.baseline_size || !lead ? `${rounded(Math.abs(Number(percent.toFixed(2))))} %` : rounded(Math.abs(lead));
+  const hasPercent = !lead || (theirs !== 0 && tally.baseline_size <= 1.01 * Math.abs(theirs));
+  const points = rounded(Math.abs(lead));
+  const size = hasPercent ? `${rounded(Math.abs(Number(percent.toFixed(2))))} %` : `${points} ${points === "1" ? "point" : "points"}`;
   const verdict = { tie: `ties (${size === "0 %" ? "" : lead > 0 ? "+" : "\u2212"}${size}) with`, gain: `gains ${size} over`, loss: `loses ${size} to` }[outcome];
   const [better, equal, worse] = [tally.better, tally.equal, tally.worse].map(formatInteger);
-  const basis = tally.baseline_size > 1.01 * Math.abs(theirs) ? " The percentage is of the baseline's values without their signs." : "";
-  return { outcome, size, verdict, counts: `${better}\u00a0${tally.better === 1 ? "decision" : "decisions"} better, ${equal}\u00a0equal, ${worse}\u00a0worse`, reason: reasonOf(paper, tally, decisions, outcome) + basis };
+  return { outcome, size, verdict, counts: `${better}\u00a0${tally.better === 1 ? "decision" : "decisions"} better, ${equal}\u00a0equal, ${worse}\u00a0worse`, reason: reasonOf(paper, tally, decisions, outcome) };
 }
 
 function reasonOf(paper, { algorithm, baseline, kind, uncontested, equal }, decisions, outcome) {

@@ -65,12 +65,17 @@ export const LIVE = new Map(Object.entries({
 }));
 
 // What a visitor must know to read a decision of each kind.
-export const NOTES = {
+const NOTES = {
   round: "Utility is what the servers earn above their lowest prices. Latency is what the market expects. Exploring Q-learning tries a random server nine times in ten, as the paper's Algorithm 3 says.",
-  plan: "The plan gives each phone a server, a share of its work to send, and a speed there. A task keeps to its server only if the scenario makes plans binding, and the task's page says what held. Fuel counts instructions. Values are as planned, by our reconstruction of the paper's model, in which its algorithm loads the servers evenly. For DASHF, sending, computing and returning add up to one delay, and the phone computes its own part meanwhile.",
+  plan: "The plan gives each phone a server, a share of its work to send, and a speed there. A task keeps to its server only if the scenario makes plans binding, and the task's page says what held. Fuel counts instructions. Values are as planned, by our reconstruction of the paper's model, in which its algorithm loads the servers evenly.",
   grants: "The winner of a race may send the next payment to Ethereum. The value is the reputation that the winner is expected to have. With shared weights, one network decides for each server.",
   slot: "The reward is privacy minus cost, for this slot alone. A policy may accept less now, so that less work waits later. The baseline has a buffer of its own; your try gets the deciding one's. Privacy follows the paper's equation 8, with the new data in place of the buffer. It does not measure what a server can guess.",
 };
+
+const OWN_NOTES = new Map([["tcr", "For DASHF, sending, computing and returning add up to one delay, and the phone computes its own part meanwhile."]]);
+
+// Return the note below a decision of one of the five papers.
+export const noteOn = ({ paper, kind }) => [NOTES[kind], OWN_NOTES.get(paper)].filter(Boolean).join(" ");
 
 // Why a paper's own algorithm need not beat its baseline, by the kind of decision.
 export const WHY_NO_GAIN = new Map(Object.entries({

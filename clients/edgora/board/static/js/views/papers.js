@@ -7,7 +7,7 @@ import { PaperCard } from "../papers/card.js";
 import { RECENT_ROUNDS, whyNotDeciding } from "../papers/deciding.js";
 import { GainFigures } from "../papers/gains.js";
 import { drawDecision } from "../papers/picture.js";
-import { KINDS, knownPapers, NOTES, PAPERS, solverName } from "../papers/texts.js";
+import { KINDS, knownPapers, noteOn, PAPERS, solverName } from "../papers/texts.js";
 import { drawTraining } from "../papers/training.js";
 import { Trial } from "../papers/trial.js";
 import { lines } from "../plot.js";
@@ -58,7 +58,7 @@ function mountPaper(root, platform, { id: name, query }) {
   const showNewest = () => {
     const number = newest.kind === "round" ? roundLink(newest.number) : `${KINDS.get(newest.kind)} ${newest.number}`;
     setChildren(picture, h("p", {}, `${capitalize(solverName(newest.algorithm, name))} decided `, number, " at ", timeElement(newest.time_ms), ".", CONTESTS.get(newest.is_contested)), drawDecision(newest, servers),
-      PAPERS.has(name) ? h("p", { class: "muted" }, NOTES[newest.kind]) : null);
+      PAPERS.has(name) ? h("p", { class: "muted" }, noteOn(newest)) : null);
     trial.show(newest);
   };
   const trial = new Trial(platform.config.allocator, servers, showNewest);
