@@ -50,7 +50,8 @@ export class CheckpointTable {
 
 export class EvidenceTable {
   constructor() {
-    this.element = h("div", {}, h("p", {}, "Asking the nodes."));
+    this.findings = h("div", {}, h("p", {}, "Asking the nodes."));
+    this.element = h("div", {}, h("p", { class: "muted" }, "This is about votes on blocks. Servers that gave false results are listed under ", link("#/audits", "Audits"), "."), this.findings);
   }
 
   // lists: [{index, value: rest.EvidenceList}]
@@ -69,10 +70,10 @@ export class EvidenceTable {
     if (contentKey === this.shownKey) return;
     this.shownKey = contentKey;
     if (!heldEvidence.size && !onLedger.length) {
-      setChildren(this.element, h("p", {}, "None: no node holds two signed messages of one validator that contradict each other, and the ledger has none."));
+      setChildren(this.findings, h("p", {}, "None: no node holds two signed messages of one validator that contradict each other, and the ledger has none."));
       return;
     }
-    setChildren(this.element,
+    setChildren(this.findings,
       heldEvidence.size ? table("Held by the nodes: two signed items that no correct validator signs both; each proves itself",
         ["Accused", "Offence", "In words", "Held by", "Proof"],
         [...heldEvidence.values()].map(({ item, holders }) => [nodeLink(item.server), item.offence,

@@ -1,6 +1,6 @@
 // The servers view: each server's advert, load, earnings and reputation, and the round trips between servers.
 
-import { append, copyableHex, formatDuration, formatFinePrice, formatInteger, formatBytes, formatRoundFuel, formatSpeed, h, money, setChildren, setText, timeWithUtc } from "../dom.js";
+import { append, copyableHex, formatCount, formatDuration, formatFinePrice, formatInteger, formatBytes, formatRoundFuel, formatSpeed, h, link, money, setChildren, setText, timeWithUtc } from "../dom.js";
 import { serverLink } from "../links.js";
 import { Poller } from "../requests.js";
 import { bars, lines } from "../plot.js";
@@ -28,6 +28,9 @@ function loadPercent({ advert, credit, used }) {
   if (limit > 0) return Math.min(100, (100 * used) / limit);
   return used > 0 ? 100 : 0;
 }
+
+// A score weighs only times, so among slow servers one that has lied may have the best.
+const lostAuditsTag = ({ disputed }) => disputed > 0 && [" ", link("#/audits", `lost ${formatCount(disputed, "audit")}`, { class: "tag", "data-kind": "bad" })];
 
 function machineCells(id, { cores, memory_mib: memoryMib, runtimes, limits }) {
   return [
@@ -138,7 +141,7 @@ class ServersView {
     const { advert, reputation } = server;
     const { label, cause } = standingOf(server, this.platform);
     return [
-      serverLink(server.id), { cell: label, title: cause || null }, server.tasks, `${loadPercent(server).toFixed(1)} %`, { cell: formatRoundFuel(server.credit), title: `${formatInteger(server.credit)} fuel` },
+      serverLink(server.id), { cell: [label, lostAuditsTag(reputation)], title: cause || null }, server.tasks, `${loadPercent(server).toFixed(1)} %`, { cell: formatRoundFuel(server.credit), title: `${formatInteger(server.credit)} fuel` },
       advert ? formatFinePrice(fineAsk(advert)) : "", advert ? formatSpeed(advert.speed) : "", advert?.slots ?? "",
       money(server.earned), reputation.score === null ? "no task yet" : reputation.score.toFixed(3),
       advert ? timeWithUtc(advert.until_ms) : "", copyableHex(server.signer, "address"),
