@@ -1,5 +1,7 @@
 """Other solvers decide the very instance of a live decision, and a request names nothing else to run."""
 
+import time
+
 import msgspec
 import pytest
 
@@ -30,6 +32,14 @@ def test_a_slot_is_sent_or_kept_and_myopic_takes_the_better():
     by_share = {1: answers["EO"]["value"], 0: answers["NO"]["value"]}
     assert all(answer["value"] == by_share[answer["placements"][0]["share"]] for answer in answers.values())
     assert answers["myopic"]["value"] == max(by_share.values()) > min(by_share.values())
+
+
+@pytest.mark.slow
+def test_a_solvers_time_leaves_out_its_waits_for_the_processor(monkeypatch):
+    asked = request("tcr:rucaa", users=2, servers=2)
+    decision = describe_plan(asked, solve_plan(asked), 1, 0)
+    monkeypatch.setattr(time, "process_time", lambda: 7.0)
+    assert solved(decision, "gucaa")["solver_ms"] == solved(EXAMPLE["decision"], "EO")["solver_ms"] == 0
 
 
 @pytest.mark.parametrize(

@@ -55,8 +55,13 @@ def redecide(body: bytes) -> bytes:
 
 def _timed(decide: Callable[[], rest.Decision]) -> rest.Decision:
     decide()  # the first call also loads libraries and weights, as a live policy does before its first round
-    started = time.perf_counter()
-    return replace(decide(), solver_ms=1000 * (time.perf_counter() - started))
+    started_s, used_s = time.perf_counter(), time.process_time()
+    return _with_own_time(decide(), time.perf_counter() - started_s, used_s)
+
+
+def _with_own_time(made: rest.Decision, wall_s: float, used_before_s: float) -> rest.Decision:
+    """The processor's time leaves out the waits on a busy host. The wall's is less if several threads have worked."""
+    return replace(made, solver_ms=1000 * min(wall_s, time.process_time() - used_before_s))
 
 
 def _round(decision: rest.Decision, name: str) -> rest.Decision:
@@ -71,10 +76,11 @@ def _grants(decision: rest.Decision, name: str) -> rest.Decision:
 
 def _plan(decision: rest.Decision, name: str) -> rest.Decision:
     request = unpack_instance(decision, PlanRequest)
+    used_s = time.process_time()
     plan = solve_plan(msgspec.structs.replace(request, policy=name, settings={}, budget_s=_PLAN_S))
     if plan.fallback:
         raise Refused(plan.fallback, field="solver", fix="try another solver")
-    return with_plan(decision, plan)
+    return _with_own_time(with_plan(decision, plan), plan.wall_s, used_s)
 
 
 def _slot(decision: rest.Decision, name: str) -> rest.Decision:

@@ -2,10 +2,11 @@
 //
 // The URL fragment is #/<view> or #/<view>/<id>, optionally followed by ?key=value pairs for that view. A view is a
 // module that is loaded on demand. Its `mount(root, platform, params)` returns a function that unmounts the view.
-// `platform` is the connection to the nodes. `params` is {route, id, query: URLSearchParams, setQuery, withQuery}.
+// `platform` is the connection to the nodes. `params` is {route, id, query: URLSearchParams, setQuery, place}.
 
 import { announce, h, link, setChildren } from "./dom.js";
 import { registerKernels } from "./kernel-names.js";
+import { Place } from "./place.js";
 import { connect, sleep } from "./platform.js";
 import { mountBanner } from "./shell/banner.js";
 import { mountFooter } from "./shell/footer.js";
@@ -63,22 +64,21 @@ function parseFragment() {
   return { route: route || DEFAULT_ROUTE, id: decodeOrKeep(idParts.join("/")) || null, query: new URLSearchParams(query ?? "") };
 }
 
-// Return the present fragment with these settings. An empty value removes one.
-function withQuery(pairs) {
+// Store a view's settings in the URL, so that it can be shared. An empty value removes one. This adds no entry to the
+// browser history.
+function setQuery(pairs) {
   const { query } = parseFragment();
   for (const [name, value] of Object.entries(pairs)) {
     if (value === null || value === "") query.delete(name);
     else query.set(name, value);
   }
   const path = location.hash.split("?", 1)[0] || `#/${DEFAULT_ROUTE}`;
-  return query.size ? `${path}?${query}` : path;
+  history.replaceState(history.state, "", query.size ? `${path}?${query}` : path);
 }
-
-// Store a view's settings in the URL, so that it can be shared. This adds no entry to the browser history.
-const setQuery = (pairs) => history.replaceState(null, "", withQuery(pairs));
 
 class Router {
   #unmount = null;
+  #params = null; // of the view that is shown
   #navigation = 0; // counts navigations, so that a slow one can tell that a later one has begun
 
   constructor(platform, root, nav) {
@@ -86,17 +86,23 @@ class Router {
     this.root = root;
     this.nav = nav;
     addEventListener("hashchange", () => this.show({ moveFocus: true }));
+    addEventListener("pagehide", () => this.#params?.place.save());
+    document.addEventListener("visibilitychange", () => this.#params?.place.save()); // a phone may discard a hidden page
   }
 
   async show({ moveFocus }) {
     const navigation = ++this.#navigation;
-    const params = { ...parseFragment(), setQuery, withQuery };
+    const previous = this.#params;
+    previous?.place.leave();
+    const params = this.#params = { ...parseFragment(), setQuery, place: new Place(this.root) };
+    const firstTop = previous?.route === params.route && previous.id === params.id ? scrollY : 0; // other filters keep the position
     const view = Object.hasOwn(VIEWS, params.route) ? VIEWS[params.route] : null;
     this.#unmountView();
     this.root.dataset.view = params.route;
     document.title = `${view ? view.title : "Not found"}${params.id ? ` ${params.id.slice(0, 10)}` : ""} - Edgora`;
     this.#markCurrentLink(view?.parent ?? params.route);
     setChildren(this.root, h("p", { class: "muted" }, "Loading the view."));
+    params.place.restore(firstTop);
     try {
       if (!view) throw new Error(`there is no view named ${params.route} here`);
       if (view.id && !view.id.pattern.test(params.id ?? "")) throw new Error(`this page needs ${view.id.words} after #/${params.route}/`);
@@ -112,7 +118,6 @@ class Router {
     }
     if (moveFocus) {
       this.root.focus({ preventScroll: true });
-      scrollTo(0, 0);
       announce(document.title);
     }
   }

@@ -11,11 +11,13 @@ const SPAN_MS = 5 * 60_000;
 export class Timeline {
   #pausedAt = null; // null: live
 
-  constructor(platform, { nearestChange, onMove }) {
+  constructor(platform, place, { nearestChange, onMove }) {
     this.platform = platform;
     this.nearestChange = nearestChange; // (t, direction) -> instant or null
     this.onMove = onMove; // called after a pause, jump or resume
+    this.#pausedAt = place.keep("pausedAt", () => this.#pausedAt) ?? null;
     this.#build();
+    this.#showMode();
   }
 
   get isLive() {
@@ -28,8 +30,7 @@ export class Timeline {
 
   shownTime() {
     if (this.#pausedAt === null) return this.liveTime;
-    this.#pausedAt = Math.max(this.#pausedAt, this.liveTime - SPAN_MS); // older data is dropped
-    return this.#pausedAt;
+    return Math.max(this.#pausedAt, this.liveTime - SPAN_MS); // older data is dropped
   }
 
   pause() {
@@ -61,14 +62,13 @@ export class Timeline {
     announce(formatClock(target));
   }
 
-  // Handle a key press. Return true if the key is one of the timeline's shortcuts.
+  // Handle a key press. Return true if the key is one of the timeline's shortcuts. Keys that page stay the browser's.
   handleKey(event) {
     const handler = {
       " ": () => (this.isLive ? this.pause() : this.resume()),
       ArrowLeft: () => (event.shiftKey ? this.jumpToChange(-1) : this.step(-1_000)),
       ArrowRight: () => (event.shiftKey ? this.jumpToChange(1) : this.step(1_000)),
-      PageUp: () => this.step(-30_000), PageDown: () => this.step(30_000),
-      Home: () => this.#seek(this.liveTime - SPAN_MS), End: () => this.resume(),
+      End: this.isLive ? undefined : () => this.resume(),
     }[event.key];
     handler?.();
     return handler !== undefined;
@@ -92,16 +92,20 @@ export class Timeline {
     this.#showMove();
   }
 
-  #showMove() {
+  #showMode() {
     setText(this.pauseButton, this.isLive ? "Pause" : "Resume live");
     this.element.dataset.live = String(this.isLive);
+  }
+
+  #showMove() {
+    this.#showMode();
     this.tick();
     this.onMove();
   }
 
   #build() {
     const button = (text, label, onclick) => h("button", { type: "button", "aria-label": label, onclick }, text);
-    this.pauseButton = h("button", { type: "button", class: "primary city-toggle", onclick: () => (this.isLive ? this.pause() : this.resume()) }, "Pause");
+    this.pauseButton = h("button", { type: "button", class: "primary city-toggle", onclick: () => (this.isLive ? this.pause() : this.resume()) });
     this.slider = h("input", {
       type: "range", min: 0, max: SPAN_MS / 1000, step: 0.1, value: SPAN_MS / 1000, id: "city-slider",
       oninput: () => this.#seek(this.liveTime - SPAN_MS + Number(this.slider.value) * 1000),

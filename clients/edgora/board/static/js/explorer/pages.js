@@ -1,6 +1,6 @@
 // What the explorer's pages are made of: a heading, a record that stays current, and a list with pages.
 
-import { append, capitalize, h, link, setChildren } from "../dom.js";
+import { append, capitalize, h, link, setText } from "../dom.js";
 import { LiveTable } from "../live-table.js";
 import { Problem } from "../platform.js";
 import { Poller } from "../requests.js";
@@ -40,14 +40,27 @@ export function showRecord(root, platform, path, draw) {
 // Append one page of the list at `path`, and return its poller. The page's cursor stands in the URL under `name`, which
 // is also the table's class. `cells(item)` makes a row. `complete(items, signal)` may first fetch what their rows need.
 export function showList(root, platform, params, { name, path, filters = {}, caption, headings, cells, empty, limit = PAGE_SIZE, complete }) {
-  const cursor = params.query.get(name);
-  const query = new URLSearchParams({ ...filters, limit, ...(cursor ? { cursor } : {}) });
-  const pageLink = (text) => link("#", text, { class: "button", hidden: true });
-  const [newest, older] = [pageLink("Newest"), pageLink("Older")];
-  Object.assign(newest, { hidden: !cursor, href: params.withQuery({ [name]: null }) });
+  let cursor = params.query.get(name);
+  let nextCursor = null;
+  const trail = params.place.keep(name, () => trail) ?? []; // the cursors of the newer pages that the reader has passed
+  const button = (text, pick) => h("button", { type: "button", onclick: () => !asking.textContent && turnTo(pick()) }, text);
+  const newest = button("Newest", () => { trail.length = 0; return null; });
+  const newer = button("Newer", () => trail.pop());
+  const older = button("Older", () => { trail.push(cursor); return nextCursor; });
+  const asking = h("span", { class: "muted" });
+  const tools = h("p", { class: "tools", hidden: true }, newest, newer, older, asking);
   const table = new LiveTable(caption, headings, { empty: "Asking the node.", class: name });
-  append(root, table.element, h("p", { class: "tools" }, newest, older));
-  return new Poller(POLL_MS, async (signal) => {
+  append(root, table.element, tools);
+  // The rows stay until the next ones have come, so that the page keeps its height.
+  const turnTo = (other) => {
+    cursor = other;
+    params.setQuery({ [name]: cursor });
+    setText(asking, "Asking the node.");
+    poller.stop();
+    poller = new Poller(POLL_MS, refresh);
+  };
+  const refresh = async (signal) => {
+    const query = new URLSearchParams({ ...filters, limit, ...(cursor ? { cursor } : {}) });
     let page = { items: [], cursor: null };
     try {
       page = await platform.get(`${path}?${query}`, { signal });
@@ -57,10 +70,16 @@ export function showList(root, platform, params, { name, path, filters = {}, cap
       table.empty = `${capitalize(error.message)}.`;
     }
     await complete?.(page.items, signal);
+    signal.throwIfAborted();
     table.show(page.items.map((item, index) => {
       const row = cells(item);
       return { key: item.id ?? index, version: h("p", {}, row).textContent, cells: () => row };
     }));
-    Object.assign(older, { hidden: page.cursor === null, href: params.withQuery({ [name]: page.cursor }) });
-  });
+    nextCursor = page.cursor;
+    setText(asking, "");
+    tools.hidden = !cursor && !nextCursor;
+    [newest.disabled, newer.disabled, older.disabled] = [!cursor, !trail.length, !nextCursor];
+  };
+  let poller = new Poller(POLL_MS, refresh);
+  return { stop: () => poller.stop() };
 }

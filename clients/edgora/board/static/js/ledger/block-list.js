@@ -25,42 +25,51 @@ export class BlockList {
   #blocks = new Map();
   #cursor = null; // where the next page of older blocks starts; null if there is none
   #epochs = []; // the validators of each epoch; null where no node could tell them
-  #newestHeight = -1;
   #paused = false;
   #showsEmpty = false;
   #loading = false;
 
-  constructor(platform) {
+  constructor(platform, place) {
     this.platform = platform;
+    const kept = place.keep("blocks", () => [[...this.#blocks], this.#cursor, this.#paused, this.#showsEmpty]);
+    if (kept) [this.#blocks, this.#cursor, this.#paused, this.#showsEmpty] = [new Map(kept[0]), ...kept.slice(1)];
     this.table = new LiveTable("Blocks, newest first", [
       { text: "Height", class: "num" }, "Committed at", "Proposed by", "Transactions",
       { text: "Refused", class: "num" }, "Votes in its certificate", { text: "View", class: "num" },
     ], { class: "blocks", empty: "The newest blocks are all empty, or only report on the chain." });
-    this.pauseButton = h("button", { type: "button", onclick: () => this.#togglePause() }, "Hold the list");
+    this.pauseButton = h("button", { type: "button", onclick: () => this.#togglePause() });
     this.olderButton = h("button", { type: "button", onclick: () => this.#loadOlder() }, "Older blocks");
-    this.emptyButton = h("button", { type: "button", "aria-pressed": "false", onclick: () => this.#toggleEmpty() }, "Show folded blocks");
+    this.emptyButton = h("button", { type: "button", onclick: () => this.#toggleEmpty() }, "Show folded blocks");
     this.note = h("p", { class: "muted" }, "A certificate holds only as many votes as are needed, so even a healthy node may not be in it. Blocks are folded if they only certify earlier ones, or report what validators saw on Ethereum. A block's page draws its votes, and explains its transactions.");
     this.element = append(h("div", {}), h("div", { class: "tools" }, this.pauseButton, this.olderButton, this.emptyButton), this.note, this.table.element);
+    this.#paintButtons();
   }
 
-  // Fetch the blocks committed since the last refresh.
+  // Fetch the blocks committed since the last refresh, unless the list is held.
   async refresh(signal) {
+    if (this.#isHeld && this.#epochs.length) return;
     const { items, cursor } = await this.platform.get(`/v1/blocks?limit=${REFRESH_LIMIT}`, { signal });
-    const newest = items[0]?.height ?? 0;
-    if (newest < this.#newestHeight - REFRESH_LIMIT) { // a different ledger now runs at this URL
-      this.#blocks.clear();
-      this.#epochs = [];
-    }
-    // Start over if blocks were missed since the last refresh.
-    if (this.#blocks.size && items.length && items.at(-1).height > Math.max(...this.#blocks.keys()) + 1) this.#blocks.clear();
-    if (!this.#blocks.size) this.#cursor = cursor;
-    for (const block of items) this.#blocks.set(block.height, block);
+    if (!this.#isHeld) this.#addNewest(items, cursor);
     await this.#fetchEpochs(signal);
-    this.#newestHeight = newest;
-    if (this.#paused) return;
     this.#paint();
+    if (this.#paused) return;
     const hasFewRows = this.#newestFirst().filter((block) => !isRoutine(block)).length < FEW_ROWS;
     if (hasFewRows && this.#cursor !== null && this.#blocks.size < MOST_UNASKED_BLOCKS) await this.#loadOlder();
+  }
+
+  get #isHeld() {
+    return this.#paused && this.#blocks.size > 0;
+  }
+
+  #addNewest(items, cursor) {
+    const knownHeight = Math.max(0, ...this.#blocks.keys());
+    const isOtherLedger = (items[0]?.height ?? 0) < knownHeight - REFRESH_LIMIT
+      || items.some(({ height, hash }) => this.#blocks.has(height) && this.#blocks.get(height).hash !== hash);
+    if (isOtherLedger) this.#epochs = [];
+    // Start over also if blocks were missed since the last refresh.
+    if (isOtherLedger || items.at(-1)?.height > knownHeight + 1) this.#blocks.clear();
+    if (!this.#blocks.size) this.#cursor = cursor;
+    for (const block of items) this.#blocks.set(block.height, block);
   }
 
   // Fetch the epochs that are not known yet. Each epoch has its own validators.
@@ -70,7 +79,7 @@ export class BlockList {
   }
 
   async #loadOlder() {
-    if (this.#loading) return;
+    if (this.#loading || !this.#blocks.size) return;
     this.#loading = true; // a flag, because disabling the button would take its focus away
     try {
       const { items, cursor } = await getWithRetry(this.platform, `/v1/blocks?limit=${OLDER_PAGE_SIZE}${this.#cursor ? `&cursor=${this.#cursor}` : ""}`);
@@ -79,15 +88,12 @@ export class BlockList {
       this.#paint();
     } finally {
       this.#loading = false;
-      this.olderButton.disabled = this.#cursor === null;
-      setText(this.olderButton, this.#cursor === null ? "No older blocks here" : "Older blocks");
     }
   }
 
   #togglePause() {
     this.#paused = !this.#paused;
-    setText(this.pauseButton, this.#paused ? "Let the list go on" : "Hold the list");
-    if (!this.#paused) this.#paint();
+    this.#paintButtons();
   }
 
   #newestFirst() {
@@ -104,11 +110,19 @@ export class BlockList {
 
   #toggleEmpty() {
     this.#showsEmpty = !this.#showsEmpty;
-    this.emptyButton.setAttribute("aria-pressed", String(this.#showsEmpty));
     this.#paint();
   }
 
+  #paintButtons() {
+    setText(this.pauseButton, this.#paused ? "Let the list go on" : "Hold the list");
+    this.olderButton.disabled = this.#blocks.size > 0 && this.#cursor === null;
+    setText(this.olderButton, this.olderButton.disabled ? "No older blocks here" : "Older blocks");
+    this.emptyButton.setAttribute("aria-pressed", String(this.#showsEmpty));
+  }
+
   #paint() {
+    this.#paintButtons();
+    if (!this.#blocks.size) return;
     const entries = this.#newestFirst().filter((block) => this.#showsEmpty || !isRoutine(block))
       .map((block) => ({ block, participants: this.#participants(block) }));
     this.table.show(entries.map(({ block, participants }) => ({

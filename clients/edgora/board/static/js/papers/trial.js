@@ -7,6 +7,8 @@ import { formatNumber } from "../plot-formats.js";
 import { drawDecision } from "./picture.js";
 import { solverName } from "./texts.js";
 
+const BUSY_STATUSES = new Set([429, 502, 503, 504]);
+const HELD = "The page stays on this decision while you compare. Nothing has changed on the ledger.";
 const formatValue = (value) => (Number.isFinite(value) ? formatNumber(value) : "none");
 const formatTime = (ms) => (!Number.isFinite(ms) ? "not timed" : ms < 1 ? "under 1 ms" : formatDuration(ms));
 
@@ -19,6 +21,7 @@ function verdict({ value, is_lower_better }, other) {
 async function solve(decision, solver, signal) {
   const response = await fetch("allocator/decisions/solve", { method: "POST", body: JSON.stringify({ decision, solver }), signal });
   if (response.status === 401) throw new Error("this allocator demands a token, and the board holds none");
+  if (BUSY_STATUSES.has(response.status)) throw new Error("the allocator gave no answer in time. It may be busy, so try again in a moment");
   const body = await response.json();
   if (!response.ok) throw new Problem(response.status, body);
   return body;
@@ -30,24 +33,27 @@ export class Trial {
   #times = new Map(); // of the live solvers that were not timed, from a run on the same instance
   #request = null;
 
-  // `onRelease` is called when the visitor returns to the newest decision.
-  constructor(hasAllocator, servers, onRelease) {
+  // `onRelease` is called when the visitor returns to the newest decision. A comparison that `place` has kept is held
+  // again, and the caller shows its `decision`.
+  constructor(hasAllocator, servers, place, onRelease) {
     this.hasAllocator = hasAllocator;
     this.servers = servers;
+    const kept = place.keep("trial", () => this.isHeld && [this.decision, [...this.#answers], [...this.#times]]);
+    if (kept) [this.isHeld, this.decision, this.#answers, this.#times] = [true, kept[0], new Map(kept[1]), new Map(kept[2])];
     this.select = h("select", { id: "solver" });
-    this.release = h("button", { type: "button", hidden: true, onclick: () => { this.stop(); onRelease(); this.select.focus(); } }, "Back to live");
+    this.release = h("button", { type: "button", hidden: !this.isHeld, onclick: () => { this.stop(); onRelease(); this.select.focus(); } }, "Back to live");
     this.form = h("form", { class: "filters", "aria-label": "Try another solver", onsubmit: (event) => { event.preventDefault(); this.#run(); } },
       h("div", {}, h("label", { for: "solver" }, "Another solver"), this.select), h("button", { class: "primary" }, "Solve this instance"), this.release);
     [this.values, this.status, this.picture] = [h("div", {}), h("p", { class: "muted", role: "status" }), h("div", {})];
-    this.element = h("div", {}, this.form, this.values, this.status);
+    this.element = h("div", {}, this.form, this.values, this.status, this.picture);
   }
 
   show(decision) {
     this.decision = decision;
-    if (decision.instance && !this.select.length) setChildren(this.select, decision.instance.solvers.map((name) => h("option", { value: name }, solverName(name, decision.paper))));
+    if (decision.instance && !this.select.length) setChildren(this.select, decision.instance.solvers.map((name) => h("option", { value: name, selected: name === this.#newestSolver }, solverName(name, decision.paper))));
     this.form.hidden = !this.hasAllocator || !decision.instance;
     setText(this.status, !this.hasAllocator ? "To try other solvers, open a board that knows an allocator: edgora board --allocator URL."
-      : decision.instance ? "Trying a solver changes nothing on the ledger." : "This instance was not kept, so no other solver can try it.");
+      : this.isHeld ? HELD : decision.instance ? "Trying a solver changes nothing on the ledger." : "This instance was not kept, so no other solver can try it.");
     this.#paint();
   }
 
@@ -60,6 +66,10 @@ export class Trial {
     setChildren(this.picture);
   }
 
+  get #newestSolver() {
+    return [...this.#answers.keys()].at(-1);
+  }
+
   async #run() {
     this.#request?.abort();
     const { signal } = this.#request = new AbortController();
@@ -69,18 +79,20 @@ export class Trial {
     setText(this.status, `Solving with ${solverName(solver, this.decision.paper)}. The first try also starts the solvers, which takes some seconds.`);
     try {
       const answer = await solve(this.decision, solver, signal);
+      this.#answers.delete(solver);
+      this.#answers.set(solver, answer);
+      this.#paint();
+      setText(this.status, HELD);
+      this.values.scrollIntoView({ block: "nearest" });
+      announce(`${solverName(solver, this.decision.paper)}: ${formatValue(answer.value)}`);
       const { algorithm, baseline, solver_ms, instance } = this.decision;
       for (const policy of [baseline, solver_ms === null ? algorithm : null]) {
         const name = policy?.replace(/^[\w-]+:/, "");
         if (instance.solvers.includes(name) && !this.#times.has(policy)) {
           this.#times.set(policy, await solve(this.decision, name, signal).then((again) => again.solver_ms, () => signal.throwIfAborted()));
+          this.#paint();
         }
       }
-      this.#answers.set(solver, answer);
-      this.#paint();
-      setChildren(this.picture, h("h3", {}, `Your try: ${solverName(solver, this.decision.paper)}`), drawDecision(answer, this.servers));
-      setText(this.status, "The page stays on this decision while you compare. Nothing has changed on the ledger.");
-      announce(`${solverName(solver, this.decision.paper)}: ${formatValue(answer.value)}`);
     } catch (error) {
       if (!signal.aborted) setText(this.status, problemText(error));
     }
@@ -96,5 +108,7 @@ export class Trial {
         ...(decision.baseline ? [row(decision.baseline, "baseline", decision.baseline_value, null)] : []),
         ...[...this.#answers].map(([solver, { value, solver_ms }]) => row(solver, "your try", value, solver_ms)),
       ], { class: "trial" }));
+    const solver = this.#newestSolver;
+    setChildren(this.picture, solver && [h("h3", {}, `Your try: ${solverName(solver, decision.paper)}`), drawDecision(this.#answers.get(solver), this.servers)]);
   }
 }

@@ -59,7 +59,7 @@ class CityView {
     this.model = new CityModel(platform);
     this.layout = new Layout();
     this.filters = new Filters(params, kernelName, () => this.#onChange());
-    this.timeline = new Timeline(platform, {
+    this.timeline = new Timeline(platform, params.place, {
       nearestChange: (t, direction) => this.model.nearestChange(t, direction, this.filters.matches), onMove: () => { this.#updateMap(); this.#onChange(); },
     });
     this.list = new TaskList(kernelName);
@@ -139,9 +139,13 @@ class CityView {
     return this.scene.draw({ tasks: this.model.tasksAt(t, this.filters.matches), t, round: this.model.roundAt(t), frameMs, hasHistory: this.platform.hasHistory });
   }
 
-  #onChange() {
+  #markDirty() {
     this.#dirty = true;
     this.changedMs = performance.now();
+  }
+
+  #onChange() {
+    this.#markDirty();
     if (this.list) this.#refreshPanels();
     if (this.#cancelFrame) this.#scheduleFrame(true); // show the change at once
   }
@@ -177,6 +181,7 @@ class CityView {
     const trackCount = this.model.tracks.size;
     this.model.applyEvent(event);
     if (this.model.tracks.size !== trackCount && event.type === "TaskOpened" && !this.layout.ues.has(event.data.offer.ue)) this.#updateMap();
+    if (event.time_ms <= this.timeline.shownTime()) this.#markDirty(); // a page that loads paused gets its past bit by bit
   }
 
   async #fetchMap() {
@@ -236,6 +241,7 @@ class CityView {
       const pollState = this.platform.statuses.get(server.id);
       return [server.id, { ...server, reachable: pollState ? pollState.ok : null }];
     })));
+    this.#markDirty();
     const devices = !sources.size && this.platform.hasHistory ? " Phones appear when they send tasks."
       : this.layout.hasGuessedPositions ? " A device that told no position is drawn near its server." : "";
     setText(this.note, `Each colour is the area nearest to one server.${devices}`);

@@ -50,23 +50,24 @@ const drawVerdict = ({ verdict, measured } = {}) => verdict && h("p", { class: "
 
 const titleOf = (name) => (PAPERS.has(name) ? `${name}: ${PAPERS.get(name).title}` : name);
 
-function mountPaper(root, platform, { id: name, query }) {
+function mountPaper(root, platform, { id: name, query, place }) {
   const about = knownPapers(platform.config.papers).get(name);
   const servers = platform.config.nodes.map(({ index }) => index);
   const [waiting, picture, history] = [h("div", {}, h("p", {}, "Asking the node.")), h("div", {}), h("div", { class: "each-decision" })];
   let [newest, plot, seenKey] = [null, null, ""];
-  const showNewest = () => {
-    const number = newest.kind === "round" ? roundLink(newest.number) : `${KINDS.get(newest.kind)} ${newest.number}`;
-    setChildren(picture, h("p", {}, `${capitalize(solverName(newest.algorithm, name))} decided `, number, " at ", timeElement(newest.time_ms), ".", CONTESTS.get(newest.is_contested)), drawDecision(newest, servers),
-      PAPERS.has(name) ? h("p", { class: "muted" }, noteOn(newest)) : null);
-    trial.show(newest);
+  const show = (decision) => {
+    const number = decision.kind === "round" ? roundLink(decision.number) : `${KINDS.get(decision.kind)} ${decision.number}`;
+    setChildren(picture, h("p", {}, `${capitalize(solverName(decision.algorithm, name))} decided `, number, " at ", timeElement(decision.time_ms), ".", CONTESTS.get(decision.is_contested)), drawDecision(decision, servers),
+      PAPERS.has(name) ? h("p", { class: "muted" }, noteOn(decision)) : null);
+    trial.show(decision);
   };
-  const trial = new Trial(platform.config.allocator, servers, showNewest);
+  const trial = new Trial(platform.config.allocator, servers, place, () => show(newest));
+  if (trial.isHeld) show(trial.decision);
   const others = h("p", { class: "tools" });
   const [gains, training] = [new GainFigures(name), h("div", {})];
   let trainedFor = null;
   const body = h("div", { class: "task-columns", hidden: true },
-    h("div", {}, h("h2", {}, "A recent decision"), picture, trial.picture, h("h2", {}, "Against its baseline"), gains.element), h("div", {}, h("h2", {}, "Beside other solvers"), trial.element, history, others, training));
+    h("div", {}, h("h2", {}, "A recent decision"), picture, h("h2", {}, "Against its baseline"), gains.element), h("div", {}, h("h2", {}, "Beside other solvers"), trial.element, history, others, training));
   append(root, pageHead(titleOf(name), about?.source), h("p", { class: "question" }, about?.question), drawVerdict(about), waiting, body);
 
   const poller = new Poller(POLL_MS, async (signal) => {
@@ -76,7 +77,7 @@ function mountPaper(root, platform, { id: name, query }) {
     if (JSON.stringify(latest) === seenKey) return;
     // baas decides two kinds of things, each with its own measure. The page stays with one.
     const all = latest ? await get(`/${name}/decisions?limit=${PLOTTED}`) : [];
-    const kind = newest?.kind ?? (all.some((decision) => decision.kind === query.get("kind")) ? query.get("kind") : latest?.kind);
+    const kind = trial.decision?.kind ?? (all.some((decision) => decision.kind === query.get("kind")) ? query.get("kind") : latest?.kind);
     // A round in which every task fits where it is worth most shows nothing of its algorithm.
     const contested = kind === "round" && all.some((decision) => decision.is_contested) ? "&contested=true" : "";
     const [first] = latest ? await get(`/${name}/decisions?limit=1&kind=${kind}&instance=true${contested}`) : [];
@@ -86,7 +87,7 @@ function mountPaper(root, platform, { id: name, query }) {
       copyableCommand("edgora demo --serve")]);
     if (!first) return;
     newest = first;
-    if (!trial.isHeld) showNewest();
+    if (!trial.isHeld) show(newest);
     if (!plot) {
       plot = lines({ title: "Each decision beside the baseline's", xLabel: "time", yLabel: first.measure, time: true, series: [] });
       history.append(plot.element);
