@@ -228,14 +228,13 @@ def test_the_quorum_is_known_while_nodes_list_different_validators(platform: Boa
 
 def test_the_board_shows_the_nodes_judgement_and_a_halted_nodes_cure(platform: BoardPlatform, page: Page) -> None:
     sound, alarm = platform.json("/v1/tolerance"), {"cause": "a restart; dropped blocks", "fix": "move its folders"}
-    told = sound | {"ledger": "UNKNOWN", "spare": -1, "sentence": "it is not known whether the ledger runs: why"}
+    told = sound | {"ledger": "STANDS_STILL", "spare": -1, "sentence": "the ledger stands still: why"}
     halted = platform.json("/v1/status", 3) | {"alarm": "both", "troubles": {"alarm": alarm}, "committed_height": 0}
     page.route("**/v1/tolerance", lambda route: route.fulfill(json=told))
     page.route("**/nodes/3/v1/status", lambda route: route.fulfill(json=halted))
     page.goto(f"{platform.url}/#/ledger")
     expect(page.locator("#quorum")).to_have_text(
-        "It is not known whether the ledger runs: why. "
-        "Node 3 has stopped voting for good: a restart; dropped blocks. Move its folders."
+        "The ledger stands still: why. Node 3 has stopped voting for good: a restart; dropped blocks. Move its folders."
     )
     expect(page.locator("#quorum")).to_have_attribute("data-kind", "bad")
 
@@ -278,7 +277,7 @@ def test_a_block_is_compared_with_the_validators_of_its_epoch(platform: BoardPla
         const beginEpoch = (epoch, first_height, count) => {
             answers['/v1/info'] = answers[`/v1/epochs/${epoch}`] = { epoch, first_height, validators: Array(count) };
         };
-        const list = new BlockList({ get: async (path) => answers[path.split('?')[0]] });
+        const list = new BlockList({ get: async (path) => answers[path.split('?')[0]] }, { keep() {} });
         beginEpoch(0, 1, 4);
         await list.refresh();
         beginEpoch(1, 2, 5);

@@ -225,6 +225,7 @@ def test_a_node_that_dies_is_left_and_one_that_comes_back_is_told_of(
         gone = rf"node {dead} has not answered this page since \d\d:\d\d:\d\d\.\d{{3}}: reading from node \d"
         expect(banner).to_contain_text(re.compile(gone))
         expect(page.locator(f'.server[data-id="{dead}"]')).to_have_attribute("data-state", "gone")
+        expect(page.locator(f'.server[data-id="{dead}"] text')).to_have_text([f"server {dead}", "no answer"])
         shot("node-stopped")
         # What happens now reaches the page through another node: a task that was sent after the switch is on it.
         with own_platform.client(nodes=[url for url in own_platform.urls if url != own_platform.urls[dead]]) as ue:
@@ -248,7 +249,7 @@ def test_the_banner_names_a_broken_part_once_and_as_text(own_platform: BoardPlat
     shown(page, f"{own_platform.url}/#/market")
     banner, note = page.locator("#banner"), page.locator("#policy-note")
     expect(banner).to_have_text("nodes 1, 2: the <b>chain</b> does not answer")
-    expect(banner).to_have_attribute("data-kind", "bad")
+    expect(banner.locator("p")).to_have_attribute("data-kind", "bad")
     late = {"cause": "the policy is late (it had no answer), so other plans decide", "fix": "look into its log"}
     status |= {"broken": {"policy": "{cause}; {fix}".format(**late)}, "troubles": {"policy": late}}
     expect(note).to_have_text("Note from nodes 1, 2: the policy is late, so other plans decide.")

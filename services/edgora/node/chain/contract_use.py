@@ -35,7 +35,7 @@ class ContractUse:
         self._archive = member.follower.archive
         self.says = "nobody has asked yet"
         self._money: rest.ContractMoney | None = None
-        self._is_asked = False
+        self._is_asked, self._has_searched = False, False
         self._has_work, self._has_tried = asyncio.Event(), asyncio.Event()
         member.follower.listen(self._observe_block)
 
@@ -57,7 +57,9 @@ class ContractUse:
             for name, use in totals.functions.items()
         ]
         uncounted = totals.chain_txs - sum(function.calls for function in functions)
-        return rest.ContractUse(money=self._money, functions=functions, uncounted=uncounted)
+        return rest.ContractUse(
+            money=self._money, functions=functions, uncounted=uncounted, searching=not self._has_searched
+        )
 
     def _observe_block(self, _: AppliedBlock) -> None:
         if self._facts.memory.last_read_block - self._archive.totals.searched_block >= _UNASKED_BLOCKS:
@@ -97,6 +99,7 @@ class ContractUse:
         first = first if self._archive.totals.searched_block else max(first, final - _MOST_BLOCKS + 1)
         last = min(final, first + _MOST_BLOCKS - 1)
         if first > last:
+            self._has_searched = final > 0
             return
         try:
             positions = await self._chain.other_calls(first, last)
@@ -108,4 +111,5 @@ class ContractUse:
             if (mined := await self._chain.mined_at(*position)) is not None:
                 self._archive.add_chain_tx(ChainReceipt.of(mined), await self._chain.call_of(mined))
         self._archive.totals.searched_block = last
+        self._has_searched = last == final
         self.says = f"the contract's calls are known up to block {last}"

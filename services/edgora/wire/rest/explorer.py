@@ -202,3 +202,5 @@ class ContractUse:
     functions: list[FunctionUse]
     uncounted: int
     """The transactions whose function is not known: another contract's, and those that an earlier release has found."""
+    searching: bool = False
+    """True until a search for calls has reached the final block. Until then, `functions` may lack any call."""

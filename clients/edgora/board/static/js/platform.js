@@ -6,14 +6,18 @@
 // behind, the page switches to the best other node, resumes after the last event id, and shows a notice. It stays with
 // the new node until that node fails too. When a node recovers, the page reports it but does not switch back.
 //
+// A node is late only in comparison with the others. While all of them are slow, the page waits longer for each.
+//
 //   const platform = connect(config);                     // config: /board.json
 //   await platform.get("/v1/servers");                    // parsed JSON; throws Problem or Unreachable
 //   const off = platform.on("event", (event) => ...);     // each ledger event, once, in order; off() unsubscribes
+//   await platform.readEvents(path, options);             // one stream; throws when the page changes its node
 //   platform.on("status", (statuses) => ...);             // Map of {index, url, ok, status, error, since_ms, gone_ms}
 //   platform.on("node", ({kind, node, sentence}) => ...); // kind: connecting, connected, lost, switched, back
 //   platform.history                                      // array of the events of the last 5 minutes
 //   platform.hasHistory                                   // false until `history` has reached the newest task
 //   platform.info                                         // the latest /v1/info; undefined until a node has answered
+//   platform.isSlow                                       // true while nodes take seconds to answer
 //   platform.now()                                        // the nodes' clock, ms
 
 import { readText } from "../edgora/network/replies.js";
@@ -21,7 +25,10 @@ import { parseLosslessJson } from "./lossless-json.js";
 import { EventHistory, readEventStream } from "./event-stream.js";
 import { formatClock } from "./dom.js";
 
-const TIMEOUT_MS = 4_000;
+const [LEAST_PATIENCE_MS, MOST_PATIENCE_MS] = [4_000, 30_000];
+const PATIENCE_FACTOR = 4; // between those limits, a request may take so many times as long as nodes take now
+const PATIENCE_CHECK_MS = 250;
+const SLOW_MS = 2_000;
 const POLL_MS = 1_000;
 const CLOCK_SYNC_MS = 15_000;
 export const HIDDEN_SLOWDOWN = 5; // polling is this many times slower while the page is hidden
@@ -61,6 +68,8 @@ class Platform {
   #listeners = { event: new Set(), node: new Set(), status: new Set() };
   #stop = new AbortController();
   #stream = null;
+  #stay = new AbortController(); // aborted when the page leaves its current node
+  #polls = new Map(); // node's index -> {tookMs, sentMs}: how long its last answer took, and when an open poll began
   #clockOffset = 0;
   #lastEventId = null;
   #newestTaskMs = null; // when the task opened that was the newest as the page loaded
@@ -91,13 +100,17 @@ class Platform {
     return Date.now() + this.#clockOffset;
   }
 
+  get isSlow() {
+    return this.#delayMs() >= SLOW_MS;
+  }
+
   // Fetch JSON from the current node. Try the other nodes if it does not answer or returns 503.
   async get(path, { signal } = {}) {
     const candidates = [this.node, ...this.#rankedOthers()];
     let lastError = null;
     for (const node of candidates) {
       try {
-        const body = await this.#request(node, path, signal);
+        const body = await this.getFrom(node, path, signal);
         if (node !== this.node && !this.#isReachable(this.node)) this.#switchTo(node);
         return body;
       } catch (error) {
@@ -127,6 +140,11 @@ class Platform {
     return items;
   }
 
+  // Read an event stream of the current node, as `readEventStream` does. Throw as soon as the page leaves that node.
+  readEvents(path, { signal, ...options }) {
+    return readEventStream(this.node.url + path, { ...options, signal: AbortSignal.any([signal, this.#stay.signal]) });
+  }
+
   on(type, listener) {
     this.#listeners[type].add(listener);
     return () => this.#listeners[type].delete(listener);
@@ -139,9 +157,43 @@ class Platform {
 
   // ---- requests
 
-  async #request(node, path, signal) {
-    const signals = [this.#stop.signal, AbortSignal.timeout(TIMEOUT_MS), ...(signal ? [signal] : [])];
-    const response = await fetch(node.url + path, { signal: AbortSignal.any(signals), cache: "no-store" });
+  // Fetch JSON from one of `nodes`.
+  getFrom(node, path, signal) {
+    return this.#requestInTime(node.url + path, () => this.#answerMs(), signal);
+  }
+
+  // Give the request up once it is late. `usualMs()` tells how long nodes take now.
+  async #requestInTime(url, usualMs, signal) {
+    const [late, sentMs] = [new AbortController(), performance.now()];
+    const timer = setInterval(() => {
+      const patienceMs = Math.min(MOST_PATIENCE_MS, Math.max(LEAST_PATIENCE_MS, PATIENCE_FACTOR * usualMs()));
+      if (performance.now() - sentMs > patienceMs) late.abort(new DOMException("it does not answer", "TimeoutError"));
+    }, PATIENCE_CHECK_MS);
+    try {
+      return await this.#request(url, AbortSignal.any([this.#stop.signal, late.signal, ...(signal ? [signal] : [])]));
+    } finally {
+      clearInterval(timer);
+    }
+  }
+
+  // Return the longest time that a reachable node took for its last status.
+  #answerMs() {
+    return Math.max(0, ...this.#reachablePolls().map(({ tookMs = 0 }) => tookMs));
+  }
+
+  // Like `#answerMs`, but the time for which every node has kept its poll waiting counts too. Only polls are that
+  // patient: other requests to one hanging node can take all six connections, and would then extend their own time.
+  #delayMs() {
+    const now = performance.now();
+    return Math.max(this.#answerMs(), Math.min(...this.#reachablePolls().map(({ sentMs = now }) => now - sentMs)));
+  }
+
+  #reachablePolls() {
+    return this.nodes.filter((node) => this.#isReachable(node)).map(({ index }) => this.#polls.get(index) ?? {});
+  }
+
+  async #request(url, signal) {
+    const response = await fetch(url, { signal, cache: "no-store" });
     // The board's relay returns 502 for an unreachable node.
     // Throw a TypeError then, as fetch itself does when a host does not answer.
     if (response.status === 502) throw new TypeError("it does not answer");
@@ -184,7 +236,7 @@ class Platform {
       // A node that is cut off cannot tell what the others do.
       const witness = this.nodes.reduce((best, node) => (links(node) > links(best) ? node : best), this.node);
       if (links(witness)) {
-        this.judgement = await this.#request(witness, "/v1/tolerance").catch(() => null);
+        this.judgement = await this.getFrom(witness, "/v1/tolerance").catch(() => null);
         if (!this.#stop.signal.aborted) this.#emit("status", this.statuses);
       }
       const pauseMs = this.judgement === undefined ? POLL_MS / 10 : POLL_MS;
@@ -194,8 +246,10 @@ class Platform {
 
   async #poll(node) {
     const entry = this.statuses.get(node.index);
+    const sentMs = performance.now();
+    this.#polls.set(node.index, { ...this.#polls.get(node.index), sentMs });
     try {
-      const status = await this.#request(node, "/v1/status");
+      const status = await this.#requestInTime(`${node.url}/v1/status`, () => this.#delayMs());
       this.#updateStatus(entry, true, { status, error: null });
     } catch (error) {
       if (this.#stop.signal.aborted) return;
@@ -203,6 +257,7 @@ class Platform {
       if (error instanceof Problem) this.#updateStatus(entry, true, { status: null, error: error.message });
       else this.#updateStatus(entry, false, { status: null, error: "it does not answer" });
     }
+    this.#polls.set(node.index, { tookMs: performance.now() - sentMs });
     this.#emit("status", this.statuses);
   }
 
@@ -254,7 +309,8 @@ class Platform {
     this.node = node;
     const goneMs = this.statuses.get(previous.index).gone_ms ?? Date.now();
     this.#setNotice("switched", sentence ?? `node ${previous.index} has not answered this page since ${formatClock(goneMs)}: reading from node ${node.index}`);
-    this.#stream?.abort();
+    this.#stay.abort();
+    this.#stay = new AbortController();
   }
 
   // ---- following the ledger
@@ -267,9 +323,9 @@ class Platform {
       this.#stream = new AbortController();
       try {
         this.#lastEventId ??= await this.#historyStart();
-        await readEventStream(`${node.url}/v1/events`, {
+        await this.readEvents("/v1/events", {
           after: this.#lastEventId, signal: this.#stream.signal,
-          onOpen: () => { delay = RETRY_MS; this.#onConnected(node); },
+          onOpen: () => { delay = RETRY_MS; this.#onConnected(this.node); },
           onEvent: (event) => this.#onEvent(event),
         });
       } catch { /* on any error the loop reconnects; #watch reports the problem */ }
@@ -307,7 +363,7 @@ class Platform {
     this.#newestTaskMs = tasks[0].opened_ms;
     let firstId = 0;
     const stop = new AbortController();
-    await readEventStream(`${this.node.url}/v1/tasks/${oldest.id}/events`, {
+    await this.readEvents(`/v1/tasks/${oldest.id}/events`, {
       after: 0, signal: stop.signal, onEvent: (event) => { firstId ||= event.id; stop.abort(); },
     }).catch((error) => { if (!firstId) throw error; });
     return Math.max(0, firstId - 1);
@@ -319,7 +375,8 @@ class Platform {
       try {
         const info = await this.get("/v1/info");
         this.info = info;
-        this.#clockOffset = info.time_ms - (sentMs + Date.now()) / 2;
+        // The node read its clock at some time during the request. So a slow answer corrects ours only as far as it must.
+        this.#clockOffset = Math.min(info.time_ms - sentMs, Math.max(info.time_ms - Date.now(), this.#clockOffset));
       } catch { /* #watch reports unreachable nodes */ }
       await sleep(this.info ? CLOCK_SYNC_MS : POLL_MS);
     }

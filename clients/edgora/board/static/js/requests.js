@@ -1,21 +1,15 @@
 // Request helpers: query every node for its own local data, retry a request, and poll periodically.
 
-import { readText } from "../edgora/network/replies.js";
-import { parseLosslessJson } from "./lossless-json.js";
 import { HIDDEN_SLOWDOWN, isRequestFailure, sleep, Unreachable } from "./platform.js";
 
-const TIMEOUT_MS = 2_500;
 const RETRY_MS = 1_000;
 
 // Fetch `path` from every node. Return [{index, value}] in node order, where `value` is the parsed JSON. Nodes that
 // are down, time out or return an error are left out; `platform.statuses` shows which nodes are down.
 export async function getFromAllNodes(platform, path, signal) {
-  const requests = platform.nodes.filter(({ index }) => platform.statuses.get(index).ok !== false).map(async ({ index, url }) => {
-    const response = await fetch(url + path, { signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]), cache: "no-store" });
-    return response.ok ? { index, value: parseLosslessJson(await readText(response)) } : null;
-  });
-  const answers = await Promise.allSettled(requests);
-  return answers.flatMap(({ status, value }) => (status === "fulfilled" && value ? [value] : []));
+  const requests = platform.nodes.filter(({ index }) => platform.statuses.get(index).ok !== false)
+    .map(async (node) => ({ index: node.index, value: await platform.getFrom(node, path, signal) }));
+  return (await Promise.allSettled(requests)).flatMap(({ value }) => value ?? []);
 }
 
 // Fetch JSON, and retry every second while no node answers. Meant for requests that the user starts with a button.

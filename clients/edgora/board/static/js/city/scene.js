@@ -70,9 +70,7 @@ export class Scene {
       const record = records.get(id);
       move(marker.element, point);
       marker.slots = record?.advert?.slots ?? 0;
-      const state = serverState(record);
-      setAttr(marker.element, "data-state", state);
-      setText(marker.state, state === "gone" ? "does not answer" : state === "idle" ? "sells nothing" : "");
+      setAttr(marker.element, "data-state", serverState(record));
       setText(marker.title, record?.advert
         ? `server ${id}: ${record.advert.slots} slots, ${formatSpeed(record.advert.speed)}, asks ${formatFinePrice(fineAsk(record.advert))} gwei/Mfuel; pick to filter by it`
         : `server ${id}: no advert; pick to filter by it`);
@@ -98,7 +96,7 @@ export class Scene {
     }
     this.#drawLinks(links);
     this.#drawOverflow(overflow);
-    this.#drawLoads(tasks);
+    this.#drawLoads(tasks, hasHistory);
     setText(this.caption, !hasHistory ? "\u00a0" : round ? describeRound(round) : "no round in view");
     return animating;
   }
@@ -148,13 +146,12 @@ export class Scene {
 
   #newServer(id) {
     const title = svg("title", {});
-    const state = svg("text", { class: "server-state", y: -33 });
     const load = svg("text", { class: "server-load", y: 7 });
     const bar = svg("path", { class: "load-bar" });
     const element = svg("g", { class: "server", "data-pick": "server", "data-id": id }, title,
       svg("rect", { x: -44, y: -26, width: 88, height: 52, rx: 7 }), svg("text", { class: "server-name", y: -8 }, `server ${id}`),
-      svg("path", { class: "load-track", d: "M-34 17h68" }), bar, load, state);
-    return { element, title, state, load, bar };
+      svg("path", { class: "load-track", d: "M-34 17h68" }), bar, load);
+    return { element, title, load, bar };
   }
 
   #newUe(ue) {
@@ -218,12 +215,14 @@ export class Scene {
     });
   }
 
-  #drawLoads(tasks) {
+  #drawLoads(tasks, hasHistory) {
     const running = new Map();
     for (const { pose } of tasks) if (pose.phase === "running") running.set(pose.executor, (running.get(pose.executor) ?? 0) + 1);
-    for (const [id, { load, bar, slots }] of this.#servers) {
+    for (const [id, { element, load, bar, slots }] of this.#servers) {
       const count = running.get(id) ?? 0;
-      setText(load, !count ? "idle" : count <= slots ? `runs ${count} of ${slots}` : `has ${count} tasks`);
+      const { state } = element.dataset;
+      const work = !count ? "idle" : count <= slots ? `runs ${count} of ${slots}` : `has ${count} tasks`;
+      setText(load, state === "gone" ? "no answer" : state === "idle" && !count ? "sells nothing" : hasHistory ? work : "");
       setAttr(bar, "d", `M-34 17h${(68 * Math.min(1, count / (slots || 1))).toFixed(1)}`);
     }
   }

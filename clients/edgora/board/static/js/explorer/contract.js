@@ -35,7 +35,7 @@ export function mount(root, platform) {
 const drawMoney = (held) => h("ul", { class: "holdings" }, HOLDINGS.map(([key, title, words]) =>
   h("li", { class: "panel", "data-holding": key }, h("span", {}, title), " ", money(held[key], "b"), " ", h("small", { class: "muted" }, words))));
 
-function drawFunctions(abi, { functions, uncounted }) {
+function drawFunctions(abi, { functions, uncounted, searching }) {
   const called = functions.toSorted((a, b) => b.gas_used - a.gas_used);
   const changing = abi.filter(({ type, stateMutability }) => type === "function" && !["view", "pure"].includes(stateMutability));
   const unused = [...new Set(changing.map(({ name }) => name))].filter((name) => !called.some((use) => use.name === name));
@@ -46,6 +46,7 @@ function drawFunctions(abi, { functions, uncounted }) {
   return [
     table(`The functions that were called, and the gas that they really used${uncounted ? `; ${formatCount(uncounted, "other transaction")} not counted` : ""}`,
       ["Function", "What it does", ...numbers, "Recent calls"], rows, { class: "functions" }),
-    h("p", { class: "muted wide", id: "unused-functions" }, "This node has found no call of ", linkList(unused, (name) => h("code", {}, name)), ". ", h("code", {}, "edgora gas"), " measures those too."),
+    h("p", { class: "muted wide", id: "unused-functions" }, searching ? "This node is still looking for calls, so the table may lack some."
+      : ["This node has found no call of ", linkList(unused, (name) => h("code", {}, name)), ". ", h("code", {}, "edgora gas"), " measures those too."]),
   ];
 }

@@ -1,27 +1,29 @@
 // The connection and consensus status that every view shows.
 //
 // An indicator in the page header always shows the current node, which the page reads from, and the connection's state.
-// A banner below the header appears only when something is wrong or has just recovered. It is red only while tasks
-// or payments fail. What merely leaves rounds to another plan is a note on the pages about rounds.
+// A banner below the header appears only when something is wrong or has just recovered. A line of it is red only while
+// tasks or payments fail. Slow nodes are only marked in the indicator. What merely leaves rounds to another plan is a
+// note on the pages about rounds.
 
 import { announce, formatClockSeconds, h, setText } from "../dom.js";
-import { describeQuorum, QuorumTracker } from "../ledger/quorum.js";
+import { describeQuorum, QuorumTracker, severityOf } from "../ledger/quorum.js";
 
 const RECOVERY_NOTICE_MS = 8_000; // how long the "is back" notice stays
+const REPAINT_MS = 1_000; // while every node is slow, no status arrives that could tell so
 const VIEWS_WITH_CONSENSUS = new Set(["ledger"]); // views that show the state of consensus themselves
 const MIN_REPORTED_WAIT_MS = 3_000; // a shorter view change or catch-up is normal and is not reported
 const FAILED_VIEW_CHANGE_MS = 10_000; // so long without a primary, no task has been ordered
+const KINDS = ["bad", "warn", "good"]; // in the order of the lines, because a phone shows only the first few
 const NOTED_PARTS = new Set(["bus", "allocator", "policy"]); // as in `edgora status`
 
-// Return {text, isBad} for what is wrong with consensus, or null if nothing is. `quorum` comes from a QuorumTracker, and
+// Return {text, kind} for what is wrong with consensus, or null if nothing is. `quorum` comes from a QuorumTracker, and
 // `status` is the current node's status.
 function consensusTrouble(quorum, status, now) {
-  const isBad = Boolean(quorum && quorum.ledger !== "RUNS");
-  if (isBad || quorum?.observers.length || quorum?.halted.length) return { text: describeQuorum(quorum), isBad };
+  if (quorum && (quorum.ledger !== "RUNS" || quorum.observers.length || quorum.halted.length)) return { text: describeQuorum(quorum), kind: severityOf(quorum) };
   const isWaiting = status !== null && (status.waiting === "VIEW_CHANGE" || status.waiting === "SYNCING");
   if (!isWaiting || status.waiting_since_ms < MIN_REPORTED_WAIT_MS) return null; // waiting_since_ms is a duration
   return { text: `consensus waits since ${formatClockSeconds(now - status.waiting_since_ms)}: ${status.sentence.replace(/; since \d+ ms$/, "")}`,
-    isBad: status.waiting === "VIEW_CHANGE" && status.waiting_since_ms >= FAILED_VIEW_CHANGE_MS };
+    kind: status.waiting === "VIEW_CHANGE" && status.waiting_since_ms >= FAILED_VIEW_CHANGE_MS ? "bad" : "warn" };
 }
 
 // Return {part, text, nodes} for each part that some node finds broken, such as the chain. The text is the first such
@@ -55,27 +57,25 @@ export function mountBanner(platform, indicator, banner) {
   let trouble = null;
   let broken = [];
   let spare = 0;
+  let shownKey = "";
   const tracker = new QuorumTracker();
 
   const paint = () => {
     const { kind, sentence } = platform.notice; // kind: connecting, connected, lost, switched (to another node) or back
     indicator.dataset.kind = kind;
+    indicator.dataset.slow = kind !== "lost" && platform.isSlow;
     setText(indicator, kind === "lost" ? "no node answers" : kind === "connecting" ? "connecting" : `node ${platform.node.index}`);
     indicator.title = sentence;
-    const lines = [];
-    if (kind === "lost" || kind === "switched") lines.push(sentence);
-    if (kind === "back" && hideTimer) lines.push(sentence);
-    if (trouble && !VIEWS_WITH_CONSENSUS.has(document.getElementById("view").dataset.view)) lines.push(trouble.text);
     // The others do without a few nodes that miss the chain, so what that would mean is cut off.
-    const fails = ({ part, nodes }) => part !== "chain" || nodes.length > spare;
-    lines.push(...broken.map((one) => (fails(one) ? one.text : one.text.split(", so ")[0])));
+    const lines = broken.map(({ part, nodes, text }) => (part !== "chain" || nodes.length > spare ? { text, kind: "bad" } : { text: text.split(", so ")[0], kind: "warn" }));
+    if (trouble && !VIEWS_WITH_CONSENSUS.has(document.getElementById("view").dataset.view)) lines.unshift(trouble);
+    const noticeKind = { lost: "bad", switched: "warn", back: hideTimer && "good" }[kind];
+    if (noticeKind) lines.unshift({ text: sentence, kind: noticeKind });
+    lines.sort((a, b) => KINDS.indexOf(a.kind) - KINDS.indexOf(b.kind));
     banner.hidden = lines.length === 0;
-    const isFailing = trouble?.isBad || kind === "lost" || broken.some(fails);
-    banner.dataset.kind = isFailing ? "bad" : trouble || broken.length || kind === "switched" ? "warn" : "good";
-    if (lines.join("\n") !== banner.dataset.lines) {
-      banner.dataset.lines = lines.join("\n");
-      banner.replaceChildren(...lines.map((line) => h("p", {}, line)));
-    }
+    if (JSON.stringify(lines) === shownKey) return;
+    shownKey = JSON.stringify(lines);
+    banner.replaceChildren(...lines.map((line) => h("p", { "data-kind": line.kind }, line.text)));
   };
 
   platform.on("node", (notice) => {
@@ -93,5 +93,6 @@ export function mountBanner(platform, indicator, banner) {
     trouble = consensusTrouble(quorum, statuses.get(platform.node.index).status, platform.now());
     paint();
   });
+  setInterval(paint, REPAINT_MS);
   paint();
 }

@@ -3,7 +3,6 @@
 // An event on the task's stream triggers a refetch of the task and its related resources. The reason why the task waits
 // also changes without events (fuel used, votes, servers that store the result), so it is polled every second.
 
-import { readEventStream } from "../event-stream.js";
 import { fetchValidators } from "../ledger/validators.js";
 import { isRequestFailure } from "../platform.js";
 
@@ -67,9 +66,9 @@ export class TaskLoader {
   async #followEvents() {
     let after = 0;
     while (!this.#stop.signal.aborted) {
-      await this.#fetchTask();
+      const fetching = this.#fetchTask();
       try {
-        await readEventStream(`${this.platform.node.url}/v1/tasks/${this.id}/events`, {
+        await this.platform.readEvents(`/v1/tasks/${this.id}/events`, {
           after, signal: this.#stop.signal,
           onEvent: (event) => {
             if (event.id <= after) return;
@@ -78,10 +77,12 @@ export class TaskLoader {
             this.#scheduleRefetch();
           },
         });
+        await fetching;
         this.#hasEvents ||= this.isFinished; // the node has no more of them
         await this.#fetchTask();
         if (this.isFinished) return; // the stream ends when the task is finished
       } catch { /* the banner reports an unreachable node, and `notFoundMessage` an unknown task */ }
+      await fetching;
       await new Promise((resolve) => { this.#timers.push(setTimeout(resolve, 1_000)); });
     }
   }
@@ -91,6 +92,7 @@ export class TaskLoader {
     if (this.refetchTimer) return;
     this.refetchTimer = setTimeout(() => {
       this.refetchTimer = 0;
+      this.onChange();
       this.#fetchTask();
       this.#fetchWhy();
     }, 50);

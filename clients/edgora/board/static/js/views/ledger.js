@@ -8,23 +8,23 @@ import { mountBlock } from "../ledger/block-page.js";
 import { BlockList } from "../ledger/block-list.js";
 import { CheckpointTable, EvidenceTable, ViewChangeTable } from "../ledger/consensus-tables.js";
 import { NewestAgreement } from "../ledger/newest-agreement.js";
-import { describeQuorum, heardText, nodeStatusText, QuorumTracker, reachableText } from "../ledger/quorum.js";
+import { describeQuorum, heardText, nodeStatusText, QuorumTracker, reachableText, severityOf } from "../ledger/quorum.js";
 import { LiveTable } from "../live-table.js";
 
 const TICK_MS = 250;
 const BLOCKS_POLL_MS = 1_000;
 const RECORDS_POLL_MS = 3_000;
-const STILL_CONNECTING = "No node has told its state yet.";
+const STILL_CONNECTING = "Asking the nodes whether the ledger runs.";
 
 export function mount(root, platform, params) {
-  return params.route === "block" ? mountBlock(root, platform, params) : mountLedger(root, platform);
+  return params.route === "block" ? mountBlock(root, platform, params) : mountLedger(root, platform, params);
 }
 
-function mountLedger(root, platform) {
+function mountLedger(root, platform, { place }) {
   const tracker = new QuorumTracker();
   const agreement = new NewestAgreement(platform);
   const consensus = new ConsensusSection(platform, tracker, agreement.element);
-  const blocks = new BlockList(platform);
+  const blocks = new BlockList(platform, place);
   const views = new ViewChangeTable();
   const checkpoints = new CheckpointTable();
   const evidence = new EvidenceTable();
@@ -76,14 +76,13 @@ class ConsensusSection {
   paint() {
     const now = Date.now();
     const quorum = this.tracker.quorum(this.platform.statuses, this.platform.judgement, now);
-    if (quorum === null || this.platform.judgement === undefined) { // no node has a recent status, or none was asked to judge yet
-      const statuses = [...this.platform.statuses.values()];
-      const unreachable = statuses.filter(({ ok }) => ok === false);
-      this.summary.dataset.kind = unreachable.length ? "bad" : "wait";
-      setText(this.summary, unreachable.length === statuses.length ? "No node answers this page, so nothing can be said of the ledger; trying again each second." : STILL_CONNECTING);
+    if (quorum === null || (this.platform.judgement === undefined && quorum.ledger === "UNKNOWN")) {
+      const isLost = [...this.platform.statuses.values()].every(({ ok }) => ok === false);
+      this.summary.dataset.kind = isLost ? "bad" : "wait";
+      setText(this.summary, isLost ? "No node answers this page, so nothing can be said of the ledger; trying again each second." : STILL_CONNECTING);
       return;
     }
-    this.summary.dataset.kind = quorum.halted.length || quorum.ledger !== "RUNS" ? "bad" : quorum.silent.length || quorum.observers.length ? "warn" : "good";
+    this.summary.dataset.kind = severityOf(quorum);
     const text = describeQuorum(quorum);
     setText(this.summary, text);
     const silentKey = quorum.silent.map(({ index }) => index).join();
@@ -91,7 +90,7 @@ class ConsensusSection {
     this.silentKey = silentKey;
     this.table.show(quorum.nodes.map((node) => {
       const cells = [`node ${node.index}`, reachableText(node), heardText(node, now), node.height,
-        node.view, roleText(node, quorum), nodeStatusText(node) ?? "nothing: it cannot be asked"];
+        node.view, roleText(node, quorum), nodeStatusText(node) ?? (node.reachable === null ? "asking" : "nothing: it cannot be asked")];
       return { key: node.index, version: cells.join("|"), cells: () => [nodeLink(node.index), ...cells.slice(1)], attrs: { "data-heard": node.heard } };
     }));
   }

@@ -32,6 +32,9 @@ function loadPercent({ advert, credit, used }) {
 // A score weighs only times, so among slow servers one that has lied may have the best.
 const lostAuditsTag = ({ disputed }) => disputed > 0 && [" ", link("#/audits", `lost ${formatCount(disputed, "audit")}`, { class: "tag", "data-kind": "bad" })];
 
+// `tasks` counts only a server's own tasks, but those that it repeats for others take up its room too.
+const loadCell = (server) => [`${loadPercent(server).toFixed(1)} %`, server.used > 0 && !server.tasks && [h("br"), h("small", { class: "muted" }, "audits and checks")]];
+
 function machineCells(id, { cores, memory_mib: memoryMib, runtimes, limits }) {
   return [
     serverLink(id), coresText(cores), memoryMib ? formatBytes(memoryMib * 2 ** 20) : "not allocated",
@@ -141,7 +144,7 @@ class ServersView {
     const { advert, reputation } = server;
     const { label, cause } = standingOf(server, this.platform);
     return [
-      serverLink(server.id), { cell: [label, lostAuditsTag(reputation)], title: cause || null }, server.tasks, `${loadPercent(server).toFixed(1)} %`, { cell: formatRoundFuel(server.credit), title: `${formatInteger(server.credit)} fuel` },
+      serverLink(server.id), { cell: [label, lostAuditsTag(reputation)], title: cause || null }, server.tasks, loadCell(server), { cell: formatRoundFuel(server.credit), title: `${formatInteger(server.credit)} fuel` },
       advert ? formatFinePrice(fineAsk(advert)) : "", advert ? formatSpeed(advert.speed) : "", advert?.slots ?? "",
       money(server.earned), reputation.score === null ? "no task yet" : reputation.score.toFixed(3),
       advert ? timeWithUtc(advert.until_ms) : "", copyableHex(server.signer, "address"),
