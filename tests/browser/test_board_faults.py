@@ -232,6 +232,19 @@ def test_a_server_that_is_gone_is_not_called_live(own_platform: BoardPlatform, p
     expect(page.locator('.servers [data-server="2"] [data-label="Status"]')).to_have_text("no answer")
 
 
+def test_the_button_tells_its_steps_and_advises_no_reset_for_late_servers(
+    own_platform: BoardPlatform, page: Page
+) -> None:
+    turn = {"server": None, "shown": [], "step": "3 of 4: depositing play money on the chain"}
+    page.route("**/lie", lambda route: route.fulfill(json=turn))
+    page.goto(own_platform.url + "/#/audits")
+    expect(button := page.locator(".lie-button")).to_contain_text("Step 3 of 4: depositing")
+    turn |= {"step": "", "refusal": "no node has answered in time"}
+    page.goto(own_platform.url + "/#/city")
+    expect(button).to_contain_text("No node has answered in time. Wait a moment.")
+    expect(button.get_by_text("docker compose down --volumes")).to_be_hidden()
+
+
 def test_one_click_shows_a_lie_and_servers_take_turns_until_none_is_left(
     own_platform: BoardPlatform, payer: Wallet, page: Page
 ) -> None:
@@ -246,14 +259,17 @@ def test_one_click_shows_a_lie_and_servers_take_turns_until_none_is_left(
     page.get_by_role("button", name=f"Make server {liar} lie").click()
     expect(page.locator("h1")).to_have_text(f"Server {liar} lied, and was caught")
     cards, task = page.locator(".lie-story > li"), page.url[-66:]
-    expect(cards.locator(".lie-figure")).to_contain_text(["7 = 43", "Outvoted, 2 to 1", "gwei", "Nothing"])
+    expect(cards.locator(".lie-figure")).to_contain_text(["7 = 43", "Outvoted, 2 to 1", "gwei", "7 = 42"])
+    expect(cards.nth(3)).to_contain_text("paid nothing for it")
+    repeat = cards.nth(3).locator("a.mono").get_attribute("title")
+    assert until(lambda: own_platform.json(f"/v1/tasks/{repeat}")["confirmed_by"])
     expect(cards.nth(2)).to_contain_text("Ethereum transaction")
     fine = stake - own_platform.run(chain.server(liar)).stake
     expect(cards.nth(2).locator("[data-wei]")).to_have_attribute("data-wei", str(fine))
     expect(cards.nth(2).locator(".lie-figure")).to_have_text(in_gwei(fine))
     expect(page.locator(".payments tbody tr")).to_contain_text(["burnt"])
     expect(page.locator(".payments")).to_be_in_viewport(ratio=1)
-    assert own_platform.json(f"/v1/accounts/{own_platform.json(f'/v1/tasks/{task}')['offer']['ue']}")["spent"] == "0"
+    assert own_platform.json(f"/v1/tasks/{task}")["cost"] == "0"
     assert findings(page) == []
     with own_platform.client(payer) as ue:  # every result is audited here
         assert ue.finish(ue.submit(spin(source=liar, at_source=True, verify=True)).task).state == "SETTLED"
@@ -265,11 +281,17 @@ def test_one_click_shows_a_lie_and_servers_take_turns_until_none_is_left(
     page.locator(".stream-rows").hover()  # this holds the bars still
     page.locator(f'.stream-row[data-server="{liar}"] [data-task="{task}"][data-outcome=refuted]').click()
     expect(page.locator("#steps > [data-state=bad]")).to_contain_text([f"outvoted server {liar}", "paid nothing"])
+    expect(page.locator("#task-checkers")).to_contain_text("did not get the same result")
 
     for headers in ({}, HEADER | {"Origin": "https://elsewhere.example"}):
         assert web.post(f"{own_platform.url}/lie", headers=headers).status_code == 403
     liars = [liar]
-    while (answer := web.post(f"{own_platform.url}/lie", headers=HEADER)).status_code == 200:
+
+    def next_answer() -> Any:
+        answer = web.post(f"{own_platform.url}/lie", headers=HEADER)
+        return None if answer.status_code == 503 else answer  # a verdict is awaited
+
+    while (answer := until(next_answer)).status_code == 200:
         liars.append(answer.json()["server"])
     assert answer.status_code == 409
     assert len(set(liars)) == len(liars) > 1
@@ -287,7 +309,7 @@ def test_one_click_shows_a_lie_and_servers_take_turns_until_none_is_left(
 
     page.goto(own_platform.url + "/#/servers")
     row = page.locator(f'.servers tr[data-server="{liar}"]')
-    expect(row.locator('[data-label="Status"]')).to_have_text("comes last")
+    expect(row.locator('[data-label="Status"]')).to_have_text(re.compile(r"^comes last lost \d audits?$"))
     cause = own_platform.json(f"/v1/servers/{liar}")["hindrance_trouble"]["cause"]
     expect(page.locator(".server-causes")).to_contain_text(f"Server {liar}: {cause}.")
     for width in (1280, 360):

@@ -36,7 +36,7 @@ from edgora.adapters.net.web_server import run_web_server
 from edgora.allocator import papers
 from edgora.board.faults import fault_routes
 from edgora.board.kernels import shipped_kernels
-from edgora.board.lie_show import lie_routes
+from edgora.board.lie_show import LieShow
 from edgora.board.models import ServedModels, model_routes
 from edgora.board.nodes import BoardNode, BoardNodes
 from edgora.board.problems import answer_problem
@@ -189,6 +189,8 @@ def build_board(
         fix = f"give the URL of a node: --node {nodes.nodes[0].url}" if nodes.nodes else NOT_A_NODE_FIX
         raise NotFound(f"{request.base_url} is the platform's page, not a node", field="node", fix=fix)
 
+    lies = LieShow(settings, nodes)
+
     @asynccontextmanager
     async def lifespan(_: Starlette) -> AsyncIterator[None]:
         discovery = asyncio.create_task(nodes.run())
@@ -196,6 +198,7 @@ def build_board(
             yield
         finally:
             await cancel_and_wait(discovery)
+            await lies.close()
             await relay.close()
 
     def node_origins() -> list[str]:
@@ -213,7 +216,7 @@ def build_board(
             trainings_route(),
             *model_routes(shelf),
             *faults,
-            *lie_routes(settings, nodes),
+            *lies.routes(),
             relay_route(nodes, relay),
             calls_route(nodes, relay),
             solver_route(allocator_url, relay),

@@ -4,6 +4,7 @@ import { capitalize, formatClockSeconds, h, link, setChildren, setText } from ".
 import { Poller } from "../requests.js";
 
 const POLL_MS = 3_000;
+const STEP_POLL_MS = 500;
 
 // GET or POST /lie (board/lie_show.py). Throw an Error with the board's own words if it refuses.
 async function askBoard(options) {
@@ -34,9 +35,17 @@ export class LieButton {
     this.reset = h("span", { class: "muted lie-reset", hidden: true }, "To reset the demo, start ", h("code", {}, "edgora demo --serve"),
       " anew. Under Compose, run ", h("code", {}, "docker compose down --volumes"), " and start again.");
     setChildren(this.element, this.button, " ", this.note, " ", this.last, " ", this.reset);
-    this.poller = new Poller(POLL_MS, async (signal) => {
-      this.#turn = await askBoard({ signal }).catch(() => null); // the banner says when no node answers
-      if (this.#turn && !signal.aborted) onTurn(this.#turn);
+    this.onTurn = onTurn;
+    this.#poll(POLL_MS);
+  }
+
+  #poll(intervalMs) {
+    this.poller?.stop();
+    this.poller = new Poller(intervalMs, async (signal) => {
+      const turn = await askBoard({ signal }).catch(() => null); // the banner says when the board does not answer
+      if (signal.aborted) return;
+      this.#turn = turn;
+      if (turn) this.onTurn(turn);
       this.#draw();
     });
   }
@@ -47,6 +56,7 @@ export class LieButton {
 
   async #begin() {
     [this.#isSending, this.#failure] = [true, ""];
+    this.#poll(STEP_POLL_MS);
     this.#draw();
     try {
       const { task } = await askBoard({ method: "POST", headers: { "X-Edgora-Board": "1" } }); // required, against CSRF
@@ -55,16 +65,18 @@ export class LieButton {
       this.#failure = error instanceof TypeError ? "the board's server does not answer" : error.message;
     }
     this.#isSending = false;
+    if (this.element.isConnected) this.#poll(POLL_MS);
     this.#draw();
   }
 
   #draw() {
-    const { server = null, refusal = "", returns_ms: returnsMs = null, shown: [newest] = [] } = this.#turn ?? {};
-    this.button.disabled = this.#isSending || server === null;
-    setText(this.button, this.#isSending ? "Sending it a task" : refusal ? "No server is left to lie" : server === null ? "Make a server lie" : `Make server ${server} lie`);
-    const why = refusal || this.#failure;
-    setText(this.note, why && `${capitalize(why)}.${returnText(returnsMs)}`);
-    this.reset.hidden = !refusal;
+    const { server = null, step = "", refusal = "", are_all_caught: areAllCaught = false, returns_ms: returnsMs = null, shown: [newest] = [] } = this.#turn ?? {};
+    const isSending = this.#isSending || Boolean(step); // another visitor may have pressed it
+    this.button.disabled = isSending || server === null;
+    setText(this.button, isSending ? "Preparing the lie" : areAllCaught ? "No server is left to lie" : server === null ? "Make a server lie" : `Make server ${server} lie`);
+    const refused = refusal && `${capitalize(refusal)}.${areAllCaught ? returnText(returnsMs) : " Wait a moment."}`;
+    setText(this.note, isSending ? step && `Step ${step}.` : refused || (this.#failure && `${capitalize(this.#failure)}.`));
+    this.reset.hidden = !areAllCaught;
     const address = newest && `#/lie/${newest.task}`;
     if (address !== this.lastAddress) setChildren(this.last, address && address !== location.hash ? link(address, "The last lie") : null);
     this.lastAddress = address;

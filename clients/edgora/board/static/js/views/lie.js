@@ -1,7 +1,8 @@
-// The story of one lie: the false result, the audit, the fine, and what the user paid.
+// The story of one lie: the false result, the audit, the fine, and what the user got and paid.
 //
 // All of it comes from the task's events and the fine's batch. Only the numbers behind the hashes come from the board,
-// which has sent the task, and they are shown only if they match the hash that the server filed.
+// which has sent the task, and they are shown only if they match the hash that the server filed. So does the
+// answer that the board got when it sent the work again.
 
 import { append, capitalize, copyableHex, formatDuration, formatGwei, formatInteger, gwei, h, link, setChildren, setText, taskLink } from "../dom.js";
 import { drawPayments } from "../explorer/payments.js";
@@ -26,7 +27,7 @@ export function mount(root, platform, params) {
     drawnKey = key;
     const facts = factsOf(loader, story);
     setText(title, loader.hasEvents ? headline(facts) : "A lie");
-    setChildren(cards, loader.hasEvents ? [falseResult, audit, fine, userPays].map((part) => card(facts, ...part(facts)))
+    setChildren(cards, loader.hasEvents ? [falseResult, audit, fine, userGets].map((part) => card(facts, ...part(facts)))
       : h("li", {}, loader.notFoundMessage ? `${capitalize(loader.notFoundMessage)}.` : "Asking the node."));
     setChildren(paid, story.fine && drawPayments(story.fine.payments, `Who paid whom: the fine, as the contract took it in batch ${story.fine.batch.id}`));
   };
@@ -43,7 +44,7 @@ export function mount(root, platform, params) {
     draw();
   });
   append(root, h("div", { class: "view-head" }, title, button.element), cards, paid,
-    h("p", { class: "muted" }, "This is task ", taskLink(id), ". A user can ask for an audit, as the button's task does. Of all other tasks, a random sample is ", link("#/audits", "audited"), "."));
+    h("p", { class: "muted" }, "This is task ", taskLink(id), ". By default, a second server checks each result before its user gets it. Of the other tasks, a random sample is ", link("#/audits", "audited"), "."));
   loader.start();
   return () => { for (const part of [loader, button, finding]) part.stop(); };
 }
@@ -66,7 +67,8 @@ function factsOf({ task, events }, { shown, fine: taken }) {
   const last = (type) => events.findLast((event) => event.type === type);
   const [filed, verdict] = [last("ResultFiled"), last("Verdict")];
   return {
-    task, filed, verdict, taken, ended: last("TaskEnded"), liar: filed?.data.executor ?? shown?.server,
+    task, filed, verdict, taken, shown, ended: last("TaskEnded"), liar: filed?.data.executor ?? shown?.server,
+    checkers: events.findLast(({ type, data }) => type === "AuditDrawn" && data.number === 0)?.data.auditors.map(({ server }) => server) ?? [],
     audits: events.filter((event) => event.type === "AuditFiled"), isCaught: verdict?.data.upheld === false,
     numbers: filed && shown?.false_digest === filed.data.result_digest ? shown : null,
   };
@@ -79,10 +81,10 @@ function headline({ liar, filed, verdict, isCaught, ended }) {
   return filed ? `Server ${liar} has answered. Is it true?` : "A server is about to lie";
 }
 
-// `event` ends the step; without one, the step still waits.
+// `event` ends the step; without one, the step still waits. It has no time if it is not this task's.
 function card({ task }, title, event, figure, ...words) {
   return h("li", { class: "panel", "data-done": Boolean(event) },
-    h("h2", {}, title, event ? h("small", { class: "muted" }, ` after ${formatDuration(Math.max(0, event.time_ms - task.opened_ms))}`) : null),
+    h("h2", {}, title, event?.time_ms ? h("small", { class: "muted" }, ` after ${formatDuration(Math.max(0, event.time_ms - task.opened_ms))}`) : null),
     h("p", { class: "lie-figure" }, event ? figure : "…"), words.filter(Boolean).map((line) => h("p", {}, withLinks(line))));
 }
 
@@ -94,13 +96,15 @@ function falseResult({ task, filed, numbers, verdict, liar }) {
     copyableHex(filed.data.result_digest, "hash of the result")];
 }
 
-function audit({ verdict, audits, numbers, liar, ended }) {
+function audit({ verdict, audits, checkers, numbers, liar, ended }) {
+  const title = checkers.length ? "The check" : "The audit";
+  const checked = checkers.length ? `${capitalize(serverList(checkers))} checked it, by a run at the same time.` : null;
   const hashes = audits.map(({ data }) => [`Server ${data.auditor}: `, copyableHex(data.result_digest, "auditor's hash")]);
-  if (!verdict) return ["The audit", null, "", ended ? "There was no verdict." : "Other servers compute the task again.", ...hashes];
+  if (!verdict) return [title, null, "", checked, ended ? "There was no verdict." : "Other servers compute the task again.", ...hashes];
   const { agreeing, against, upheld } = verdict.data;
-  return ["The audit", verdict, upheld ? "Confirmed" : `Outvoted, ${agreeing.length} to ${against.length}`,
-    upheld ? "The auditors got the same result."
-      : `${capitalize(serverList(agreeing))} computed it again. They agree with each other, and not with server ${liar}.${numbers ? ` ${numbers.question} is ${numbers.right}.` : ""}`,
+  return [title, verdict, upheld ? "Confirmed" : `Outvoted, ${agreeing.length} to ${against.length}`, checked,
+    upheld ? "The other servers got the same result."
+      : `In an audit, ${serverList(agreeing)} agreed with each other, and not with server ${liar}.${numbers ? ` ${numbers.question} is ${numbers.right}.` : ""}`,
     ...hashes];
 }
 
@@ -112,6 +116,19 @@ function fine({ verdict, isCaught, liar, taken }) {
   return ["The fine", verdict, gwei(sum), `Server ${liar} pays it from its stake. The fine is far above the task's price, so that lying never pays. The server comes last for new tasks for an hour or more.`,
     batch ? ["The contract took it in ", batchLink(batch.id), batch.chain_tx ? [", by the Ethereum transaction ", chainTxLink(batch.chain_tx), ` for ${formatInteger(batch.gas_used)} gas`] : null, "."]
       : taken === null && "It waits for the next batch of payments."];
+}
+
+// A user whose task is checked gets no false result, and its client sends the work again. Only a show tells what came of that.
+function userGets(facts) {
+  const { task, shown, isCaught } = facts;
+  if (!shown) return userPays(facts);
+  const title = "The user's answer";
+  const spared = isCaught && ["The check kept the false result from ", accountLink(task.offer.ue), ", who paid nothing for it."];
+  if (shown.failure) return [title, {}, "None", spared, `${capitalize(shown.failure)}.`];
+  if (!shown.answer) return [title, null, "", spared, facts.ended ? "Its client sends the work again." : "Its client waits for a checked result."];
+  const { task: answering, value, servers, cost } = shown.answer;
+  return [title, {}, h("span", { class: value === shown.right ? "lie-true" : "lie-false" }, `${shown.question} = ${value}`), spared,
+    [answering === task.id ? null : ["Its client sent the work again, as task ", taskLink(answering), ". "], `${capitalize(serverList(servers))} computed this answer, for `, gwei(cost), "."]];
 }
 
 function userPays({ task, ended, verdict, isCaught }) {
