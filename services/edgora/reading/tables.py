@@ -211,18 +211,30 @@ class Table:
                     yield above + reader.line_num, cells
         except csv.Error as error:
             detail = f"{self.where(above + reader.line_num)} is no row of a table: {error}"
-            raise Refused(detail, field=self.field, fix="name a CSV file") from None
+            raise Refused(detail, field=self.field, fix="name a CSV file, and close each quote") from None
 
     def _body(self) -> Iterator[Row]:
         above = self._start.line - 1
-        lines = self._lines()
+        lines, has_checked = self._lines(), False
         for line, cells in self._split(islice(lines, above, None), self._start.separator, above):
-            if getgeneratorstate(lines) == GEN_CLOSED:  # only inside quotes does a row need more than the last line
-                detail = f"{self.name} has a quote that is never closed, before {cells[-1][:40]!r}"
-                raise Refused(detail, field=self.field, fix="close it, or remove it")
+            if not has_checked and (getgeneratorstate(lines) == GEN_CLOSED or "\n" in "".join(cells)):
+                has_checked = self._check_quotes()  # this row went on beyond its line
             cells[0] = cells[0].removeprefix("\ufeff")  # where files were joined, the headings come again
             if cells != self.headings and not (self._has_comments and _COMMENT.match(cells[0])):
                 yield line, cells
+
+    def _check_quotes(self) -> bool:
+        """A stray quote makes one cell of all rows up to the next. Strictness would also refuse `"a" ,b`, so it waits for that."""
+        above, done = self._start.line - 1, 0
+        lines = islice(self._lines(), above, None)
+        reader = csv.reader(lines, delimiter=self._start.separator, skipinitialspace=True, strict=True)
+        try:
+            for _ in reader:
+                done = reader.line_num
+        except csv.Error:
+            detail = f"{self.where(above + done + 1)} has a quote that is never closed where its cell ends"
+            raise Refused(detail, field=self.field, fix="close it, or remove it") from None
+        return True
 
     @cached_property
     def _usual_marks(self) -> str:
@@ -248,8 +260,9 @@ class Table:
 
     def _is_namesake(self, cells: Sequence[str], names: Sequence[int]) -> bool:
         """Beside another name, `sum` is a task unless all its numbers add up."""
-        has_name = any(cells[index] and not _TOTALS.fullmatch(cells[index]) for index in names)
-        return has_name and not all(self._adds_up(cells))
+        others = [index for index in names if cells[index] and not _TOTALS.fullmatch(cells[index])]
+        figures = ["" if index in others else cell for index, cell in enumerate(cells)]  # a name may be a count
+        return bool(others) and not all(self._adds_up(figures if any(figures) else cells))
 
     def _adds_up(self, cells: Sequence[str]) -> list[bool]:
         """Tell for each number of a row whether it sums up its column. A spreadsheet shows the sums rounded.

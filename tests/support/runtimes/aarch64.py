@@ -12,7 +12,15 @@ from pathlib import Path
 ROOT = Path(__file__).parents[3]
 LIBRARIES = [
     f"{name}=={version(name)}"
-    for name in ("wasmtime", "cachetools", "charset-normalizer", "msgspec", "cryptography", "pycryptodome", "tiny-keccak")
+    for name in (
+        "wasmtime",
+        "cachetools",
+        "charset-normalizer",
+        "msgspec",
+        "cryptography",
+        "pycryptodome",
+        "tiny-keccak",
+    )
 ]
 _CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "edgora/ci")
 FOLDER = _CACHE / f"aarch64-{zlib.crc32(str(LIBRARIES).encode()):x}"

@@ -141,3 +141,10 @@ def test_a_product_that_overflows_says_so():
     output = struct.pack("<II4d", 2, 2, math.inf, -math.inf, math.nan, 1e308)
     assert json.loads(file := matmul.to_file(output))["c"] == [["Infinity", "-Infinity"], ["NaN", 1e308]]
     assert matmul.from_file(file) == output
+
+
+def test_texts_of_uneven_length_are_read_or_refused_for_that():
+    texts = ["a"] * 3_000 + ["b" * 9_000] + ["c"] * 3_000
+    assert read(json.dumps(texts).encode(), "str").tolist() == texts
+    with pytest.raises(Refused, match="one item of 'x' is far longer than the others"):
+        read(json.dumps([["a", "b"]] * 22_000 + [["a", "b" * 90_000]]).encode(), "str")

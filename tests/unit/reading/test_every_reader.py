@@ -72,6 +72,7 @@ SAVED: dict[str, Callable[[Reader], str | bytes]] = {
     "CR": lambda r: table(r).replace("\n", "\r"),
     "title": lambda r: f"Plan of May, second draft\n\n{table(r)}",
     "empty rows": lambda r: ",,,\n" + table(r).replace("\n", "\n\n,,,\n"),
+    "a cell of two lines": lambda r: table(r).replace("Zoë", '"Zoë\nB."'),
     "spaces": lambda r: table(r, separator=", "),
     "sep=": lambda r: "sep=|\n" + table(r, separator="|"),
     "capitals": lambda r: table(r).upper(),
@@ -94,6 +95,7 @@ FAULTY: dict[str, tuple[Callable[[Reader], str | bytes], str]] = {
     "subtotals": (lambda r: table(r).replace("€uro", "Total,2100.5\n€uro"), "line 3 is a row of totals among"),
     "wrong totals": (lambda r: table(r, more="Total,77\n"), "line 4 is called 'Total', but does not add up"),
     "an open quote": (lambda r: table(r).replace("€uro", '"€uro'), "a quote that is never closed"),
+    "two stray quotes": (lambda r: table(r).replace("Zoë", '"Zoë').replace("€uro", '"€uro"'), "line 2 has a quote"),
     "cut gzip": (lambda r: gzip.compress(table(r).encode())[:-9], "cannot be read"),
     "a workbook": (lambda _: b"PK\x03\x04" + bytes(100), "is a workbook"),
     "UTF-16 without its mark": (lambda r: table(r).encode("utf-16-le"), "without a byte order mark"),
@@ -133,6 +135,8 @@ def test_a_sum_that_is_another_figure_of_its_column_is_not_skipped(tmp_path: Pat
 
 def test_a_trace_may_have_an_app_called_sum_but_no_time_without_a_date(tmp_path: Path) -> None:
     path = written(tmp_path, "app,func,end_timestamp,duration\nsum,f,10,1\nb,g,20,1")
+    assert read_trace(path).values.tolist() == [9, 19]
+    path = written(tmp_path, "app,func,end_timestamp,duration\na,f,10,1\nb,g,20,1\nTotal,2,30,2")
     assert read_trace(path).values.tolist() == [9, 19]
     with pytest.raises(Refused, match="line 2: time is '23:59:58', which has no date"):
         read_trace(written(tmp_path, "time\n23:59:58\n00:00:01"))

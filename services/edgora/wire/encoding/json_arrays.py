@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from edgora.foundation.decoding import prepared
 from edgora.wire.encoding.large_json import PIECE_BYTES, few_items, has_many_values, is_array, is_object
 
-__all__ = ["NOT_FINITE", "pieces", "to_array"]
+__all__ = ["NOT_FINITE", "UnevenItems", "pieces", "to_array"]
 
 NOT_FINITE: Final[Mapping[str, Any]] = {"Infinity": np.isposinf, "-Infinity": np.isneginf, "NaN": np.isnan}
 """JSON has no such numbers. These texts are those of protobuf's JSON, and numpy and JavaScript read them."""
@@ -28,11 +28,21 @@ _ENDLESS_NUMBER: Final = re.compile(rb"(?<![0-9])[0-9]{640}")
 _WITH_DECIMALS: Final = json.Encoder(decimal_format="number")
 
 
+class UnevenItems(ValidationError):
+    """The array may be valid, but cannot be read within bounded memory."""
+
+
 def pieces(array: Raw) -> Iterator[list[Any] | Raw]:
-    """Return the items of a valid array: in lists, or one by one and unparsed if they are large. Raises ValidationError."""
+    """Yield the items of a valid array: in lists, or one by one and unparsed if they are large. Raises ValidationError."""
     has_few_texts = b'"' in (text := bytes(array)) and not has_many_values(text)  # these may differ much in length
+    del text  # or each level of nesting would keep a copy
     rows = json.decode(array, type=prepared(list[Raw])) if has_few_texts else few_items(array)
-    return iter(rows) if rows and max(map(len, rows)) > PIECE_BYTES else _small_items(memoryview(array))
+    if not rows or max(map(len, rows)) <= PIECE_BYTES:
+        yield from _small_items(memoryview(array))
+        return
+    for is_large, group in groupby(rows, lambda row: len(row) > PIECE_BYTES):
+        alike = list(group)
+        yield from alike if is_large else _small_items(memoryview(json.encode(alike)))
 
 
 def _small_items(text: memoryview, *, use_float: bool = True) -> Iterator[list[Any]]:
@@ -44,7 +54,8 @@ def _small_items(text: memoryview, *, use_float: bool = True) -> Iterator[list[A
     def chunks() -> Iterator[bytes]:
         nonlocal start
         while start < len(text) and start - last_item <= most_bytes:
-            yield bytes(text[start : (start := start + _CHUNK_BYTES)])
+            size = max(_CHUNK_BYTES, (start - last_item) // 2)  # or a long item would take quadratic time
+            yield bytes(text[start : (start := start + size)])
 
     items = ijson.items(ijson.from_iter(chunks()), "item", use_float=use_float)  # `items_coro` takes thrice as long
     try:
@@ -55,7 +66,7 @@ def _small_items(text: memoryview, *, use_float: bool = True) -> Iterator[list[A
             lists += 1
     except (ijson.JSONError, ArithmeticError, ValidationError):
         if start - last_item > most_bytes:
-            raise ValidationError("One item is far longer than the others") from None
+            raise UnevenItems("One item is far longer than the others") from None
         if not use_float or _ENDLESS_NUMBER.search(text):
             raise ValidationError("Number out of range") from None
         yield from islice(_small_items(text, use_float=False), lists, None)  # `use_float` refuses integers from 2^63
