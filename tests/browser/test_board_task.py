@@ -14,18 +14,24 @@ from browser.loading import held_requests
 from edgora.client.proofs import check_document, read_document
 from edgora.wire.encoding.codec import decode
 from edgora.wire.ledger.blocks import TxProof
-from edgora.wire.market.transactions import ResultHash, TaskPayload
+from edgora.wire.market.transactions import OfferFlag, ResultHash, TaskPayload
 from support.platforms.board_platform import BoardPlatform
 from support.platforms.embedded import hexed, spin
+from support.platforms.waiting import until
 
 pytestmark = pytest.mark.browser
 
 
 @pytest.fixture
 def paid(platform: BoardPlatform) -> Any:
-    """A task that was forwarded and paid. By chance, it may have been audited."""
-    tasks = [task for task in platform.json("/v1/tasks?limit=200")["items"] if task["state"] == "SETTLED"]
-    return max(tasks, key=lambda task: task["executor"] != task["offer"]["source"])
+    """A task that was checked and paid. A fleet asks for no checks, so the first test sends one."""
+    tasks = platform.json("/v1/tasks?state=SETTLED&limit=200")["items"]
+    if checked := [task for task in tasks if task["offer"]["flags"] & OfferFlag.VERIFY]:
+        return checked[0]
+    with platform.client(platform.funded()) as ue:
+        ticket = ue.submit(spin(source=0, verify=True))
+        ue.finish(ticket.task)
+    return until(lambda: (task := platform.json(f"/v1/tasks/{hexed(ticket)}"))["state"] == "SETTLED" and task)
 
 
 def _open(platform: BoardPlatform, page: Page, task: str) -> None:
@@ -67,6 +73,7 @@ def test_the_seven_steps_have_each_stage_at_the_ledgers_time(
     expect(page.locator("[data-stage=frozen] .stage-took")).to_have_text(re.compile(r"^\+\d"))
     expect(page.locator("#task-state")).to_have_text("SETTLED")
     expect(page.locator("#task-why")).to_have_text(f"Paid by batch {paid['batch']}")
+    expect(page.locator("#task-checkers")).to_contain_text(f"server {paid['confirmed_by'][0]} got the same result")
     shot("task", full_page=True)
 
 
@@ -191,7 +198,11 @@ def test_a_task_that_ended_without_pay_says_why(platform: BoardPlatform, page: P
     _open(platform, page, task["id"])
     expect(page.locator("[data-stage=ended]")).to_contain_text(task["reason"]["sentence"])
     expect(page.locator("#money")).to_contain_text("Free again")
-    expect(page.get_by_role("button", name="Download the proof")).to_be_disabled()
+    expect(page.locator("#steps > li > details > summary b").last).to_have_text("Refunded")
+    expect(page.locator("#proof")).to_contain_text("there is no proof to download")
+    expect(page.locator("#proof").locator(".command, #proof-save")).to_have_count(0)
+    page.goto(f"{platform.url}/#/tasks?state=REFUNDED")
+    expect(page.locator(".tasks tbody")).to_contain_text(task["reason"]["sentence"])
 
 
 def test_why_follows_the_state_live(own_platform: BoardPlatform, page: Page) -> None:

@@ -4,6 +4,7 @@ import { append, formatDuration, h, link, money, shortHex, taskLink, timeElement
 import { kernelName, programOf } from "../kernel-names.js";
 import { accountLink, batchLink, serverLink } from "../links.js";
 import { TaskStream } from "../stream/chart.js";
+import { UNPAID_STATES } from "../task/loader.js";
 import { pageHead, sendOne, showList, stopAll, subPages, TASK_PAGES } from "./pages.js";
 
 // A task that ends without pay passes through one of the other states, and is then refunded.
@@ -16,7 +17,8 @@ export const TASK_TABLE = {
   name: "tasks", path: "/v1/tasks",
   headings: ["Task", "State", "Ordered", "Device", "Program", "Run by", { text: "Took", class: "num" }, { text: "Cost", class: "num" }, "Paid in"],
   cells: (task) => [
-    taskLink(task.id), h("span", { class: "tag", title: task.why, "data-kind": KINDS[task.state] }, STATES[task.state] ?? task.state.toLowerCase()),
+    taskLink(task.id), [h("span", { class: "tag", title: task.why, "data-kind": KINDS[task.state] }, STATES[task.state] ?? task.state.toLowerCase()),
+      UNPAID_STATES.has(task.state) && h("small", { class: "muted task-reason" }, task.reason?.sentence)],
     timeElement(task.opened_ms), accountLink(task.offer.ue), programLink(task.offer), task.executor === null ? "" : serverLink(task.executor),
     task.done_ms ? formatDuration(Math.max(0, task.done_ms - task.opened_ms)) : "",
     task.cost ? money(BigInt(task.cost) + BigInt(task.settling ?? 0)) : "", task.batch === null ? "" : batchLink(task.batch),

@@ -4,6 +4,7 @@
 
 import { copyableCommand, copyableHex, download, factList, h, setChildren, shortHex } from "../dom.js";
 import { getWithRetry } from "../requests.js";
+import { UNPAID_STATES } from "./loader.js";
 
 const PROOF_NAMES = ["TASK", "RESULT_HASH", "SETTLEMENT"];
 
@@ -41,7 +42,8 @@ export class ProofPanel {
     const names = [...new Set((proofs?.items ?? []).map((item) => item.name))];
     const info = this.platform.info;
     const ready = Boolean(info && task.result?.cipher_digest && names.includes("TASK") && names.includes("RESULT_HASH"));
-    const key = JSON.stringify([names, ready, proofs === null, proofs?.confirmations?.length, task.result?.cipher_digest]);
+    const isUnpaid = UNPAID_STATES.has(task.state);
+    const key = JSON.stringify([names, ready, isUnpaid, proofs === null, proofs?.confirmations?.length, task.result?.cipher_digest]);
     if (key === this.shownKey) return; // no redraw, so the buttons keep the focus
     this.shownKey = key;
     const saveButton = h("button", {
@@ -53,18 +55,24 @@ export class ProofPanel {
         ["Provable now", names.length ? names.join(", ") : proofs ? "nothing yet" : "asking a node"],
         ["Anchor", info ? ["genesis id ", copyableHex(info.genesis_id, "genesis id")] : null],
       ]),
-      h("p", {}, saveButton, " ", ready || !proofs ? null : h("span", { class: "muted" }, notReadyReason(task, names))),
-      ready && !names.includes("SETTLEMENT") ? h("p", { class: "muted" }, "The payment is not certified yet; a proof downloaded later holds it, too.") : null,
-      h("h3", {}, "Verify"),
-      info ? copyableCommand(`edgora verify ${proofFileName(task)} --genesis-id ${info.genesis_id}`, "verify command") : null,
-      h("p", { class: "muted" },
-        "It checks, offline, the quorum's signatures, the Merkle paths, the offer and the result against that genesis id. ",
-        "This page does not: a check by code that the same server sent would prove little. ",
-        "Compare the genesis id with one that you have from elsewhere."));
+      h("p", {}, ready || !isUnpaid ? saveButton : null, " ", ready || !proofs ? null : h("span", { class: "muted" }, notReadyReason(task, names))),
+      ready && !names.includes("SETTLEMENT") ? h("p", { class: "muted" }, isUnpaid ? "It proves what the server reported, not that this is right. The task was not paid."
+        : "The payment is not certified yet; a proof downloaded later holds it, too.") : null,
+      ready ? howToVerify(task, info) : null);
   }
 }
 
+const howToVerify = (task, info) => [
+  h("h3", {}, "Verify"),
+  copyableCommand(`edgora verify ${proofFileName(task)} --genesis-id ${info.genesis_id}`, "verify command"),
+  h("p", { class: "muted" },
+    "It checks, offline, the quorum's signatures, the Merkle paths, the offer and the result against that genesis id. ",
+    "This page does not: a check by code that the same server sent would prove little. ",
+    "Compare the genesis id with one that you have from elsewhere."),
+];
+
 function notReadyReason(task, names) {
+  if (!task.result && UNPAID_STATES.has(task.state)) return "The task ended without a result, so there is no proof to download.";
   if (!names.includes("TASK")) return "The task is not certified yet.";
   if (task.result && !task.result.cipher_digest) return `It ended with ${task.result.code}, which leaves no result to prove; its receipts are at /v1/tasks/${shortHex(task.id)}/proof.`;
   return "There is no certified result yet.";

@@ -4,6 +4,7 @@ import { capitalize, formatBytes, formatDuration, formatFuel, formatGwei, h } fr
 import { STEP_TITLES } from "../city/steps.js";
 import { kernelName, programOf } from "../kernel-names.js";
 import { deviceName, serverList, withLinks } from "../links.js";
+import { UNPAID_STATES } from "./loader.js";
 import { drawStages } from "./stages.js";
 
 // The stages of each step, by their keys without an event's id.
@@ -25,10 +26,11 @@ const SENTENCES = [
   },
   ({ executor }, last) => {
     const [draw, verdict] = [last("AuditDrawn"), last("Verdict")];
+    if (!verdict && draw?.number === 0) return { text: `It is checked by ${serverList(draw.auditors.map(({ server }) => server))}, with a run at the same time.` };
     if (!verdict) return draw && { text: draw.audited ? `It was drawn for an audit by ${serverList(draw.auditors.map(({ server }) => server))}.` : "It was not drawn for an audit." };
     const auditors = capitalize(serverList(verdict.agreeing.filter((server) => server !== executor)));
     const fined = verdict.penalties.filter(({ server }) => server === executor).reduce((sum, { wei }) => sum + BigInt(wei), 0n);
-    return verdict.upheld ? { text: `${auditors} ran it again, and confirmed the result.` }
+    return verdict.upheld ? { text: `${auditors} ran it ${draw?.number === 0 ? "too" : "again"}, and confirmed the result.` }
       : { text: `${auditors} ran it again, and outvoted server ${executor}, which is fined ${formatGwei(fined)}.`, isBad: true };
   },
   (task, last) => {
@@ -37,6 +39,8 @@ const SENTENCES = [
     return ended && { text: `The user paid nothing. ${capitalize(ended.reason.sentence)}.`, isBad: true };
   },
 ];
+
+const titlesOf = ({ state }) => (UNPAID_STATES.has(state) ? STEP_TITLES.with(-1, state === "REFUNDED" ? "Refunded" : "Not paid") : STEP_TITLES);
 
 // `opened` is the set of the steps whose stages the reader has unfolded. It outlives each drawing.
 export function drawSteps({ task, events, hasEvents, isFinished, proofs }, signed, stages, opened) {
@@ -49,7 +53,7 @@ export function drawSteps({ task, events, hasEvents, isFinished, proofs }, signe
     return hasEnded ? "Did not take place." : "Not yet.";
   };
   const drawn = drawStages(stages);
-  return h("ol", { class: "task-steps", id: "steps" }, STEP_TITLES.map((title, step) => {
+  return h("ol", { class: "task-steps", id: "steps" }, titlesOf(task).map((title, step) => {
     const told = SENTENCES[step](task, last, signed);
     const own = stages.filter(({ key }) => STAGES[step].includes(key.split("-")[0]));
     const atMs = own.findLast(({ at }) => at !== null)?.at ?? null;

@@ -10,6 +10,7 @@ import { programLink } from "../explorer/tasks.js";
 import { programOf } from "../kernel-names.js";
 import { runtimeName } from "../market/terms.js";
 import { drawServerChoice } from "../task/server-choice.js";
+import { drawCheckers } from "../task/checkers.js";
 import { drawEnvelope } from "../task/envelope.js";
 import { drawMoney } from "../task/money.js";
 import { ProofPanel } from "../task/proof.js";
@@ -54,13 +55,13 @@ class TaskView {
     this.progress = h("p", { id: "task-progress", class: "task-progress", hidden: true },
       this.progressBar = h("progress", { "aria-label": "How far the task is" }), this.progressText = h("span", { class: "muted" }));
     this.waited = h("span", {}, "");
-    this.parts = Object.fromEntries(["summary", "envelope", "details", "stages", "choice", "money", "signed", "certificates"].map((name) => [name, h("div", { id: `task-${name}` })]));
+    this.parts = Object.fromEntries(["summary", "envelope", "details", "stages", "choice", "checkers", "money", "signed", "certificates"].map((name) => [name, h("div", { id: `task-${name}` })]));
     const section = (title, ...content) => h("section", { "aria-label": title }, h("h2", {}, title), content);
     const folded = (title, ...content) => h("details", { class: "task-more" }, h("summary", {}, h("h2", {}, title)), content);
     this.body = h("div", { class: "task-body", hidden: true },
       h("div", { class: "task-columns task-main" },
         h("div", {}, section("Seven steps", this.parts.stages)),
-        h("div", {}, section("Why this server", this.parts.choice), section("Fuel and money", this.parts.money))),
+        h("div", {}, section("Why this server", this.parts.choice), section("Who checked it", this.parts.checkers), section("Fuel and money", this.parts.money))),
       section("Proof", this.proof.element),
       section("Ids", this.parts.summary),
       folded("Envelope", this.parts.envelope),
@@ -98,6 +99,7 @@ class TaskView {
     this.#updatePart("stages", [loader.events.length, loader.hasEvents, loader.proofs !== null, loader.round?.closed_ms, loader.batch, loader.settlement, signed.task?.hash, signed.result?.hash, signed.certificates.length, task.state, task.executor],
       () => drawSteps(loader, signed, buildStages(loader, signed), this.openedSteps));
     this.#updatePart("choice", [loader.round?.round, loader.round?.closed_ms, why?.choice, why?.decided_by, Boolean(why), task.round, Boolean(loader.servers)], () => drawServerChoice(loader));
+    this.#updatePart("checkers", [loader.events.length, loader.hasEvents, task.state, task.result], () => drawCheckers(loader));
     this.#updatePart("money", [task.state, task.amount, task.result, loader.events.length, loader.round?.round, Boolean(info)], () => drawMoney({ ...loader, info }));
     this.#updatePart("signed", [signed.task?.hash, signed.result?.hash, signed.settlement?.hash, signed.stored, task.executor], () => drawSignatures(signed, task));
     const proofsFetched = loader.proofs !== null;
