@@ -3,13 +3,16 @@
 import re
 import shlex
 from collections.abc import Callable
+from io import BytesIO
 from pathlib import Path
 from typing import Any
 
 import pytest
+from PIL import Image
 from playwright.sync_api import BrowserContext, Locator, Page, Route, expect
 from typer.testing import CliRunner
 
+from browser.audit import overflow
 from edgora.cli import app
 from edgora.client import Wallet
 from edgora.client.kernels import to_kernel_input
@@ -30,6 +33,12 @@ def picture(folder: Path, name: str = NAME) -> Path:
     path = folder / name
     path.write_bytes(Raster.from_file(photo()).crop(200, 100, 120, 90).to_png())
     return path
+
+
+def plain(kind: str, width: int, height: int) -> bytes:
+    """A gray picture in this format."""
+    Image.new("L", (width, height), 90).save(file := BytesIO(), kind)
+    return file.getvalue()
 
 
 def send(page: Page, file: Path) -> Locator:
@@ -104,7 +113,7 @@ def test_two_pages_share_a_key_and_a_node_may_die(
         cards = [send(page, picture(tmp_path, "one.png")), send(other, picture(tmp_path, "two.png"))]
         for card in cards:
             expect(card.locator("[aria-current]")).to_have_text("compute")
-            expect(card).to_contain_text("runs it")
+            expect(card).to_contain_text("has it")
         own_platform.stop_node(0)
     try:
         for card in cards:
@@ -193,7 +202,10 @@ def test_an_empty_wallet_learns_the_local_chain_and_deposits(own_platform: Board
     assert int(call_chain(chain, "eth_getTransactionCount", [account, "latest"]), 16) == 1
 
 
-def test_a_module_of_ones_own_is_computed(own_platform: BoardPlatform, page: Page, tmp_path: Path) -> None:
+def test_a_module_of_ones_own_is_computed_and_a_refused_picture_returns_to_the_form(
+    own_platform: BoardPlatform, page: Page, tmp_path: Path, watched: Any
+) -> None:
+    """They share a key, which takes long to make and fund."""
     module, data = tmp_path / "echo.wasm", tmp_path / "words.txt"
     module.write_bytes(binary(ECHO))
     data.write_text("</pre><script>window.ran = 1</script>")
@@ -205,6 +217,18 @@ def test_a_module_of_ones_own_is_computed(own_platform: BoardPlatform, page: Pag
     card = page.get_by_role("article", name="echo.wasm")
     assert data.read_bytes() in saved(page, card, "Save")
     assert page.evaluate("window.ran") is None
+
+    watched.expect("status of 40[04]")
+    refusal = {"code": "bad_request", "detail": "the account has too many tasks", "rule": "UE_TASKS_FULL"}
+    page.context.route("**/v1/tasks?timeout_ms=*", lambda route: route.fulfill(status=400, json=refusal))
+    page.set_viewport_size({"width": 390, "height": 500})
+    page.get_by_label("What to do").select_option("sobel")
+    card = send(page, picture(tmp_path, "x" * 90 + ".png"))
+    expect(card).to_contain_text("The platform did not take it.You paid nothing.")
+    expect(card.get_by_role("link")).to_have_count(0)
+    assert overflow(page) == []
+    card.get_by_role("button", name="Try this picture again").click()
+    expect(page.locator(".chosen img")).to_be_in_viewport(ratio=1)
 
 
 @pytest.mark.usefixtures("first_visit")
@@ -261,15 +285,68 @@ def test_a_command_for_the_terminal_is_read_as_it_is_meant(platform: BoardPlatfo
         page.get_by_role("button", name="another one").click()
 
 
+def test_a_picture_is_made_smaller_only_by_the_size_beside_its_price(platform: BoardPlatform, page: Page) -> None:
+    def choose(width: int, height: int) -> None:
+        file = plain("PNG", width, height)
+        page.locator("#try-file").set_input_files({"name": "a.png", "mimeType": "image/png", "buffer": file})
+        expect(page.locator(".try-price")).to_contain_text("Nothing is sent yet.")
+
+    page.goto(f"{platform.url}/#/try")
+    size, terminal = page.locator(".try-go").get_by_label("Size"), page.locator(".try-more")
+    choose(1500, 2000)
+    expect(size).to_be_visible()
+    expect(size.locator("option:checked")).to_contain_text("960 x 1280")
+    expect(terminal).to_contain_text("sends the picture as it is, not with 960 x 1280")
+    size.select_option(label="1500 x 2000, as it is")
+    expect(terminal).to_contain_text("The same in a terminal")
+    page.get_by_role("button", name="another one").click()
+    choose(3000, 1)
+    expect(size).to_be_hidden()
+
+
+_SHOW_CARD = """async (given) => {
+  const { SubmissionCard } = await import("/static/js/tryit/submission-card.js");
+  const ends = given.ends?.map((end) => ({ ...end, cost: end.cost === null ? null : BigInt(end.cost) }));
+  return new SubmissionCard({ id: "1", name: "a.png", ...given, ends }, {}).outcome.innerHTML;
+}"""
+
+
+def test_a_card_links_what_was_paid_and_says_what_a_failure_has_cost(platform: BoardPlatform, page: Page) -> None:
+    def card(**submission: Any) -> str:
+        return page.evaluate(_SHOW_CARD, submission)
+
+    page.goto(f"{platform.url}/#/try")
+    result = {"code": "OK", "checks": [], "cost": "5", "executors": [1, 2], "tasks": ["0xb", "0xc"]}
+    delivered = card(tasks=["0xa", "0xb", "0xc"], result=result, ended="settled")
+    assert re.findall(r"#/task/(\w+)", delivered) == ["0xb", "0xc"]
+    too_old = {"detail": "too old", "rule": "DEADLINE_TOO_SOON", "fix": "send it again; `edgora status` tells"}
+    assert "You paid nothing. Try again in a minute." in card(error=too_old, ends=[])
+    ends = [{"task": "0xa", "cost": 0, "reason": "UNAVAILABLE"}, {"task": "0xb", "cost": 7}]
+    assert "What was computed costs 7 wei." in card(error={"detail": "lost", "field": "task"}, ends=ends)
+    resumable = card(error={"detail": "silent", "passing": True}, ends=[{"task": "0xa", "cost": None}])
+    assert "1 task may still be computed and paid" in resumable
+    assert "Load this page again" in resumable
+
+
 def test_what_cannot_be_computed_says_what_to_do(platform: BoardPlatform, page: Page, tmp_path: Path) -> None:
     page.goto(f"{platform.url}/#/try")
     said, button = page.locator(".try-price"), page.get_by_role("button", name="Compute it")
     broken = tmp_path / "broken.png"
-    broken.write_bytes(b"no picture")
-    page.locator("#try-file").set_input_files(broken)
-    expect(said).to_contain_text("save it as PNG or JPEG")
-    expect(button).to_be_disabled()
-    page.get_by_role("button", name="another one").click()
+    cut = [whole[: len(whole) // 2] for whole in (plain("PNG", 2000, 1500), plain("JPEG", 2000, 1500))]
+    for content, words in (
+        (cut[0], "damaged or cut off"),
+        (b"no picture", "save it as PNG or JPEG"),
+        (cut[1], "damaged or cut off"),
+        (b"", "the file is empty"),
+    ):
+        broken.write_bytes(content)
+        page.locator("#try-file").set_input_files(broken)
+        expect(said).to_contain_text(words)
+        expect(button).to_be_disabled()
+        page.get_by_role("button", name="another one").click()
+    for content, words in ((b"", "it is empty"), (b"some notes", "it is another kind of file")):
+        page.locator("#try-key").set_input_files({"name": "ue.key", "mimeType": "text/plain", "buffer": content})
+        expect(page.locator(".account .try-fault")).to_contain_text(words)
     page.get_by_label("What to do").select_option("blur")
     page.locator("#try-file").set_input_files(picture(tmp_path))
     for text, words in (("65", "radius: 1 to 64 are allowed"), ("$(id)", "radius: a whole number is needed")):

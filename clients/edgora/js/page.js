@@ -39,13 +39,25 @@ export function pageStorage(name = STORE) {
   };
 }
 
+/** @param {Uint8Array} file */
+const isPng = (file) => file[0] === 0x89 && file[1] === 0x50;
+/** @param {Uint8Array} file */
+const isJpeg = (file) => file[0] === 0xff && file[1] === 0xd8;
+
+/** The error for a file that the browser cannot decode. @param {Uint8Array} start its first bytes */
+function whyUnreadable(start) {
+  if (!start.length) return refused("the file is empty", { field: "FILE", fix: "choose another one" });
+  if (isPng(start) || isJpeg(start)) return refused("the picture is damaged or cut off, or too large for this browser", { field: "FILE", fix: "choose another copy of it" });
+  return refused("not a picture that this browser can read", { field: "FILE", fix: "save it as PNG or JPEG" });
+}
+
 /**
  * Whether the file is a grayscale PNG or JPEG. Such a picture is sent with one byte per pixel.
  * @param {Uint8Array} file
  */
 function isGray(file) {
-  if (file[0] === 0x89 && file[1] === 0x50) return file[25] === 0 || file[25] === 4; // PNG: colour type gray, or gray with alpha
-  if (file[0] !== 0xff || file[1] !== 0xd8) return false; // not a JPEG either
+  if (isPng(file)) return file[25] === 0 || file[25] === 4; // PNG: colour type gray, or gray with alpha
+  if (!isJpeg(file)) return false;
   // Walk the JPEG's segments to the frame header (markers c0 to cf, except c4, c8, cc), which counts the components.
   for (let offset = 2; offset + 9 < file.length && file[offset] === 0xff; offset += 2 + file[offset + 2] * 256 + file[offset + 3]) {
     const marker = file[offset + 1];
@@ -60,7 +72,7 @@ export async function readPicture(file) {
   try {
     image = await createImageBitmap(file, { imageOrientation: "from-image", colorSpaceConversion: "none", premultiplyAlpha: "none" });
   } catch {
-    throw refused("not a picture that this browser can read", { field: "FILE", fix: "save it as PNG or JPEG" });
+    throw whyUnreadable(new Uint8Array(await file.slice(0, 2).arrayBuffer()));
   }
   const { width, height } = image;
   const channels = isGray(new Uint8Array(await file.arrayBuffer())) ? 1 : 3;

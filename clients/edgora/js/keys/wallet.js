@@ -56,6 +56,15 @@ export const isSignedBy = (digest, signature, address) => {
   return !bytesEqual(signer, ZERO_ADDRESS) && bytesEqual(signer, address);
 };
 
+/** The parser's own error would quote the text, which may be secret. @param {string} text */
+function parseKeyFile(text) {
+  try {
+    const file = JSON.parse(text);
+    if (file.sealing_key_pem && file.signing_key) return file;
+  } catch { /* told below */ }
+  throw new TypeError(text.trim() ? "it is another kind of file, or cut off" : "it is empty");
+}
+
 export class Wallet {
   /**
    * @param {Octets} signingKey
@@ -93,7 +102,7 @@ export class Wallet {
   /** Load the keys from the text of a key file. @param {string} text */
   static async load(text) {
     try {
-      const file = JSON.parse(text);
+      const file = parseKeyFile(text);
       const pem = PEM.exec(file.sealing_key_pem);
       if (!pem) throw new TypeError("its sealing key is not a PKCS #8 PEM");
       const privateRsaKey = await subtleCrypto().importKey("pkcs8", fromBase64(pem[1].replace(/\s/g, "")), OAEP, true, ["decrypt"]);
@@ -105,7 +114,7 @@ export class Wallet {
       return wallet;
     } catch (error) {
       if (error instanceof EdgoraError && error.code === "insecure_page") throw error;
-      throw refused(`the key file does not hold Edgora keys: ${/** @type {Error} */ (error).message}`, {
+      throw refused(`the key file does not hold Edgora keys: ${error instanceof TypeError ? error.message : "it is damaged"}`, {
         field: "key", fix: "give the text of a file that edgora made, as ~/.edgora/ue.key",
       });
     }

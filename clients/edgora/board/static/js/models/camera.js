@@ -1,7 +1,7 @@
 // The open camera: a model answers frame after frame, and the panel shows delay and cost.
 
 import { factList, formatCallCost, formatDuration, formatMoney, h, setChildren, setText } from "../dom.js";
-import { errorText } from "../tryit/rpc.js";
+import { errorText } from "../tryit/failure.js";
 import { boxElements, findings, whereItRan } from "./findings.js";
 import { FrameLoop } from "./frame-loop.js";
 

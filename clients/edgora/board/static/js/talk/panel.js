@@ -1,7 +1,7 @@
 // Hold a button and speak, or type. The answer appears as it is made, and then its price and its check.
 
 import { announce, formatCallCost, h, setChildren, setText, taskLink } from "../dom.js";
-import { errorText } from "../tryit/rpc.js";
+import { errorText } from "../tryit/failure.js";
 import { MOST_SECONDS, record } from "./microphone.js";
 
 const REMEMBERED_TURNS = 3; // each is read and paid again with every question

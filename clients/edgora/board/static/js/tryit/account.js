@@ -1,11 +1,12 @@
 // The visitor's key and balance: save or restore the key, use it in a terminal, deposit from a wallet, and withdraw.
 
-import { copyableCommand, copyableHex, download, formatMoney, h, setChildren, setText, timeElement } from "../dom.js";
+import { capitalize, copyableCommand, copyableHex, download, formatMoney, h, setChildren, setText, timeElement } from "../dom.js";
 import { accountLink } from "../links.js";
 import { addChain } from "./browser-wallet.js";
-import { errorText } from "./rpc.js";
+import { errorText } from "./failure.js";
 
 const DEPOSIT_WEI = 10n ** 16n;
+const MAX_KEY_BYTES = 65_536; // a key file has about 3,000, and a wrong one may be a film
 
 export class AccountPanel {
   constructor(platform, client) {
@@ -86,11 +87,12 @@ export class AccountPanel {
   async #restoreKey() {
     const [file] = this.keyInput.files;
     if (!file) return;
+    this.keyInput.value = ""; // so that the same file can be chosen again
     try {
-      await this.client.call("restore", await file.text());
+      await this.client.call("restore", await file.slice(0, MAX_KEY_BYTES).text());
       location.reload(); // show the restored key's tasks and balance
     } catch (error) {
-      setText(this.errorLine, errorText(error));
+      setText(this.errorLine, error.field === "key" ? `${capitalize(error.message)}. Your key is unchanged. Choose a file that “Save the key” has made.` : errorText(error));
     }
   }
 }

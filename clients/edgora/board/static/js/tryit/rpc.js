@@ -1,10 +1,8 @@
 // Remote calls between the page and its worker, in both directions.
 
-// Return an error's message, followed by the advice on how to fix it if there is any.
-export const errorText = (error) => [error.message, error.fix].filter(Boolean).join(": ");
-
 // Convert a client error to a plain object that postMessage can send. `passing` marks a transient failure.
-const serializeError = (error) => ({ detail: error.detail ?? error.message, fix: error.fix ?? null, field: error.field ?? null, passing: error.passing ?? false, code: error.code });
+export const serializeError = (error) =>
+  ({ detail: error.detail ?? error.message, fix: error.fix ?? null, field: error.field ?? null, rule: error.rule ?? null, passing: error.passing ?? false, code: error.code });
 
 // Answer calls that arrive on `port`, a Worker or a worker's global scope, with the functions in `handlers`. Return a
 // function that calls the other side: `call("quote", job)` resolves to the result of the other side's `quote(job)`, or

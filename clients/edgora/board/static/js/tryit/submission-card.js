@@ -5,22 +5,30 @@
 //   done          the number of STEPS that are completed
 //   story         what has happened, as [{atMs, sentence}]
 //   parts, back   the number of tasks into which it was split, and how many of them have a verified result
-//   tasks         the ids of those tasks
+//   tasks         the ids of its tasks, which may include lost ones; `result.tasks` are those that gave the result
+//   ends          after an `error`, what became of them, as [{task, cost, reason}]; `cost` is null while it is not known
 //   result.found  what a model found, for models/findings.js
 //   paid          once it has ended, the wei that its tasks took from the deposit, as {amount, settling}
 //   local         true if it is computed on this device
 //   ended         how it ended, such as "settled" or "refused"; unset while it is under way
 
 import { announce, download, formatClockSeconds, formatDuration, h, link, money, setChildren, setText, timeElement } from "../dom.js";
+import { linkList } from "../links.js";
 import { compareSlider } from "./compare-slider.js";
+import { explainFailure } from "./failure.js";
 
 const STEPS = ["seal", "order", "compute", "check", "pay"];
+
+function ledgerLinks(tasks) {
+  if (tasks.length < 2) return tasks.map((task) => link(`#/task/${task}`, "On the ledger"));
+  return ["On the ledger: ", linkList([...tasks.keys()], (index) => link(`#/task/${tasks[index]}`, `task ${index + 1}`, { class: "id" }))];
+}
 
 export class SubmissionCard {
   #urls = [];
   #shownKey = ""; // names the outcome on display; pictures and outcome are redrawn only when it changes
 
-  // `checks` maps each check's name to its description. `onRetry(file)` puts a submission's file back into the form.
+  // `checks` maps each check's name to its description. `onRetry(file, kernel)` puts a submission back into the form.
   constructor(submission, checks, onRetry) {
     this.checks = checks;
     this.onRetry = onRetry;
@@ -50,14 +58,15 @@ export class SubmissionCard {
     setText(this.status, ended ? "" : parts > 1 && !result ? `${back ?? 0} of ${parts} parts are back; ${latest}` : latest);
     this.historyPanel.hidden = !story.length;
     setChildren(this.historyList, story.map(({ atMs, sentence }) => h("li", {}, h("time", {}, formatClockSeconds(atMs)), " ", sentence)));
-    const key = error ? `error ${error.detail}` : result ? `result ${ended}` : submission.before ? "before" : "none";
+    const failure = error && explainFailure(submission);
+    const key = failure ? JSON.stringify(failure) : result ? `result ${ended}` : submission.before ? "before" : "none";
     if (key === this.#shownKey) return;
     const firstDraw = !this.#shownKey;
     this.#shownKey = key;
     this.#showPictures(submission);
-    setChildren(this.outcome, error ? this.#errorContent(submission) : result ? this.#resultContent(submission) : ended ? this.#endedContent(submission) : null);
+    setChildren(this.outcome, failure ? this.#errorContent(submission, failure) : result ? this.#resultContent(submission) : ended ? this.#endedContent(submission) : null);
     if (result?.found && !error) this.#showFindings(result.found);
-    if (!firstDraw) announce(error ? `${submission.name}: ${error.detail}` : ended === "settled" ? `${submission.name} is paid` : `${submission.name} is back`);
+    if (!firstDraw) announce(failure ? `${submission.name}: ${failure.what} ${failure.paid}` : ended === "settled" ? `${submission.name} is paid` : `${submission.name} is back`);
   }
 
   async #showFindings(found) {
@@ -81,19 +90,22 @@ export class SubmissionCard {
     else setChildren(this.picture);
   }
 
-  #errorContent({ before, error, kernel, name }) {
+  // After a passing error the submission can still be resumed, so a second one could be paid beside it.
+  #errorContent({ before, ends, error, kernel, name }, { what, paid, advice, cause }) {
     return [
-      h("p", { class: "slip-fault" }, `${name || kernel}: ${error.detail}`), error.fix ? h("p", {}, error.fix) : null,
-      before ? h("button", { type: "button", onclick: () => this.onRetry(before) }, "Try this picture again") : null,
+      h("p", { class: "slip-fault" }, `${name || kernel}: ${what}`), h("p", {}, `${paid} ${advice}`),
+      h("p", { class: "muted" }, cause && `${cause} `, ledgerLinks((ends ?? []).map(({ task }) => task))),
+      error.passing ? h("button", { type: "button", onclick: () => location.reload() }, "Load this page again")
+        : before && h("button", { type: "button", onclick: () => this.onRetry(before, kernel) }, "Try this picture again"),
     ];
   }
 
   // Summarize a submission that has ended and whose result is not stored.
   #endedContent({ beganMs, ended, kernel, name, tasks }) {
-    return h("p", {}, `${name || kernel || "own module"}: ${ended}, `, timeElement(beganMs), ". ", tasks.length ? link(`#/task/${tasks[0]}`, "On the ledger") : null);
+    return h("p", {}, `${name || kernel || "own module"}: ${ended}, `, timeElement(beganMs), ". ", ledgerLinks(tasks));
   }
 
-  #resultContent({ ended, kernel, local, paid, result, tasks }) {
+  #resultContent({ ended, local, paid, result }) {
     const saveButton = h("button", { type: "button", class: "primary", onclick: () => download(result.fileName, result.file, result.file.type) }, "Save");
     const preview = result.text && !result.found ? h("pre", { class: "slip-text" }, result.text) : null;
     if (local) return [preview, h("p", {}, `Computed on this device in ${formatDuration(result.tookMs)}. Nothing was sent or paid.`),
@@ -106,7 +118,7 @@ export class SubmissionCard {
       code === "OK" ? null : h("p", { class: "slip-fault" }, `The run ended with ${code}${reason ? `: ${reason}` : ""}${fix ? `; ${fix}` : ""}`),
       preview, log?.stderr ? h("pre", { class: "slip-text" }, log.stderr) : null,
       h("p", {}, `Computed by server ${servers}`, this.where, " for ", ...price,
-        ended === "settled" ? ", paid. " : ". ", link(`#/task/${kernel ? tasks[0] : tasks.at(-1)}`, "On the ledger")),
+        { settled: ", paid. ", refunded: ". Not all of that was charged. " }[ended] ?? ". ", ledgerLinks(result.tasks)),
       h("div", { class: "slip-actions" },
         saveButton,
         written.map(({ path, file }) => h("button", { type: "button", onclick: () => download(path.split("/").at(-1), file, "application/octet-stream") }, `Save ${path}`)),

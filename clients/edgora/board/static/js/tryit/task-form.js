@@ -2,7 +2,7 @@
 
 import { copyableCommand, formatMoney, h, money, setChildren, setText } from "../dom.js";
 import { modelCommand, optionError, resultName, submitCommand } from "./command.js";
-import { errorText } from "./rpc.js";
+import { errorText } from "./failure.js";
 
 const OWN_MODULE = "own"; // the kernel option for the visitor's own WASM module
 // The ready models, by task. A model is offered like a kernel, and takes a picture or "texts".
@@ -11,12 +11,13 @@ const MODELS = {
   detect: { title: "What is where?", file: "picture" },
   embed: { title: "Which texts are alike?", file: "texts" },
 };
-const QUICK_SIDE = 1_280; // longer side, in pixels, of a "quick" picture: one task of a few seconds
+const QUICK_PIXELS = 1_280 * 960; // of a "quick" picture: one task of a few seconds
 const DEBOUNCE_MS = 250; // debounce delay between the last change and the quote
 const RETRY_MS = 2_000; // retry delay after a transient failure
 
 export class TaskForm {
   #file = null;
+  #quickSize = null; // {width, height}, if the picture is larger
   #revision = 0; // counts changes of the form, so that an outdated quote is dropped
   #quoteTimer = 0;
   #missingWei = 0n;
@@ -52,13 +53,13 @@ export class TaskForm {
     this.priceLine = h("p", { class: "try-price", role: "status" });
     this.submitButton = h("button", { class: "primary", disabled: true }, "Compute it");
     this.depositButton = h("button", { type: "button", class: "primary", hidden: true, onclick: () => this.#deposit() }, "Deposit from a wallet");
-    this.terminal = h("div", {}, h("p", {}, "The same in a terminal:"), this.commandBox = h("div"));
+    this.terminal = h("div", {}, this.commandTitle = h("p"), this.commandBox = h("div"));
     this.advanced = h("details", { class: "try-more", hidden: true }, h("summary", {}, "More"),
-      h("div", { class: "try-fields" }, this.sizeField = field("Size", this.sizeSelect), this.placeField = field("Computed by", this.placeSelect)), this.terminal);
-    this.element = h("form", { class: "try-form", onsubmit: (event) => this.#send(event) },
+      h("div", { class: "try-fields" }, this.placeField = field("Computed by", this.placeSelect)), this.terminal);
+    this.element = h("form", { class: "try-form", tabindex: "-1", onsubmit: (event) => this.#send(event) },
       this.cameraPlace, this.pickers, this.chosenFigure,
       h("div", { class: "try-fields" }, field("What to do", this.kernelSelect, this.modelNote = h("span")), this.optionFields),
-      this.submitRow = h("div", { class: "try-go", hidden: true }, this.priceLine, this.depositButton, this.submitButton), this.advanced,
+      this.submitRow = h("div", { class: "try-go", hidden: true }, this.sizeField = field("Size in pixels", this.sizeSelect), this.priceLine, this.depositButton, this.submitButton), this.advanced,
       platform.config.models_fix ? h("details", { class: "try-models-fix" }, h("summary", {}, "Get ready models for photos and texts"),
         h("p", {}, "This board cannot offer them all yet. Its operator gets them with this step, which keeps the ledger. Then load the page again."),
         h("p", {}, h("code", {}, platform.config.models_fix))) : null);
@@ -119,6 +120,7 @@ export class TaskForm {
     this.pickers.hidden = Boolean(file) || takesNoFile;
     this.chosenFigure.hidden = !file || takesNoFile;
     this.sizeField.hidden = true;
+    this.#quickSize = null;
     setText(this.caption, file?.name ?? "");
     this.preview.hidden = kind !== "picture";
     if (file && kind === "picture") {
@@ -130,11 +132,24 @@ export class TaskForm {
     this.#onChange();
   }
 
+  // Put an earlier submission's picture and kernel back, and bring the form into view.
+  async refill(file, kernel) {
+    this.#file = file;
+    if (this.kernelSelect.value !== kernel && this.kernels.some(({ name }) => name === kernel)) {
+      this.kernelSelect.value = kernel;
+      this.#onKernelChange();
+    }
+    await this.setFile(file);
+    this.element.focus({ preventScroll: true });
+    this.element.scrollIntoView();
+  }
+
   #offerSizes(width, height) {
-    const scale = QUICK_SIDE / Math.max(width, height);
-    setChildren(this.sizeSelect, scale < 1 ? h("option", { value: QUICK_SIDE }, `${Math.round(width * scale)} x ${Math.round(height * scale)}, quick`) : null,
-      h("option", { value: "" }, `${width} x ${height}, as it is`));
-    this.sizeField.hidden = scale >= 1 || Boolean(this.#selectedKernel.model); // a model scales it further
+    const scale = Math.sqrt(QUICK_PIXELS / (width * height));
+    if (scale >= 1) return;
+    const quick = this.#quickSize = { width: Math.max(1, Math.round(width * scale)), height: Math.max(1, Math.round(height * scale)) };
+    setChildren(this.sizeSelect, h("option", { value: "quick" }, `${quick.width} x ${quick.height}, made smaller to be quick`), h("option", { value: "" }, `${width} x ${height}, as it is`));
+    this.sizeField.hidden = Boolean(this.#selectedKernel.model); // a model scales it further, and returns no picture
   }
 
   // Return the form's content as a job for the worker, or null if a file is still missing. Throw on an invalid option.
@@ -143,7 +158,7 @@ export class TaskForm {
     const file = kind === "nothing" || kind === "texts" ? null : this.#file;
     const value = (field) => this.optionFields.querySelector(`[name="${field}"]`).value.trim();
     const job = { kernel: name, file, name: file?.name ?? "", picture: kind === "picture",
-      side: Number(this.sizeSelect.value), place: kind === "any" ? "server" : this.placeSelect.value };
+      size: this.sizeSelect.value ? this.#quickSize : null, place: kind === "any" ? "server" : this.placeSelect.value };
     if (model) {
       const texts = kind === "texts" ? value("texts").split("\n").map((line) => line.trim()).filter(Boolean) : undefined;
       return file || texts?.length ? { ...job, model, texts, name: file?.name ?? "texts", place: "advised" } : null;
@@ -179,6 +194,7 @@ export class TaskForm {
       this.submitRow.hidden = !job;
       this.advanced.hidden = !job || Boolean(job.module);
       if (!job) return;
+      setText(this.commandTitle, job.size && !job.model ? `In a terminal, which sends the picture as it is, not with ${job.size.width} x ${job.size.height} pixels:` : "The same in a terminal:");
       if (!job.module) setChildren(this.commandBox, copyableCommand(this.#commandLine(job)));
       setText(this.priceLine, "Asking for the price");
       await this.client.ready;
@@ -203,9 +219,9 @@ export class TaskForm {
       this.submitRow.hidden = false;
       this.priceLine.classList.add("try-fault");
       // The form has no option `truncate`, which the client's fix names.
-      setText(this.priceLine, error.field === "truncate" ? `${error.message}: shorten it` : errorText(error));
-      const isTransient = error.passing;
-      if (isTransient) this.#quoteTimer = setTimeout(() => this.#showQuote(revision), RETRY_MS);
+      const fix = error.passing ? "nothing is sent or paid, and this page keeps asking for the price" : error.field === "truncate" ? "shorten it" : error.fix;
+      setText(this.priceLine, errorText({ message: error.message, fix }));
+      if (error.passing) this.#quoteTimer = setTimeout(() => this.#showQuote(revision), RETRY_MS);
     }
   }
 

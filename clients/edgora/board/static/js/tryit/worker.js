@@ -5,7 +5,7 @@
 // The fields of a record are described in submission-card.js.
 
 import { CHECKS, connect, pageStorage, readPicture, toPng } from "../../edgora/page.js";
-import { connectRpc } from "./rpc.js";
+import { connectRpc, serializeError } from "./rpc.js";
 
 const MAX_STORED_SUBMISSIONS = 20; // number of recent submissions that stay stored with their pictures
 const RETRY_MS = 1_000;
@@ -60,7 +60,7 @@ const callPage = connectRpc(self, {
     quoteCount += 1;
     const quoteNumber = quoteCount; // quotes may overlap, and only the newest may set `lastQuoted`
     // A picked file only names a place on the disk. Its card must still show it after it was moved or edited.
-    if (job.picture && job.file) job.file = new File([await job.file.arrayBuffer()], job.file.name, { type: job.file.type });
+    if (job.picture && job.file) job.file = await copyOf(job.file);
     const input = job.pixels ?? job.texts ?? await readInput(job);
     const options = { args: job.args, fuelLimit: job.fuelLimit };
     const inputBytes = input?.data?.length ?? input?.size ?? 0;
@@ -125,20 +125,32 @@ const callPage = connectRpc(self, {
     for (const { id, kernel, remark: name, beganMs, why, stage, tasks } of journalEntries) {
       const submission = { id, kernel, name, beganMs, tasks, ...await submissionStore.get(id) };
       if (submissions.has(id)) continue;
-      if (openTickets.has(id)) followTicket(openTickets.get(id), submission);
-      else publish({ ...submission, ended: stage, error: why ? { detail: why } : submission.error });
+      if (openTickets.has(id)) {
+        followTicket(openTickets.get(id), submission);
+        continue;
+      }
+      if (why && why !== submission.error?.detail) submission.error = { detail: why };
+      publish(Object.assign(submission, { ended: stage }, why ? {} : { tasks, error: null }));
+      if (why) lookUpEnds(submission);
     }
     for (const { id } of journalEntries.slice(MAX_STORED_SUBMISSIONS)) await submissionStore.delete(id);
   },
 });
 
-// Return a job's input: a picture as pixels, with its longer side scaled to `side` if set, or any other file unchanged.
-async function readInput({ file, picture, side }) {
+async function copyOf(file) {
+  try {
+    return new File([await file.arrayBuffer()], file.name, { type: file.type });
+  } catch {
+    throw new Error("the file cannot be read: choose it again");
+  }
+}
+
+// Return a job's input: a picture as pixels, scaled to `size` if that is set, or any other file unchanged.
+async function readInput({ file, picture, size }) {
   if (!picture) return file ?? undefined;
-  if (!side) return readPicture(file);
-  const image = await createImageBitmap(file, { imageOrientation: "from-image" });
-  const scale = side / Math.max(image.width, image.height);
-  const canvas = new OffscreenCanvas(Math.round(image.width * scale), Math.round(image.height * scale));
+  const image = size && await createImageBitmap(file, { imageOrientation: "from-image" }).catch(() => null);
+  if (!image) return readPicture(file); // it also tells what is wrong with a file
+  const canvas = new OffscreenCanvas(size.width, size.height);
   const context = canvas.getContext("2d");
   context.imageSmoothingQuality = "high";
   context.drawImage(image, 0, 0, canvas.width, canvas.height);
@@ -169,11 +181,25 @@ async function computeLocally(submission, input, options) {
   publish(submission);
 }
 
-const markFailed = (submission, error) =>
-  Object.assign(submission, { ended: "refused", error: { detail: error.detail ?? error.message, fix: error.passing ? "Load this page again to go on." : error.fix } });
+const markFailed = (submission, error) => Object.assign(submission, { ended: "refused", error: serializeError(error) });
+
+// Ask what each task of a failed submission costs. Some parts may have been computed, and others may still be.
+async function lookUpEnds(submission) {
+  if (submission.ends?.every(({ cost }) => cost !== null)) return;
+  const endOf = async (task) => {
+    try {
+      const { cost, settling, reason } = await ue.session.get(`/v1/tasks/${task}`);
+      return [{ task, cost: cost === null ? null : BigInt(cost) + BigInt(settling ?? 0), reason: reason?.code }];
+    } catch (error) {
+      return error.code === "not_found" && !submission.error.passing ? [] : [{ task, cost: null }]; // the ledger may have refused it
+    }
+  };
+  submission.ends = (await Promise.all((submission.tasks ?? []).map(endOf))).flat();
+  await publishAndStore(submission);
+}
 
 async function followTicket(ticket, submission) {
-  Object.assign(submission, { done: submission.done ?? 0, story: submission.story ?? [], ended: null, error: null });
+  Object.assign(submission, { done: submission.done ?? 0, story: submission.story ?? [], ended: null, error: null, ends: null });
   const recording = recordEvents(ticket, submission);
   try {
     await publishAndStore(submission);
@@ -186,7 +212,9 @@ async function followTicket(ticket, submission) {
   } catch (error) {
     if (!submission.result) markFailed(submission, error); // with a result, only the state of the payment is unknown
   }
+  submission.tasks = [...ticket.tasks];
   await publishAndStore(submission);
+  if (submission.error) await lookUpEnds(submission);
 }
 
 // Record the events of a ticket's tasks in its submission, and send each update to the page.
@@ -198,13 +226,12 @@ async function recordEvents(ticket, submission) {
     if (last?.stage === stage && last.task === task) last.sentence = sentence;
     else submission.story.push({ atMs: Date.now(), stage, task, sentence });
     if (task && STEPS_DONE[stage]) stepsByTask.set(task, Math.max(STEPS_DONE[stage], stepsByTask.get(task) ?? 0));
-    const steps = [...stepsByTask.values()];
+    const steps = [...stepsByTask.values()].sort((a, b) => b - a).slice(0, submission.parts); // a lost task stays behind its repeat
     submission.back = steps.filter((step) => step === STEPS_DONE.verified).length;
     let stepsDone = STEPS_DONE[stage] ?? 0;
     if (steps.length === submission.parts) stepsDone = Math.min(...steps); // the slowest part counts
     else if (steps.length) stepsDone = STEPS_DONE.ordered;
     submission.done = Math.max(submission.done, stepsDone);
-    submission.tasks = [...ticket.tasks];
     publish(submission);
   }
 }

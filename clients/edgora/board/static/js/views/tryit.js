@@ -47,7 +47,7 @@ export function mount(root, platform) {
     unsubscribe = client.subscribe((submission) => {
       if (submission.ended) account.refresh();
       if (cards.has(submission.id)) return cards.get(submission.id).show(submission);
-      const card = new SubmissionCard(submission, checks, (file) => form.setFile(file));
+      const card = new SubmissionCard(submission, checks, (file, kernel) => form.refill(file, kernel));
       cards.set(submission.id, card);
       const olderCard = [...list.children].find((other) => Number(other.dataset.began) < submission.beganMs);
       card.element.dataset.began = submission.beganMs;
