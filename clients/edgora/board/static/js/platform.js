@@ -29,6 +29,7 @@ const [LEAST_PATIENCE_MS, MOST_PATIENCE_MS] = [4_000, 30_000];
 const PATIENCE_FACTOR = 4; // between those limits, a request may take so many times as long as nodes take now
 const PATIENCE_CHECK_MS = 250;
 const SLOW_MS = 2_000;
+const STATUS = "/v1/status";
 const POLL_MS = 1_000;
 const CLOCK_SYNC_MS = 15_000;
 export const HIDDEN_SLOWDOWN = 5; // polling is this many times slower while the page is hidden
@@ -70,6 +71,7 @@ class Platform {
   #stream = null;
   #stay = new AbortController(); // aborted when the page leaves its current node
   #polls = new Map(); // node's index -> {tookMs, sentMs}: how long its last answer took, and when an open poll began
+  #queuedMs = new Map(); // a status's URL -> how long its last request waited for one of the browser's six connections
   #clockOffset = 0;
   #lastEventId = null;
   #newestTaskMs = null; // when the task opened that was the newest as the page loaded
@@ -87,6 +89,9 @@ class Platform {
     this.statuses = new Map(this.nodes.map(({ index, url }) => [
       index, { index, url, ok: null, status: null, error: null, since_ms: Date.now(), gone_ms: null },
     ]));
+    new PerformanceObserver((list) => {
+      for (const { name, fetchStart, requestStart } of list.getEntries()) if (name.endsWith(STATUS) && requestStart) this.#queuedMs.set(name, requestStart - fetchStart);
+    }).observe({ type: "resource" });
     for (const node of this.nodes) this.#watch(node);
     this.#watchLedger();
     this.#followEvents();
@@ -157,9 +162,10 @@ class Platform {
 
   // ---- requests
 
-  // Fetch JSON from one of `nodes`.
+  // Fetch JSON from one of `nodes`. The request may have to wait for a connection as long as the last polls did.
   getFrom(node, path, signal) {
-    return this.#requestInTime(node.url + path, () => this.#answerMs(), signal);
+    const usualMs = () => (this.#isReachable(node) ? Math.max(...this.#reachablePolls().map(({ tookMs = 0 }) => tookMs)) : 0);
+    return this.#requestInTime(node.url + path, usualMs, signal);
   }
 
   // Give the request up once it is late. `usualMs()` tells how long nodes take now.
@@ -176,20 +182,15 @@ class Platform {
     }
   }
 
-  // Return the longest time that a reachable node took for its last status.
-  #answerMs() {
-    return Math.max(0, ...this.#reachablePolls().map(({ tookMs = 0 }) => tookMs));
-  }
-
-  // Like `#answerMs`, but the time for which every node has kept its poll waiting counts too. Only polls are that
-  // patient: other requests to one hanging node can take all six connections, and would then extend their own time.
+  // Return how long nodes take to answer: the slowest last poll, or the time for which all have kept theirs waiting.
+  // The wait for a connection does not count, because requests to one hanging node can take them all.
   #delayMs() {
-    const now = performance.now();
-    return Math.max(this.#answerMs(), Math.min(...this.#reachablePolls().map(({ sentMs = now }) => now - sentMs)));
+    const [polls, now] = [this.#reachablePolls(), performance.now()];
+    return Math.max(...polls.map(({ tookMs = 0, queuedMs = 0 }) => tookMs - queuedMs), Math.min(...polls.map(({ sentMs = now }) => now - sentMs)));
   }
 
   #reachablePolls() {
-    return this.nodes.filter((node) => this.#isReachable(node)).map(({ index }) => this.#polls.get(index) ?? {});
+    return this.nodes.filter((node) => this.#isReachable(node)).map(({ index, url }) => ({ ...this.#polls.get(index), queuedMs: this.#queuedMs.get(url + STATUS) }));
   }
 
   async #request(url, signal) {
@@ -249,7 +250,7 @@ class Platform {
     const sentMs = performance.now();
     this.#polls.set(node.index, { ...this.#polls.get(node.index), sentMs });
     try {
-      const status = await this.#requestInTime(`${node.url}/v1/status`, () => this.#delayMs());
+      const status = await this.#requestInTime(node.url + STATUS, () => this.#delayMs());
       this.#updateStatus(entry, true, { status, error: null });
     } catch (error) {
       if (this.#stop.signal.aborted) return;
