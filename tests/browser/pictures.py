@@ -113,7 +113,7 @@ def _papers(browser: Browser, folder: Path) -> None:
         page.wait_for_timeout(600)  # the tasks glide to their places
         _keep(page, folder / "city.png")
         page.locator(".lie-button button").click()
-        expect(page.locator(".lie-story")).to_contain_text("Ethereum transaction")
+        expect(page.locator(".lie-story > li")).to_contain_text(["Ethereum transaction", "= 42"])
         _keep(page, folder / "lie.png")
         for name, wait in (("tasks", "[data-task][data-outcome=refuted]"), ("contract", "#break-even")):
             _show(page, f"{platform.url}/#/{name}")
