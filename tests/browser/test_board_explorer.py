@@ -124,12 +124,14 @@ def test_the_contracts_page_has_the_chains_money_and_gas_and_a_settle_says_who_p
 def test_the_search_box_opens_one_match_lists_several_and_explains_none(platform, page, watched):
     watched.expect("status of 400")
     [task] = platform.json("/v1/tasks?state=SETTLED&limit=1")["items"]
-    page.goto(f"{platform.url}/#/audits")
-    expect(title(page)).to_have_text("Audits")
+    paying = until(lambda: platform.json(f"/v1/batches/{task['batch']}")["chain_tx"])
+    page.goto(f"{platform.url}/#/search?q={paying[:8]}..{paying[-4:]}")
+    expect(page).to_have_url(re.compile(f"#/chain_tx/{paying}$"))
     for text, shown in {
         task["id"]: "Why this server",
         task["offer"]["ue"]: "Deposits and withdrawals",
         f"{task['id'][:8]}..{task['id'][-4:]}": "Why this server",
+        "0x000000..ffff": "found only by all its digits",
         "1": re.compile("block 1.*batch 1"),
         "ab" * 32: "knows nothing by this name",
         "<img src=x>": "'<img src=x>' is no hash, address or number",
@@ -154,11 +156,21 @@ def test_filters_and_pages_of_the_history_stand_in_the_url(platform, page):
     page.goto(f"{platform.url}/#/tasks")
     page.get_by_label("State").select_option(label="paid")
     page.get_by_role("button", name="Filter").click()
-    page.locator('a[href*="state=SETTLED"]', has_text="Older").click()
-    page.reload()
     first = "state=SETTLED&limit=2"
-    expect_tasks(f"{first}&cursor={platform.json(f'/v1/tasks?{first}')['cursor']}")
-    page.get_by_role("link", name="Newest").click()
+    second = f"{first}&cursor={platform.json(f'/v1/tasks?{first}')['cursor']}"
+    expect(page.locator('.tasks td[data-label="State"]')).to_have_text(["paid"] * 2)
+    expect(page).to_have_url(re.compile("state=SETTLED"))
+    expect_tasks(first)
+    page.set_viewport_size({"width": 390, "height": 500})
+    (older := page.get_by_role("button", name="Older")).click()
+    expect_tasks(second)
+    expect(older).to_be_in_viewport()
+    older.click()
+    expect_tasks(f"{first}&cursor={platform.json(f'/v1/tasks?{second}')['cursor']}")
+    page.reload()
+    page.get_by_role("button", name="Newer").click()
+    expect_tasks(second)
+    page.get_by_role("button", name="Newest").click()
     expect_tasks(first)
 
 
@@ -177,7 +189,11 @@ def test_a_visitor_has_a_papers_instance_solved_by_another_solver(platform, page
         ["random, equal shares", "baseline: greedy, equal shares"]
     )
     page.get_by_label("Another solver", exact=True).select_option("priced")
-    page.get_by_role("button", name="Solve this instance").click()
+    watched.expect("status of 502")
+    page.route("**/decisions/solve", lambda route: route.fulfill(status=502, json={"detail": "ReadTimeout"}), times=1)
+    (solve := page.get_by_role("button", name="Solve this instance")).click()
+    expect(page.locator("main")).to_contain_text("It may be busy, so try again in a moment.")
+    solve.click()
     cells = page.locator(".trial tr", has_text="your try").locator("td")
     expect(cells.nth(3)).to_contain_text("better by")
     best = solve_plan(request("dpe:priced", users=3, servers=4)).objective
@@ -185,6 +201,11 @@ def test_a_visitor_has_a_papers_instance_solved_by_another_solver(platform, page
     expect(cells.nth(2)).to_have_text(re.compile(r"\d m?s$"))
     assert [decision["algorithm"] for decision in platform.json("/v1/papers/dpe/decisions")["items"]] == ["dpe:rucaa"]
     shot("paper")
+    page.get_by_role("link", name="Papers", exact=True).click()
+    expect(title(page)).to_have_text("Papers")
+    page.go_back()
+    expect(cells.nth(3)).to_contain_text("better by")
+    expect(page.get_by_role("heading", name="Your try")).to_be_visible()
     assert findings(page) == []
     page.emulate_media(color_scheme="dark")
     page.set_viewport_size({"width": 360, "height": 740})
