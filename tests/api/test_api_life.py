@@ -265,7 +265,7 @@ async def test_an_open_task_can_be_cancelled_by_its_ue_alone(paced: Platform) ->
     late = await paced.clients[0].post(f"/v1/tasks/{task}/cancel", json=order(ue))
     assert (late.status_code, late.json()["rule"]) == (422, "NOT_OPEN")
     running = await get(paced, f"/v1/tasks/{filler[0]}/why")
-    assert "of 1,900,000,000 fuel" in running["sentence"]
+    assert "up to 1,900,000,000 fuel" in running["sentence"]
     waiting = await get(paced, f"/v1/tasks/{filler[0]}/delivery?timeout_ms=100")
     assert (waiting["task"]["state"], waiting["result"]) == ("ASSIGNED", None)
     no_result = await paced.clients[0].get(f"/v1/tasks/{filler[0]}/result")
