@@ -146,6 +146,7 @@ def test_a_tie_and_a_loss_are_called_so_and_have_a_reason(platform, page):
     assert words(100.2, 100, uncontested=17) == ("ties (+0.2 %) with", True)
     assert words(3, 0) == ("gains 3 points over", False)
     assert words(135, 30, baseline_size=700) == ("gains 105 points over", False), "the chart ends at 135 and 30"
+    assert words(-0.5, 0.2, baseline_size=700)[0].startswith("ties")
     assert words(96, -15, baseline_size=1000) == ("gains 111 points over", False)
     assert words(-90, -100, baseline_size=100) == ("gains 10 % over", False)
     notes = [call(page, "papers/texts", "noteOn", {"paper": paper, "kind": "plan"}) for paper in ("tcr", "dpe")]

@@ -293,6 +293,7 @@ def test_one_click_shows_a_lie_and_servers_take_turns_until_none_is_left(
 
     while (answer := until(next_answer)).status_code == 200:
         liars.append(answer.json()["server"])
+        until(lambda: own_platform.json(f"/v1/servers/{liars[-1]}")["last"])
     assert answer.status_code == 409
     assert len(set(liars)) == len(liars) > 1
     page.goto(own_platform.url + "/#/audits")

@@ -59,7 +59,7 @@ export class Place {
     // A change of the page's height scrolls too.
     addEventListener("scroll", () => scrollY !== reached.top && pageHeight() === reached.height && end(), { signal });
     apply();
-    if (top || unfolded.length) observer.observe(this.root);
+    if (top || unfolded.length) observer.observe(document.body);
     else end();
   }
 

@@ -31,7 +31,7 @@ export class BlockList {
 
   constructor(platform, place) {
     this.platform = platform;
-    const kept = place.keep("blocks", () => [[...this.#blocks], this.#cursor, this.#paused, this.#showsEmpty]);
+    const kept = place.keep("blocks", () => [this.#paused ? [...this.#blocks] : [], this.#cursor, this.#paused, this.#showsEmpty]);
     if (kept) [this.#blocks, this.#cursor, this.#paused, this.#showsEmpty] = [new Map(kept[0]), ...kept.slice(1)];
     this.table = new LiveTable("Blocks, newest first", [
       { text: "Height", class: "num" }, "Committed at", "Proposed by", "Transactions",

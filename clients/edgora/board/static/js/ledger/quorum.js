@@ -40,7 +40,7 @@ export class QuorumTracker {
     const silent = nodes.filter((node) => !node.heard);
     const heard = nodes.length - silent.length;
     const isJudged = judgement?.ledger === "STANDS_STILL" || (judgement?.ledger === "RUNS" && heard >= quorum); // silence outdates a good judgement
-    const isRising = witnesses.every(({ age }) => now - age - this.#roseMs < STANDSTILL_MS);
+    const isRising = nodes.filter((node) => node.connected).length >= quorum && witnesses.every(({ age }) => now - age - this.#roseMs < STANDSTILL_MS);
     const ledger = isJudged ? judgement.ledger : isRising ? "RUNS" : "UNKNOWN";
     // These answer this page, but did not answer the judging node in time.
     const late = nodes.filter(({ index, status }) => status && judgement?.unconfirmed.includes(index));
@@ -68,10 +68,11 @@ function assessNode(index, address, pollState, witnesses, now) {
   });
   const lastHeardAgo = reports.reduce((min, { ago }) => (ago !== null && (min === null || ago < min) ? ago : min), null);
   const heard = reports.length ? reports.some(({ voter }) => voter.connected && (voter.last_heard_ms ?? Infinity) < QUIET_MS) : Boolean(selfReport);
+  const connected = !reports.length || reports.some(({ voter }) => voter.connected);
   const goneMs = pollState?.ok === false ? pollState.gone_ms : null;
   const silentSinceMs = lastHeardAgo === null ? goneMs : now - lastHeardAgo;
   return {
-    index, address, heard, reachable: pollState?.ok ?? null, gone_ms: goneMs,
+    index, address, heard, connected, reachable: pollState?.ok ?? null, gone_ms: goneMs,
     since_ms: heard ? null : silentSinceMs,
     height: selfReport?.status.committed_height ?? Math.max(0, ...reports.map(({ voter }) => voter.committed_height)),
     view: selfReport?.status.view ?? Math.max(0, ...reports.map(({ voter }) => voter.view)),

@@ -15,7 +15,7 @@ export function describeGain(paper, tally) {
   const { decisions, value, baseline_value: theirs } = tally.sums.at(-1);
   const lead = tally.is_lower_better ? theirs - value : value - theirs;
   const percent = lead && (100 * lead) / Math.abs(theirs);
-  const outcome = Math.abs(percent) < TIE_PERCENT ? "tie" : lead > 0 ? "gain" : "loss";
+  const outcome = !lead || 100 * Math.abs(lead) < TIE_PERCENT * Math.abs(tally.baseline_size) ? "tie" : lead > 0 ? "gain" : "loss";
   const hasPercent = !lead || (theirs !== 0 && tally.baseline_size <= 1.01 * Math.abs(theirs));
   const points = rounded(Math.abs(lead));
   const size = hasPercent ? `${rounded(Math.abs(Number(percent.toFixed(2))))} %` : `${points} ${points === "1" ? "point" : "points"}`;

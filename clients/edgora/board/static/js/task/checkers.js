@@ -14,13 +14,14 @@ export function drawCheckers({ task, events, hasEvents }) {
   const draws = dataOf("AuditDrawn");
   const servers = new Set(draws.flatMap(({ auditors }) => auditors.map(({ server }) => server)));
   if (!servers.size) return h("p", { class: "muted" }, hasEvents ? whyNobody(task, draws) : "Asking the node.");
+  const isChecker = (server) => draws.some(({ number, auditors }) => number === 0 && auditors.some((each) => each.server === server));
   const finding = (server) => {
     const filed = dataOf("AuditFiled").findLast(({ auditor }) => auditor === server);
     if (filed) return filed.result_digest === task.result?.result_digest ? "got the same result" : "did not get the same result";
     if (dataOf("AuditMissed", "AuditDropped").some(({ auditor }) => auditor === server)) return "gave no answer";
+    if (isChecker(server) && draws.some(({ number }) => number > 0)) return "did not confirm it"; // a dissent has no event
     return task.state === "DONE" ? "has not answered yet" : "has no result on the ledger";
   };
-  const isChecker = (server) => draws.some(({ number, auditors }) => number === 0 && auditors.some((each) => each.server === server));
   return factList([...servers].map((server) => [isChecker(server) ? "Checker" : "Auditor", [serverLink(server), ` ${finding(server)}`]]));
 }
 

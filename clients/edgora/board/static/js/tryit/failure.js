@@ -5,6 +5,7 @@
 import { capitalize, formatCount, formatMoney } from "../dom.js";
 
 const FOR_A_TERMINAL = /`edgora status`|(^|\s)--\w/;
+const LOST = "the task ended without a result";
 const TRY_LATER = "try again in a minute";
 // The ledger's reasons that blame the work, so that another task would end alike.
 const LASTING = ["BAD_INPUT", "BAD_MODULE", "NOT_REPEATABLE"];
@@ -20,8 +21,9 @@ export function explainFailure({ error, local, ends }) {
   const paid = local ? "Nothing was sent or paid." : paidText(ends);
   const told = (what, advice) => ({ what, paid, advice: `${capitalize(advice)}.`, cause: what === cause ? null : cause });
   if (error.passing) return told("The platform is busy, or does not answer.", "load this page again: it goes on where it was, and sends nothing twice");
-  if (ends?.some(({ reason }) => LASTING.includes(reason))) return told("The servers cannot compute it.", "choose another file or program");
-  if (error.field === "task" && ends?.some(({ reason }) => reason)) return told("No server finished it. They may be busy.", `${TRY_LATER}, or with a smaller input`);
+  const isLost = error.detail.startsWith(LOST); // otherwise, the reasons of earlier attempts say nothing about this error
+  if (isLost && ends?.some(({ reason }) => LASTING.includes(reason))) return told("The servers cannot compute it.", "choose another file or program");
+  if (isLost) return told("No server finished it. They may be busy.", `${TRY_LATER}, or with a smaller input`);
   if (error.rule) return told("The platform did not take it.", fixOnThisPage(error.fix) ?? TRY_LATER);
   return told(cause, fixOnThisPage(error.fix) ?? "try again");
 }

@@ -112,13 +112,13 @@ export class SubmissionCard {
       h("div", { class: "slip-actions" }, saveButton)];
     const { checks, code, cost, executors, fix, log, proof, reason = log?.reason, written = [] } = result;
     const price = paid?.settling ? [money(paid.amount + paid.settling), ", of which ", money(paid.amount), " for computing and ", money(paid.settling), " for gas"]
-      : !paid && result.maxSettling ? [money(cost), ", plus up to ", money(result.maxSettling), " for gas"] : [money(cost)];
+      : !paid && result.maxSettling ? [money(cost), ", plus up to ", money(result.maxSettling), " for gas"] : [money(paid?.amount ?? cost)];
     const servers = [...new Set(executors)].join(", ");
     return [
       code === "OK" ? null : h("p", { class: "slip-fault" }, `The run ended with ${code}${reason ? `: ${reason}` : ""}${fix ? `; ${fix}` : ""}`),
       preview, log?.stderr ? h("pre", { class: "slip-text" }, log.stderr) : null,
       h("p", {}, `Computed by server ${servers}`, this.where, " for ", ...price,
-        { settled: ", paid. ", refunded: ". Not all of that was charged. " }[ended] ?? ". ", ledgerLinks(result.tasks)),
+        { settled: ", paid. ", refunded: ". The rest was refunded. " }[ended] ?? ". ", ledgerLinks(result.tasks)),
       h("div", { class: "slip-actions" },
         saveButton,
         written.map(({ path, file }) => h("button", { type: "button", onclick: () => download(path.split("/").at(-1), file, "application/octet-stream") }, `Save ${path}`)),

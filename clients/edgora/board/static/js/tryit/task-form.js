@@ -149,7 +149,7 @@ export class TaskForm {
     if (scale >= 1) return;
     const quick = this.#quickSize = { width: Math.max(1, Math.round(width * scale)), height: Math.max(1, Math.round(height * scale)) };
     setChildren(this.sizeSelect, h("option", { value: "quick" }, `${quick.width} x ${quick.height}, made smaller to be quick`), h("option", { value: "" }, `${width} x ${height}, as it is`));
-    this.sizeField.hidden = Boolean(this.#selectedKernel.model); // a model scales it further, and returns no picture
+    this.sizeField.hidden = false;
   }
 
   // Return the form's content as a job for the worker, or null if a file is still missing. Throw on an invalid option.
@@ -194,7 +194,7 @@ export class TaskForm {
       this.submitRow.hidden = !job;
       this.advanced.hidden = !job || Boolean(job.module);
       if (!job) return;
-      setText(this.commandTitle, job.size && !job.model ? `In a terminal, which sends the picture as it is, not with ${job.size.width} x ${job.size.height} pixels:` : "The same in a terminal:");
+      setText(this.commandTitle, job.size ? `In a terminal, which sends the picture as it is, not with ${job.size.width} x ${job.size.height} pixels:` : "The same in a terminal:");
       if (!job.module) setChildren(this.commandBox, copyableCommand(this.#commandLine(job)));
       setText(this.priceLine, "Asking for the price");
       await this.client.ready;

@@ -123,7 +123,8 @@ const callPage = connectRpc(self, {
     const openTickets = new Map((await ue.resume()).map((ticket) => [ticket.id, ticket]));
     const journalEntries = await ue.tasks();
     for (const { id, kernel, remark: name, beganMs, why, stage, tasks } of journalEntries) {
-      const submission = { id, kernel, name, beganMs, tasks, ...await submissionStore.get(id) };
+      const submission = { id, kernel, name, beganMs, ...await submissionStore.get(id) };
+      submission.tasks = [...new Set([...submission.tasks ?? [], ...tasks])]; // the journal may know a later repeat
       if (submissions.has(id)) continue;
       if (openTickets.has(id)) {
         followTicket(openTickets.get(id), submission);
@@ -181,21 +182,28 @@ async function computeLocally(submission, input, options) {
   publish(submission);
 }
 
+const UNFINISHED = ["OPEN", "ASSIGNED", "DONE"];
+const [MOST_LOOKUPS, LOOKUP_STEP_MS] = [30, 1_000]; // each pause is a step longer, so they end after some seven minutes
+
 const markFailed = (submission, error) => Object.assign(submission, { ended: "refused", error: serializeError(error) });
 
-// Ask what each task of a failed submission costs. Some parts may have been computed, and others may still be.
+// Ask what each task of a failed submission costs, until all have ended. Some parts may have been computed, and others
+// may still be. A node that does not know a task may only lag, so that counts only after the ledger's refusal.
 async function lookUpEnds(submission) {
-  if (submission.ends?.every(({ cost }) => cost !== null)) return;
   const endOf = async (task) => {
     try {
-      const { cost, settling, reason } = await ue.session.get(`/v1/tasks/${task}`);
-      return [{ task, cost: cost === null ? null : BigInt(cost) + BigInt(settling ?? 0), reason: reason?.code }];
+      const { state, cost, settling, reason } = await ue.session.get(`/v1/tasks/${task}`);
+      return [{ task, cost: UNFINISHED.includes(state) ? null : BigInt(cost) + BigInt(settling ?? 0), reason: reason?.code }];
     } catch (error) {
-      return error.code === "not_found" && !submission.error.passing ? [] : [{ task, cost: null }]; // the ledger may have refused it
+      return error.code === "not_found" && submission.error?.rule ? [] : [{ task, cost: null }];
     }
   };
-  submission.ends = (await Promise.all((submission.tasks ?? []).map(endOf))).flat();
-  await publishAndStore(submission);
+  const isKnown = () => submission.ends?.every(({ cost }) => cost !== null);
+  for (let round = 0; round < MOST_LOOKUPS && !isKnown(); round += 1) {
+    await new Promise((resolve) => { setTimeout(resolve, round * LOOKUP_STEP_MS); });
+    submission.ends = (await Promise.all((submission.tasks ?? []).map(endOf))).flat();
+    await publishAndStore(submission);
+  }
 }
 
 async function followTicket(ticket, submission) {
@@ -211,6 +219,11 @@ async function followTicket(ticket, submission) {
     Object.assign(submission, { done: ALL_STEPS, ended: state.toLowerCase(), paid: { amount, settling } });
   } catch (error) {
     if (!submission.result) markFailed(submission, error); // with a result, only the state of the payment is unknown
+  }
+  if (submission.error && !submission.error.passing) {
+    // The card offers to send it again, so neither its other parts nor a reload may go on with this one.
+    publish(submission);
+    await ticket.cancel().catch(() => {});
   }
   submission.tasks = [...ticket.tasks];
   await publishAndStore(submission);
