@@ -10,6 +10,7 @@ import { LiveTable } from "../live-table.js";
 import { fetchValidators, votersOf } from "./validators.js";
 
 const REFRESH_LIMIT = 40;
+const MOST_KEPT = 700; // blocks in the place of a reader; the storage of a tab holds a few megabytes
 const OLDER_PAGE_SIZE = 100;
 const ROUTINE_KINDS = new Set(["NOOP", "CHAIN_FACT"]);
 const [FEW_ROWS, MOST_UNASKED_BLOCKS] = [10, 500]; // with fewer rows, older blocks are fetched unasked, up to so many
@@ -31,7 +32,7 @@ export class BlockList {
 
   constructor(platform, place) {
     this.platform = platform;
-    const kept = place.keep("blocks", () => [this.#paused ? [...this.#blocks] : [], this.#cursor, this.#paused, this.#showsEmpty]);
+    const kept = place.keep("blocks", () => [this.#blocks.size <= MOST_KEPT ? [...this.#blocks] : [], this.#cursor, this.#paused, this.#showsEmpty]);
     if (kept) [this.#blocks, this.#cursor, this.#paused, this.#showsEmpty] = [new Map(kept[0]), ...kept.slice(1)];
     this.table = new LiveTable("Blocks, newest first", [
       { text: "Height", class: "num" }, "Committed at", "Proposed by", "Transactions",
