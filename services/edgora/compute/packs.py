@@ -16,6 +16,7 @@ from dataclasses import replace
 from msgspec import structs
 
 from edgora.compute.limits import Limits, Progress, RunResult
+from edgora.compute.run_clock import run_time
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import WireError
@@ -115,10 +116,10 @@ def run_pack(
             given, left = pack.plaintext_of(one_input), _within(left, one_input)
         else:
             given = one_input
-        began_s = time.thread_time()
+        began_s = run_time()
         result = run(given, left, RunProgress(progress, fuel, cpu_us // 1000))
         # A run reports whole milliseconds, which a short one does not reach. A long one is in another process.
-        took_us = max(1000 * result.cpu_ms, int(10**6 * (time.thread_time() - began_s)))
+        took_us = max(1000 * result.cpu_ms, int(10**6 * (run_time() - began_s)))
         if spare_ms is not None and (result.code is ResultCode.SLOW or took_us > 1000 * spare_ms):
             fuel -= SHARE_FUEL
             break

@@ -24,7 +24,6 @@ which would make the work free. Compilers emit `unreachable` for a panic or an a
 A run's reason is sealed with its result, and auditors of any release must give the same bytes. Never reword one.
 """
 
-import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import cache, partial
@@ -37,6 +36,7 @@ from wasmtime._exportable import AsExtern
 from edgora.compute import native
 from edgora.compute.counted_stack import OVERFLOWED, STACK_USED, uncounted_overflow
 from edgora.compute.limits import MAX_TABLE_ELEMENTS, MAX_TABLES, PAGE, Limits, Progress, RunResult
+from edgora.compute.run_clock import run_time
 from edgora.compute.runtimes.classic import wasi
 from edgora.compute.runtimes.classic.cache import Artifact
 from edgora.compute.runtimes.classic.engine import assemble, compile_module, first_line, new_engine
@@ -84,10 +84,10 @@ def execute(
     if artifact.memory_pages > limits.memory_pages:
         reason = f"it starts with {artifact.memory_pages} pages, the offer allows {limits.memory_pages}"
         return RunResult(ResultCode.MEMORY, reason=reason)
-    started_cpu_s, progress = time.thread_time(), progress or Progress()
+    started_cpu_s, progress = run_time(), progress or Progress()
 
     def cpu_ms() -> Millis:
-        return Millis(int((time.thread_time() - started_cpu_s) * 1000))
+        return Millis(int((run_time() - started_cpu_s) * 1000))
 
     def report() -> None:
         progress.advance(run.fuel_used(), cpu_ms())

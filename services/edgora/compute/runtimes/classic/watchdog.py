@@ -9,10 +9,11 @@ import math
 import os
 import threading
 import time
-from collections.abc import Callable
-from functools import cache, partial
+from functools import cache
 
 import wasmtime
+
+from edgora.compute.run_clock import watched_run_time
 
 __all__ = ["EngineTimeout", "interrupt_after"]
 
@@ -24,7 +25,7 @@ class EngineTimeout:
         """`cpu_s` limits the processor time of the calling thread."""
         self.engine: wasmtime.Engine | None = engine
         self._end_s = time.monotonic() + seconds
-        self._cpu_clock = _thread_clock()
+        self._cpu_clock = watched_run_time()
         self._cpu_end_s = math.inf if cpu_s is None else self._cpu_clock() + cpu_s
 
     def cancel(self) -> None:
@@ -36,16 +37,6 @@ class EngineTimeout:
             return min(self._end_s - time.monotonic(), self._cpu_end_s - self._cpu_clock())
         except OSError:  # the thread has ended
             return 0
-
-
-def _thread_clock() -> Callable[[], float]:
-    """Return a clock of the calling thread's processor time that other threads can read.
-
-    Where there is none, it stands still, and wall time alone limits the run.
-    """
-    if hasattr(time, "pthread_getcpuclockid"):
-        return partial(time.clock_gettime, time.pthread_getcpuclockid(threading.get_ident()))
-    return lambda: 0.0
 
 
 class _Watchdog:

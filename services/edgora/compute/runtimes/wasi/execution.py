@@ -38,6 +38,7 @@ from msgspec import structs
 from edgora.compute import native
 from edgora.compute.counted_stack import OVERFLOWED, STACK_USED, uncounted_overflow
 from edgora.compute.limits import MAX_TABLE_ELEMENTS, Limits, Readable, RunResult
+from edgora.compute.run_clock import run_time
 from edgora.compute.runtimes.classic.engine import assemble, first_line
 from edgora.compute.runtimes.classic.wasi import abort_message
 from edgora.compute.runtimes.wasi import buffers, costs, instrument
@@ -173,7 +174,7 @@ class WasiRun:
         watch: Watch,
     ) -> None:
         self._code, self._task, self._limits, self._watch = code, task, limits, watch
-        self._started_cpu_s, self._started_s = time.thread_time(), time.monotonic()
+        self._started_cpu_s, self._started_s = run_time(), time.monotonic()
         self._used = 0
         """The fuel used. It is current in host calls, at checkpoints and after the run."""
         self._checkpoint_fuel = 0
@@ -379,7 +380,7 @@ class WasiRun:
             raise Ending(ResultCode.WALL, f"not done after {limits.wall_ms:,} ms")
 
     def _cpu_ms(self) -> int:
-        return int((time.thread_time() - self._started_cpu_s) * 1000)
+        return int((run_time() - self._started_cpu_s) * 1000)
 
     def host_call(self, index: int, values: Any) -> int:
         """Perform a host call, and return a trap or 0. It must not raise, because its caller is machine code."""
