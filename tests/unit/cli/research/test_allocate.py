@@ -153,7 +153,7 @@ def test_ctrl_c_writes_the_best_so_far(tmp_path: Path) -> None:
     process = subprocess.Popen(
         [sys.executable, "-c", program, *arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     )
-    while not list(tmp_path.glob(".solution.json.*")):  # it is there exactly while the solver runs
+    while not list(tmp_path.glob(".*.new")):  # it is there exactly while the solver runs
         assert process.poll() is None, process.communicate()
         time.sleep(0.01)
     process.send_signal(signal.SIGINT)
