@@ -20,7 +20,9 @@ from edgora.crypto.sign import SigningKey
 from edgora.deploy.scenario import Scenario
 from edgora.lab.platform_sim import network
 from edgora.lab.platform_sim.instant_ledger import FakeConsensus, InstantLedger
+from edgora.node.data.peers import decode_request
 from edgora.wire.ledger.pbft import encode_message
+from edgora.wire.tasks import peer
 from support.platforms.embedded import spin
 from support.runtimes.python_runtime import INSTALL_S, python_offered
 from unit.ledger.harness import Cluster
@@ -77,6 +79,12 @@ def count(monkeypatch):
     return count
 
 
+def message_of_a_task(_consensus, _server, sent, *_more, **_named):
+    """Nodes also probe each other by the clock, whether there are tasks or not."""
+    is_probe = isinstance(decode_request(sent), peer.Describe | peer.CallBack)
+    return {} if is_probe else {"messages": 1, "bytes": len(sent)}
+
+
 def check(sums, calls, most):
     each = {name: round(total / calls, 2) for name, total in sums.items() if total}
     assert {name: value for name, value in each.items() if value > most.get(name, 0)} == {}, each
@@ -88,7 +96,7 @@ def check(sums, calls, most):
 @pytest.mark.parametrize("load", AROUND_THE_LEDGER)
 def test_around_the_ledger(count, load):
     count(network._Transport, "handle_async_request", lambda _, sent: {"requests": 1, "bytes": len(sent.content)})
-    count(FakeConsensus, "call", lambda _, __, sent, *_more, **_named: {"messages": 1, "bytes": len(sent)})
+    count(FakeConsensus, "call", message_of_a_task)
     count(FakeConsensus, "submit", lambda *_: {"transactions": 1})
     count(SigningKey, "sign", lambda *_: {"signatures": 1})
     count(InstantLedger, "make", lambda ledger, *_: {"signatures": -ledger.quorum})
