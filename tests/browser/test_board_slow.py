@@ -64,10 +64,13 @@ def test_a_rising_height_stands_in_for_a_late_judgement(platform, page):
             const quorum = tracker.quorum(statuses, judgement, Date.now() + 9_000);
             return `${severityOf(quorum)}: ${describeQuorum(quorum)}`;
         };
-        return [tell(9, null), tell(10, null), tell(11, { ledger: 'UNKNOWN', voting: [0], unconfirmed: [1, 2, 3] })];
+        const slow = [tell(9, null), tell(10, null), tell(11, { ledger: 'UNKNOWN', voting: [0], unconfirmed: [1, 2, 3] })];
+        for (const voter of voters.slice(2)) voter.connected = false;
+        return [...slow, tell(12, null)];
     }""")
     assert told[0].startswith("warn: This page is still finding out")
-    assert told[1:] == ["warn: The ledger runs, but nodes answer slowly."] * 2
+    assert told[1:3] == ["warn: The ledger runs, but nodes answer slowly."] * 2
+    assert "The ledger runs" not in told[3], "two of four validators are gone"
 
 
 def test_good_news_keeps_its_colour_in_a_banner_that_leaves_a_phones_screen_free(platform, page, first_visit):

@@ -323,6 +323,7 @@ def test_a_card_links_what_was_paid_and_says_what_a_failure_has_cost(platform: B
     assert "You paid nothing. Try again in a minute." in card(error=too_old, ends=[])
     ends = [{"task": "0xa", "cost": 0, "reason": "UNAVAILABLE"}, {"task": "0xb", "cost": 7}]
     assert "What was computed costs 7 wei." in card(error={"detail": "lost", "field": "task"}, ends=ends)
+    assert "No server finished" in card(error={"detail": "the task ended without a result: too late"}, ends=ends)
     assert "No server finished" not in card(error={"detail": "its result has expired", "field": "task"}, ends=ends)
     resumable = card(error={"detail": "silent", "passing": True}, ends=[{"task": "0xa", "cost": None}])
     assert "1 task may still be computed and paid" in resumable

@@ -14,6 +14,7 @@ from edgora.city.tracks import read_tracks
 from edgora.client.amounts import parse_bytes
 from edgora.deploy.scenario import load
 from edgora.gas.batches import read_csv
+from edgora.reading.tables import read_whole
 from edgora.wire.errors import Refused
 
 
@@ -198,3 +199,11 @@ def test_options_and_scenarios_read_sizes_alike(tmp_path: Path) -> None:
         for size in ("8Mb", "8 mb", "1Gib"):
             with pytest.raises(Refused, match="could mean bits or bytes"):
                 parse(size, "size")
+
+
+@pytest.mark.parametrize("saved", [bytes, gzip.compress], ids=["plain", "gzip"])
+def test_a_table_beyond_its_limit_is_refused_and_not_cut(saved: Callable[[bytes], bytes]) -> None:
+    content = saved(b"1,2\n" * 1_000)
+    assert len(read_whole(content, "table", "$", 4_000)) == 4_000
+    with pytest.raises(Refused, match="has more than 4 kB"):
+        read_whole(content, "table", "$", 3_999)

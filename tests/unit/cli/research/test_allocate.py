@@ -155,7 +155,7 @@ def test_ctrl_c_writes_the_best_so_far(tmp_path: Path) -> None:
     )
     while not list(tmp_path.glob(".*.new")):  # it is there exactly while the solver runs
         assert process.poll() is None, process.communicate()
-        time.sleep(0.01)
+        time.sleep(0.01)  # another process makes the file, so there is no event to await
     process.send_signal(signal.SIGINT)
     stdout, stderr = process.communicate()
     assert process.returncode == 0, stderr
