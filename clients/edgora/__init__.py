@@ -46,7 +46,7 @@ if "joblib.parallel" in sys.modules:
 else:
     sys.meta_path.insert(0, _JoblibFinder())
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
 
 
 if TYPE_CHECKING:

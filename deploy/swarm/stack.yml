@@ -11,7 +11,7 @@ x-hardened: &hardened
 
 x-node: &node
   <<: *hardened
-  image: ${EDGORA_NODE_IMAGE:-edgora-node:0.9.0}
+  image: ${EDGORA_NODE_IMAGE:-edgora-node:0.10.0}
   stop_grace_period: 30s
   entrypoint: # the node replaces its sealing key by itself, so what is in its home already stays
     - sh
@@ -116,7 +116,7 @@ services:
     deploy: { endpoint_mode: dnsrr, resources: { limits: { memory: 96m } } }
   allocators: # one process and policy a node
     <<: *hardened
-    image: ${EDGORA_ALLOCATOR_IMAGE:-edgora-allocator:0.9.0}
+    image: ${EDGORA_ALLOCATOR_IMAGE:-edgora-allocator:0.10.0}
     command: [allocators, "--redis=redis://redis:6379/0", --host=0.0.0.0]
     deploy: { endpoint_mode: dnsrr, resources: { limits: { memory: 2g, pids: 256 } } }
 
