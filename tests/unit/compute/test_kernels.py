@@ -248,6 +248,12 @@ def test_matmul_gives_the_bits_of_its_earlier_release(call, sandbox, m, k, n):
     )
 
 
+@pytest.mark.parametrize("factor", [-math.nan, math.inf], ids=["one that was given", "a new one"])
+def test_matmul_stores_only_the_canonical_nan(call, factor):
+    outcome = call("matmul", {"m": 5, "k": 1, "n": 5}, doubles(*[factor] * 5, *[0] * 5))
+    assert outcome.output[8:] == struct.pack("<Q", 0x7FF8 << 48) * 25
+
+
 def test_matmul_by_hand(call):
     outcome = call("matmul", {"m": 2, "k": 3, "n": 1}, doubles(1, 2, 3, 4, 5, 6, 10, 100, 1000))
     assert outcome.output == struct.pack("<II", 2, 1) + doubles(3210, 6540)

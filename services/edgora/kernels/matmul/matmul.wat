@@ -6,6 +6,7 @@
 ;;
 ;; The result is computed in tiles of four rows and four columns, whose sums stay in eight vector registers. A tile at
 ;; the edge is computed whole, from whatever follows in memory, and only its part inside the result is stored.
+;; Four rows of A meet a band of 32 columns of B at a time, which stays in the processor's cache.
 (module
   (memory (export "memory") 1)
   ;; 0 one row of a tile (32 octets)
@@ -29,11 +30,14 @@
       (local.set $panel (i32.add (local.get $panel) (i32.const 32)))
       (br_if $rows (i32.lt_u (local.get $panel) (local.get $panel_end)))))
 
-  ;; Store the next row of a tile, as far as it is inside the result.
+  ;; Store the next row of a tile, as far as it is inside the result. Processors give different NaNs, and the engine
+  ;; leaves it to this kernel to make them canonical.
   (func $put (param $left v128) (param $right v128)
     (if (i32.ge_u (global.get $to) (global.get $end)) (then (return)))
-    (v128.store (i32.const 0) (local.get $left))
-    (v128.store (i32.const 16) (local.get $right))
+    (v128.store (i32.const 0)
+      (v128.bitselect (local.get $left) (v128.const f64x2 nan nan) (f64x2.eq (local.get $left) (local.get $left))))
+    (v128.store (i32.const 16)
+      (v128.bitselect (local.get $right) (v128.const f64x2 nan nan) (f64x2.eq (local.get $right) (local.get $right))))
     (memory.copy (global.get $to) (i32.const 0) (global.get $width))
     (global.set $to (i32.add (global.get $to) (global.get $row))))
 
@@ -44,24 +48,17 @@
     (local $right0 v128) (local $right1 v128) (local $right2 v128) (local $right3 v128)
     (local.set $two_rows (i32.mul (local.get $a_row) (i32.const 2)))
     (local.set $three_rows (i32.mul (local.get $a_row) (i32.const 3)))
-    (loop $terms
-      (local.set $left (v128.load (local.get $panel)))
-      (local.set $right (v128.load offset=16 (local.get $panel)))
-      (local.set $left0 (f64x2.add (local.get $left0) (f64x2.mul
-        (local.tee $x (v128.load64_splat (local.get $a))) (local.get $left))))
-      (local.set $right0 (f64x2.add (local.get $right0) (f64x2.mul (local.get $x) (local.get $right))))
-      (local.set $left1 (f64x2.add (local.get $left1) (f64x2.mul
-        (local.tee $x (v128.load64_splat (i32.add (local.get $a) (local.get $a_row)))) (local.get $left))))
-      (local.set $right1 (f64x2.add (local.get $right1) (f64x2.mul (local.get $x) (local.get $right))))
-      (local.set $left2 (f64x2.add (local.get $left2) (f64x2.mul
-        (local.tee $x (v128.load64_splat (i32.add (local.get $a) (local.get $two_rows)))) (local.get $left))))
-      (local.set $right2 (f64x2.add (local.get $right2) (f64x2.mul (local.get $x) (local.get $right))))
-      (local.set $left3 (f64x2.add (local.get $left3) (f64x2.mul
-        (local.tee $x (v128.load64_splat (i32.add (local.get $a) (local.get $three_rows)))) (local.get $left))))
-      (local.set $right3 (f64x2.add (local.get $right3) (f64x2.mul (local.get $x) (local.get $right))))
-      (local.set $a (i32.add (local.get $a) (i32.const 8)))
-      (local.set $panel (i32.add (local.get $panel) (i32.const 32)))
-      (br_if $terms (i32.lt_u (local.get $panel) (local.get $panel_end))))
+    ;; The engine checks the fuel at the head of a loop, and moves the sums to memory for that. So a turn has four terms.
+    (block $done
+      (loop $terms
+        ;; include matmul/term.wat
+        (br_if $done (i32.ge_u (local.get $panel) (local.get $panel_end)))
+        ;; include matmul/term.wat
+        (br_if $done (i32.ge_u (local.get $panel) (local.get $panel_end)))
+        ;; include matmul/term.wat
+        (br_if $done (i32.ge_u (local.get $panel) (local.get $panel_end)))
+        ;; include matmul/term.wat
+        (br_if $terms (i32.lt_u (local.get $panel) (local.get $panel_end)))))
     (call $put (local.get $left0) (local.get $right0))
     (call $put (local.get $left1) (local.get $right1))
     (call $put (local.get $left2) (local.get $right2))
@@ -69,7 +66,8 @@
 
   (func (export "run") (param $in i32) (param $len i32) (result i64)
     (local $m i32) (local $k i32) (local $n i32) (local $a i32) (local $a_row i32) (local $b i32)
-    (local $out i32) (local $octets i32) (local $panel i32) (local $panel_end i32) (local $column i32) (local $rest i32)
+    (local $out i32) (local $octets i32) (local $panels i32) (local $panel i32) (local $panel_octets i32)
+    (local $band i32) (local $band_end i32) (local $column i32) (local $rest i32) (local $to i32)
     (if (i32.lt_u (local.get $len) (i32.const 12)) (then (unreachable)))
     (local.set $m (i32.load (local.get $in)))
     (local.set $k (i32.load offset=4 (local.get $in)))
@@ -94,20 +92,35 @@
     (global.set $end (i32.add (local.get $out) (local.get $octets)))
     (i32.store (local.get $out) (local.get $m))
     (i32.store offset=4 (local.get $out) (local.get $n))
-    ;; The panel comes last and is as long as four rows of A, so a tile at the edge reads nothing beyond it.
-    (local.set $panel (call $room (i32.shl (local.get $k) (i32.const 5))))
-    (local.set $panel_end (i32.add (local.get $panel) (i32.shl (local.get $k) (i32.const 5))))
-    (loop $panels
-      (call $gather
-        (i32.add (local.get $b) (local.get $column)) (global.get $row) (local.get $panel) (local.get $panel_end))
-      (local.set $rest (i32.sub (global.get $row) (local.get $column)))
-      (global.set $width (select (local.get $rest) (i32.const 32) (i32.lt_u (local.get $rest) (i32.const 32))))
-      (global.set $to (i32.add (i32.add (local.get $out) (i32.const 8)) (local.get $column)))
+    ;; The panels come last and each is as long as four rows of A, so a tile at the edge reads nothing beyond them.
+    (local.set $panel_octets (i32.shl (local.get $k) (i32.const 5)))
+    (local.set $panels (call $room (i32.shl (local.get $panel_octets) (i32.const 3))))
+    (loop $bands
+      (local.set $band_end (i32.add (local.get $band) (i32.const 256)))
+      (if (i32.gt_u (local.get $band_end) (global.get $row)) (then (local.set $band_end (global.get $row))))
+      (local.set $column (local.get $band))
+      (local.set $panel (local.get $panels))
+      (loop $gathering
+        (call $gather
+          (i32.add (local.get $b) (local.get $column)) (global.get $row)
+          (local.get $panel) (local.tee $panel (i32.add (local.get $panel) (local.get $panel_octets))))
+        (br_if $gathering
+          (i32.lt_u (local.tee $column (i32.add (local.get $column) (i32.const 32))) (local.get $band_end))))
       (local.set $a (i32.add (local.get $in) (i32.const 12)))
-      (loop $tiles
-        (call $tile (local.get $a) (local.get $a_row) (local.get $panel) (local.get $panel_end))
-        (local.set $a (i32.add (local.get $a) (i32.shl (local.get $a_row) (i32.const 2))))
-        (br_if $tiles (i32.lt_u (local.get $a) (local.get $b))))
-      (local.set $column (i32.add (local.get $column) (i32.const 32)))
-      (br_if $panels (i32.lt_u (local.get $column) (global.get $row))))
+      (local.set $to (i32.add (local.get $out) (i32.const 8)))
+      (loop $rows
+        (local.set $column (local.get $band))
+        (local.set $panel (local.get $panels))
+        (loop $tiles
+          (local.set $rest (i32.sub (global.get $row) (local.get $column)))
+          (global.set $width (select (local.get $rest) (i32.const 32) (i32.lt_u (local.get $rest) (i32.const 32))))
+          (global.set $to (i32.add (local.get $to) (local.get $column)))
+          (call $tile
+            (local.get $a) (local.get $a_row)
+            (local.get $panel) (local.tee $panel (i32.add (local.get $panel) (local.get $panel_octets))))
+          (br_if $tiles
+            (i32.lt_u (local.tee $column (i32.add (local.get $column) (i32.const 32))) (local.get $band_end))))
+        (local.set $to (i32.add (local.get $to) (i32.shl (global.get $row) (i32.const 2))))
+        (br_if $rows (i32.lt_u (local.tee $a (i32.add (local.get $a) (local.get $panel_octets))) (local.get $b))))
+      (br_if $bands (i32.lt_u (local.tee $band (local.get $band_end)) (global.get $row))))
     (call $result (local.get $out) (local.get $octets))))

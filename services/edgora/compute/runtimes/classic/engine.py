@@ -131,10 +131,14 @@ def validate(wasm: bytes) -> None:
         raise BadModule(f"not a valid module: {first_line(error)}") from None
 
 
-def compile_module(wasm: bytes) -> bytes:
-    """Compile a module to machine code, with no limit on time or memory. Raises BadModule."""
+def compile_module(wasm: bytes, *, stores_canonical_nans: bool = False) -> bytes:
+    """Compile a module to machine code, with no limit on time or memory. Raises BadModule.
+
+    If the module is known to show only canonical NaNs, the engine need not check the result of each operation.
+    """
+    engine = wasmtime.Engine(configure(SETTINGS | {"cranelift_nan_canonicalization": not stores_canonical_nans}))
     try:
-        return bytes(wasmtime.Module(new_engine(), wasm).serialize())
+        return bytes(wasmtime.Module(engine, wasm).serialize())
     except wasmtime.WasmtimeError as error:
         raise BadModule(f"not a valid module: {first_line(error)}") from None
 

@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final, NoReturn
 
+from edgora import kernels
 from edgora.compute.limits import Limits, Progress, Readable, RunResult
 from edgora.compute.portable import made_portable
 from edgora.compute.priority import lower_thread_priority
@@ -58,7 +59,10 @@ class ClassicRuntime:
             info = self.check(wasm)
             source = made_portable(wasm, STACK_OCTETS) if self._is_portable else wasm
             # Bundled modules are trusted, so they skip the limits of `_compiler` and the cost of its child process.
-            code = compile_module(source) if digest in self._bundled else self._compiler(source)
+            if digest in self._bundled:
+                code = compile_module(source, stores_canonical_nans=digest == kernels.load("matmul").digest)
+            else:
+                code = self._compiler(source)
             return Artifact(info.form is Form.WASI, info.has_start, info.memory_pages, code)
 
         if wasm is not None and module_digest(wasm) != digest:
