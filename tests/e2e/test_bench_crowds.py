@@ -12,6 +12,7 @@ from support.runtimes.python_runtime import INSTALL_S, python_offered
 
 @pytest.mark.slow
 @pytest.mark.timeout(INSTALL_S)
+@pytest.mark.needs("minutes for a benchmark, which `make benchmarks` also runs")
 def test_every_row_is_measured_with_the_processor_time_of_the_nodes():
     words = Path(sys.executable).with_name("edgora"), "bench", "calls", "--part", "crowds", "--quick", "--json"
     with python_offered():
@@ -25,6 +26,7 @@ def test_every_row_is_measured_with_the_processor_time_of_the_nodes():
 
 @pytest.mark.slow
 @pytest.mark.timeout(INSTALL_S)
+@pytest.mark.needs("minutes for a benchmark, which `make benchmarks` also runs")
 def test_a_platform_takes_turns_with_another_release(tmp_path):
     other = tmp_path / "python"  # it would run the same script as ours, which answers each load with a figure
     other.write_text('#!/bin/sh\nwhile read -r load; do [ "$load" = lone ] && echo 50 || echo 7; done\n')
@@ -55,6 +57,7 @@ def test_rest_is_measured_beside_plain_fastapi(monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.needs("minutes for a benchmark, which `make benchmarks` also runs")
 def test_goodput_is_measured_against_the_offered_load(monkeypatch):
     monkeypatch.setenv("EDGORA_RUNTIMES", "none")
     words = Path(sys.executable).with_name("edgora"), "bench", "calls", "--part", "overload", "--quick", "--json"

@@ -13,6 +13,7 @@ from support.runtimes.python_runtime import INSTALL_S, python_offered
 
 @pytest.mark.slow
 @pytest.mark.timeout(INSTALL_S)
+@pytest.mark.needs("minutes for a benchmark, which `make benchmarks` also runs")
 def test_both_clients_are_measured_behind_the_delayed_links():
     words = Path(sys.executable).with_name("edgora"), "bench", "distance", "--quick", "--json"
     with python_offered():

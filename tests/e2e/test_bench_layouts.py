@@ -20,6 +20,7 @@ def measured(part):
 
 @pytest.mark.slow
 @pytest.mark.timeout(INSTALL_S)
+@pytest.mark.needs("minutes for a benchmark, which `make benchmarks` also runs")
 def test_each_layout_is_measured_beside_its_messages_and_the_delays_are_real():
     rows = measured("layouts")["layouts"]
     assert [(row["users"], row["least_ms"]) for row in rows] == [(2, 350), (1, 14), (2, 0)]

@@ -26,6 +26,7 @@ def chat_stack(engine):
         stack.down()
 
 
+@pytest.mark.needs("minutes for a second stack")
 async def test_a_spoken_question_is_answered_in_pieces(chat_stack):
     client = OpenAI(base_url=f"http://127.0.0.1:{chat_stack.gateway_port}/v1", api_key="none", max_retries=0)
 

@@ -156,19 +156,6 @@ async def test_the_papers_own_algorithms_decide_and_the_city_lives_on(stack: Sta
     stack.container("city").stop()  # the tests that follow need the processors
 
 
-@pytest.fixture(scope="module")
-def model_job(stack: Stack) -> str:
-    """The URL of a job that runs an uploaded model. The nodes first build their runtime, while other tests go on."""
-    gateway = f"http://127.0.0.1:{stack.gateway_port}"
-    model = small_models.dense().SerializeToString()
-    upload = web.put(f"{gateway}/v1/programs/dense.onnx", content=model)
-    assert upload.status_code == 201, upload.text
-    job = web.post(f"{gateway}/v1/run/dense.onnx", json={"x": MODEL_INPUT}, headers={"Prefer": "respond-async"})
-    assert job.status_code == 202, job.text
-    return gateway + job.headers["Location"]
-
-
-@pytest.mark.usefixtures("model_job")  # to begin it
 def test_every_container_is_hardened(stack: Stack) -> None:
     published = {}
     containers = stack.containers()
@@ -325,13 +312,21 @@ async def test_the_board_names_the_nodes_as_this_host_reaches_them_and_they_answ
             assert "access-control-allow-origin" not in other.headers
 
 
-def test_an_own_model_runs_and_no_ready_one_is_offered(stack: Stack, model_job: str, tmp_path: Path) -> None:
-    answer = web.get(f"{model_job}/result")
+@pytest.mark.needs("minutes in which four nodes build their runtime for models")
+def test_an_own_model_runs(stack: Stack, tmp_path: Path) -> None:
+    gateway = f"http://127.0.0.1:{stack.gateway_port}"
+    upload = web.put(f"{gateway}/v1/programs/dense.onnx", content=small_models.dense().SerializeToString())
+    assert upload.status_code == 201, upload.text
+    job = web.post(f"{gateway}/v1/run/dense.onnx", json={"x": MODEL_INPUT}, headers={"Prefer": "respond-async"})
+    assert job.status_code == 202, job.text
+    answer = web.get(f"{gateway}{job.headers['Location']}/result")
     assert answer.status_code == 200, answer.text
     path = small_models.save(small_models.dense(), tmp_path / "dense.onnx")
     expected = small_models.reference(path, {"x": np.array(MODEL_INPUT, np.float32)})["y"]
     np.testing.assert_allclose(answer.json()["y"], expected, atol=1e-4)
 
+
+def test_no_ready_model_is_offered(stack: Stack) -> None:
     gateway = f"http://127.0.0.1:{stack.gateway_port}"
     step = "EDGORA_NODE_IMAGE=edgora-native docker compose --profile models up --detach"
     assert not {one["name"] for one in web.get(f"{gateway}/v1/programs").json()} & {"classify", "detect", "embed"}

@@ -13,6 +13,7 @@ def rows(file):
     return list(csv.DictReader(file.read_text().splitlines()))
 
 
+@pytest.mark.needs("minutes for a second stack")
 def test_one_command_makes_all_figures_and_removes_its_platform(engine, tmp_path):
     said = run("sh", "-c", f'PATH="{ROOT}/.venv/bin:$PATH" sh "{ROOT}/deploy/evaluation.sh" "{tmp_path}" short').stdout
     assert b"deploy/faults.env" in said

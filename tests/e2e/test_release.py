@@ -41,6 +41,7 @@ def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.slow
+@pytest.mark.needs("a minute to build a release twice")
 def test_another_person_gets_the_same_files(released: Path, tmp_path: Path) -> None:
     place = tmp_path / "a longer path/of another person"
     place.mkdir(parents=True)

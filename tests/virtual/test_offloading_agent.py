@@ -11,6 +11,7 @@ pytestmark = pytest.mark.timeout(400)
 
 
 @pytest.mark.slow
+@pytest.mark.needs("a minute to train an agent")
 def test_the_manuals_agent_beats_the_baselines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     shorter = PAGE.replace("episode in range(40)", "episode in range(12)")  # it explores for ten
     assert shorter != PAGE

@@ -32,6 +32,7 @@ def test_lies_about_time_and_verification_earn_less_than_honest_work(version, st
 
 
 @pytest.mark.slow
+@pytest.mark.needs("half a minute for many seeds")
 def test_to_call_every_run_just_slow_gains_nothing_over_many_seeds():
     """It is not fined either, so in one run its sign follows the draws of audits."""
     outcomes = [compare_time_strategies(seed, strategies=[JUST_SLOW])[0] for seed in range(1, 25)]

@@ -17,6 +17,7 @@ ESPRESSO = Path(__file__).parents[3] / "data/photos/espresso.jpg"
 TEXTS = ["A man is eating food.", "", "  Überraschung: naïve café, 東京 🚀\n", "The quick brown fox jumps. " * 90]
 
 
+@pytest.mark.needs("a minute to convert a large model")
 def test_mpnet_agrees_with_sentence_transformers(tmp_path):
     from sentence_transformers import SentenceTransformer
 
