@@ -78,7 +78,7 @@ def _city(browser: Browser, folder: Path) -> None:
         rounds = platform.json("/v1/allocations?limit=200")["items"]
         busy = max(rounds, key=lambda r: (sum(p["accepted"] for p in r["proposals"]), r["tasks"]))
         for name, tail, wait in (
-            ("task", f"task/{forwarded[0]['id']}", "text=Why this server"),
+            ("task", f"task/{forwarded[0]['id']}", "text=put it here"),
             ("round", f"round/{busy['round']}", "text=proven bound"),
             ("ledger", "ledger", ".phases svg"),
         ):
