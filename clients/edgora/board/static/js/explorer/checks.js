@@ -21,7 +21,7 @@ function mountResults(root, platform, params) {
     for (const { epoch } of proofs.items) validators[epoch] ??= await fetchValidators(platform, epoch, signal);
     return decodeSignatures({ proofs, validators }).certificates.findLast(({ name }) => name === "RESULT_HASH");
   };
-  append(root, pageHead("Certified results", "A quorum of servers signs the hash of each result. That proves what its server reported; only an audit shows that it is right."), subPages(TASK_PAGES, "results"));
+  append(root, pageHead("Certified results", "A quorum of servers signs the hash of each result. That proves what its server reported; only a check or an audit shows that it is right."), subPages(TASK_PAGES, "results"));
   return stopAll(showList(root, platform, params, {
     name: "results", path: "/v1/tasks", limit: 12, caption: "The results of the newest tasks", empty: ["No task yet. ", sendOne(), "."],
     headings: ["Task", "Run by", "Hash of the result", "Reported in", "Signed by"],
@@ -42,7 +42,7 @@ function mountAudits(root, platform, params) {
   const lie = new LieButton(platform);
   append(root, pageHead("Audits", "Other servers compute a sample of the results again. If they outvote a server, its user pays nothing and the server is fined.", " ", lie.element), subPages(TASK_PAGES, "audits"));
   return stopAll(lie,
-    showRecord(root, platform, "/v1/info", ({ params: { audit_bps } }) => h("p", {}, `The ledger draws ${audit_bps / 100} % of the repeatable results at random, and more of a server whose stake is small for its work. A result is also audited if its user asks, or if its draw comes late, as it often does on a busy machine. Native Python runs may differ without a lie: nobody is fined for them, and they are counted here only if confirmed.`)),
+    showRecord(root, platform, "/v1/info", ({ params: { audit_bps } }) => h("p", {}, `The ledger draws ${audit_bps / 100} % of the repeatable results at random, and more of a server whose stake is small for its work. A result is also audited if its checker disagrees or is silent, if its user disputes it, or if its draw comes late, as it often does on a busy machine. Native Python runs may differ without a lie: nobody is fined for them, and they are counted here only if confirmed.`)),
     showList(root, platform, params, {
       name: "audits", path: "/v1/audits", caption: "Verdicts, newest first",
       empty: ["No audit yet. Send a task, for example with ", h("code", {}, "edgora submit"), "."],

@@ -89,7 +89,7 @@ class ServersView {
     this.note = h("p", { class: "muted" }, "");
     append(root,
       h("div", { class: "view-head" }, h("h1", {}, "Servers"),
-        h("p", { class: "muted" }, "Servers run tasks in a sandbox that counts instructions as fuel. An ask is a server's lowest price. Reputation is desired time over actual time: 1 is exactly as promised, more is quicker; late and false results count as four times the desired time.")),
+        h("p", { class: "muted" }, "Servers run tasks in a sandbox that counts instructions as fuel. An ask is a server's lowest price. Reputation is desired time over actual time: 1 is exactly as promised, more is quicker; late and false results count as at least four times the desired time.")),
       this.table.element, this.causes, this.note, this.machines.element, this.distances,
       h("section", { "aria-label": "Plots" },
         h("div", { class: "plots" }, [this.tasksPlot, this.loadPlot, this.earnedPlot, this.scorePlot, this.outcomesPlot].map(({ element }) => element))));
