@@ -77,6 +77,22 @@ def test_the_seven_steps_have_each_stage_at_the_ledgers_time(
     shot("task", full_page=True)
 
 
+def test_a_step_opens_although_its_data_arrives_during_the_click(
+    platform: BoardPlatform, page: Page, paid: Any, first_visit: None
+) -> None:
+    page.add_init_script("""{
+        const [send, released] = [fetch, new Promise((resolve) => { window.release = resolve; })];
+        window.fetch = async (url, options) => (/v1\\/batches/.test(url) && await released, send(url, options));
+    }""")
+    _open(platform, page, paid["id"])
+    page.locator("#steps summary").first.hover()
+    page.mouse.down()
+    page.evaluate("release()")
+    expect(page.locator("[data-stage=frozen]")).to_be_attached()
+    page.mouse.up()
+    expect(page.locator("[data-stage=sealed]")).to_be_visible()
+
+
 def test_the_page_of_a_paid_task_stands_still(platform: BoardPlatform, page: Page, paid: Any) -> None:
     """A reader may have selected something."""
     _open(platform, page, paid["id"])

@@ -1,6 +1,6 @@
 // A task's seven steps, each with one sentence. The ledger's own stages (stages.js) are folded under their step.
 
-import { capitalize, formatBytes, formatDuration, formatFuel, formatGwei, h } from "../dom.js";
+import { capitalize, formatBytes, formatDuration, formatFuel, formatGwei, h, setChildren, setText } from "../dom.js";
 import { STEP_TITLES } from "../city/steps.js";
 import { kernelName, programOf } from "../kernel-names.js";
 import { deviceName, serverList, withLinks } from "../links.js";
@@ -42,8 +42,14 @@ const SENTENCES = [
 
 const titlesOf = ({ state }) => (UNPAID_STATES.has(state) ? STEP_TITLES.with(-1, state === "REFUNDED" ? "Refunded" : "Not paid") : STEP_TITLES);
 
-// `opened` is the set of the steps whose stages the reader has unfolded. It outlives each drawing.
-export function drawSteps({ task, events, hasEvents, isFinished, proofs }, signed, stages, opened) {
+// Return the list, which `updateSteps` fills. What a reader can press or unfold stays in the page while data arrives,
+// because a click on an element that is replaced meanwhile is lost.
+export function createSteps() {
+  return h("ol", { class: "task-steps", id: "steps" }, STEP_TITLES.map((_, step) =>
+    h("li", { "data-step": step + 1 }, h("details", {}, h("summary", {}, h("b"), h("span", { class: "muted" })), h("div")), h("p"))));
+}
+
+export function updateSteps(list, { task, events, hasEvents, isFinished, proofs }, signed, stages) {
   const last = (type) => events.findLast((event) => event.type === type)?.data;
   const hasEnded = Boolean(last("TaskEnded") ?? last("TaskSettled"));
   const untold = (step) => {
@@ -53,15 +59,16 @@ export function drawSteps({ task, events, hasEvents, isFinished, proofs }, signe
     return hasEnded ? "Did not take place." : "Not yet.";
   };
   const drawn = drawStages(stages);
-  return h("ol", { class: "task-steps", id: "steps" }, titlesOf(task).map((title, step) => {
+  titlesOf(task).forEach((title, step) => {
     const told = SENTENCES[step](task, last, signed);
     const own = stages.filter(({ key }) => STAGES[step].includes(key.split("-")[0]));
     const atMs = own.findLast(({ at }) => at !== null)?.at ?? null;
-    const ontoggle = ({ target }) => (target.open ? opened.add(step) : opened.delete(step));
-    return h("li", { "data-step": step + 1, "data-state": !told ? "open" : told.isBad ? "bad" : "done" },
-      h("details", { open: opened.has(step), ontoggle },
-        h("summary", {}, h("b", {}, title), told && atMs > task.opened_ms ? h("span", { class: "muted" }, ` after ${formatDuration(atMs - task.opened_ms)}`) : null),
-        own.length ? h("ol", { class: "stages" }, own.map((stage) => drawn.get(stage))) : h("p", { class: "muted" }, hasEvents ? "The ledger has nothing on this step." : "Asking the node.")),
-      h("p", {}, told ? withLinks(told.text) : untold(step)));
-  }));
+    const item = list.children[step];
+    const [{ children: [{ children: [heading, took] }, folded] }, sentence] = item.children;
+    item.dataset.state = !told ? "open" : told.isBad ? "bad" : "done";
+    setText(heading, title);
+    setText(took, told && atMs > task.opened_ms ? ` after ${formatDuration(atMs - task.opened_ms)}` : "");
+    setChildren(folded, own.length ? h("ol", { class: "stages" }, own.map((stage) => drawn.get(stage))) : h("p", { class: "muted" }, hasEvents ? "The ledger has nothing on this step." : "Asking the node."));
+    setChildren(sentence, told ? withLinks(told.text) : untold(step));
+  });
 }

@@ -38,6 +38,7 @@ export class SubmissionCard {
     this.status = h("p", { class: "slip-why" });
     this.findings = h("div");
     this.where = h("span");
+    this.receipt = h("p");
     this.outcome = h("div");
     this.historyList = h("ol", { class: "slip-story" });
     this.element = h("article", { class: "slip", "data-slip": submission.id, "aria-label": submission.name || submission.kernel || "own module", tabindex: "-1" },
@@ -62,10 +63,15 @@ export class SubmissionCard {
     const key = failure ? JSON.stringify(failure) : result ? `result ${ended}` : submission.before ? "before" : "none";
     if (key === this.#shownKey) return;
     const firstDraw = !this.#shownKey;
+    // The payment changes only the receipt. The reader may be pressing a button of the result at that moment.
+    const showsResult = result && !failure && this.#shownKey.startsWith("result");
     this.#shownKey = key;
-    this.#showPictures(submission);
-    setChildren(this.outcome, failure ? this.#errorContent(submission, failure) : result ? this.#resultContent(submission) : ended ? this.#endedContent(submission) : null);
-    if (result?.found && !error) this.#showFindings(result.found);
+    if (result && !local) setChildren(this.receipt, this.#receiptContent(submission));
+    if (!showsResult) {
+      this.#showPictures(submission);
+      setChildren(this.outcome, failure ? this.#errorContent(submission, failure) : result ? this.#resultContent(submission) : ended ? this.#endedContent(submission) : null);
+      if (result?.found && !error) this.#showFindings(result.found);
+    }
     if (!firstDraw) announce(failure ? `${submission.name}: ${failure.what} ${failure.paid}` : ended === "settled" ? `${submission.name} is paid` : `${submission.name} is back`);
   }
 
@@ -105,20 +111,25 @@ export class SubmissionCard {
     return h("p", {}, `${name || kernel || "own module"}: ${ended}, `, timeElement(beganMs), ". ", ledgerLinks(tasks));
   }
 
-  #resultContent({ ended, local, paid, result }) {
+  #receiptContent({ ended, paid, result }) {
+    const { cost, executors } = result;
+    const price = paid?.settling ? [money(paid.amount + paid.settling), ", of which ", money(paid.amount), " for computing and ", money(paid.settling), " for gas"]
+      : !paid && result.maxSettling ? [money(cost), ", plus up to ", money(result.maxSettling), " for gas"] : [money(paid?.amount ?? cost)];
+    const servers = [...new Set(executors)].join(", ");
+    return [`Computed by server ${servers}`, this.where, " for ", ...price,
+      { settled: ", paid. ", refunded: ". The rest was refunded. " }[ended] ?? ". ", ledgerLinks(result.tasks)];
+  }
+
+  #resultContent({ local, result }) {
     const saveButton = h("button", { type: "button", class: "primary", onclick: () => download(result.fileName, result.file, result.file.type) }, "Save");
     const preview = result.text && !result.found ? h("pre", { class: "slip-text" }, result.text) : null;
     if (local) return [preview, h("p", {}, `Computed on this device in ${formatDuration(result.tookMs)}. Nothing was sent or paid.`),
       h("div", { class: "slip-actions" }, saveButton)];
-    const { checks, code, cost, executors, fix, log, proof, reason = log?.reason, written = [] } = result;
-    const price = paid?.settling ? [money(paid.amount + paid.settling), ", of which ", money(paid.amount), " for computing and ", money(paid.settling), " for gas"]
-      : !paid && result.maxSettling ? [money(cost), ", plus up to ", money(result.maxSettling), " for gas"] : [money(paid?.amount ?? cost)];
-    const servers = [...new Set(executors)].join(", ");
+    const { checks, code, fix, log, proof, reason = log?.reason, written = [] } = result;
     return [
       code === "OK" ? null : h("p", { class: "slip-fault" }, `The run ended with ${code}${reason ? `: ${reason}` : ""}${fix ? `; ${fix}` : ""}`),
       preview, log?.stderr ? h("pre", { class: "slip-text" }, log.stderr) : null,
-      h("p", {}, `Computed by server ${servers}`, this.where, " for ", ...price,
-        { settled: ", paid. ", refunded: ". The rest was refunded. " }[ended] ?? ". ", ledgerLinks(result.tasks)),
+      this.receipt,
       h("div", { class: "slip-actions" },
         saveButton,
         written.map(({ path, file }) => h("button", { type: "button", onclick: () => download(path.split("/").at(-1), file, "application/octet-stream") }, `Save ${path}`)),

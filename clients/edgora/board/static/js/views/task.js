@@ -17,7 +17,7 @@ import { ProofPanel } from "../task/proof.js";
 import { decodeSignatures, drawCertificates, drawSignatures } from "../task/signatures.js";
 import { TaskLoader, UNPAID_STATES } from "../task/loader.js";
 import { buildStages } from "../task/stages.js";
-import { drawSteps } from "../task/steps.js";
+import { createSteps, updateSteps } from "../task/steps.js";
 
 const TASK_ID = /^0x[0-9a-f]{64}$/;
 const VERIFY = 4; // the offer's flag
@@ -48,19 +48,19 @@ class TaskView {
     this.loader = new TaskLoader(platform, id, () => this.show());
     this.proof = new ProofPanel(platform);
     this.drawnKeys = {};
-    this.openedSteps = new Set();
+    this.steps = createSteps();
     this.state = h("span", { class: "tag", id: "task-state" }, "asking");
     this.sentence = h("p", { id: "task-why", class: "task-why" }, "asking a node");
     this.since = h("span", { class: "muted", id: "task-since" }, "");
     this.progress = h("p", { id: "task-progress", class: "task-progress", hidden: true },
       this.progressBar = h("progress", { "aria-label": "How far the task is" }), this.progressText = h("span", { class: "muted" }));
     this.waited = h("span", {}, "");
-    this.parts = Object.fromEntries(["summary", "envelope", "details", "stages", "choice", "checkers", "money", "signed", "certificates"].map((name) => [name, h("div", { id: `task-${name}` })]));
+    this.parts = Object.fromEntries(["summary", "envelope", "details", "choice", "checkers", "money", "signed", "certificates"].map((name) => [name, h("div", { id: `task-${name}` })]));
     const section = (title, ...content) => h("section", { "aria-label": title }, h("h2", {}, title), content);
     const folded = (title, ...content) => h("details", { class: "task-more" }, h("summary", {}, h("h2", {}, title)), content);
     this.body = h("div", { class: "task-body", hidden: true },
       h("div", { class: "task-columns task-main" },
-        h("div", {}, section("Seven steps", this.parts.stages)),
+        h("div", {}, section("Seven steps", this.steps)),
         h("div", {}, section("Why this server", this.parts.choice), section("Who checked it", this.parts.checkers), section("Fuel and money", this.parts.money))),
       section("Proof", this.proof.element),
       section("Ids", this.parts.summary),
@@ -96,8 +96,8 @@ class TaskView {
     this.#updatePart("summary", [task.state, task.executor, task.result, task.confirmed_by, task.batch, loader.batch?.chain_tx], () => this.#summary(task));
     this.#updatePart("envelope", [task.executor, task.result, loader.events.length, Boolean(loader.servers)], () => drawEnvelope(loader));
     this.#updatePart("details", [task.result, task.reopened], () => this.#details(task));
-    this.#updatePart("stages", [loader.events.length, loader.hasEvents, loader.proofs !== null, loader.round?.closed_ms, loader.batch, loader.settlement, signed.task?.hash, signed.result?.hash, signed.certificates.length, task.state, task.executor],
-      () => drawSteps(loader, signed, buildStages(loader, signed), this.openedSteps));
+    this.#whenChanged("stages", [loader.events.length, loader.hasEvents, loader.proofs !== null, loader.round?.closed_ms, loader.batch, loader.settlement, signed.task?.hash, signed.result?.hash, signed.certificates.length, task.state, task.executor],
+      () => updateSteps(this.steps, loader, signed, buildStages(loader, signed)));
     this.#updatePart("choice", [loader.round?.round, loader.round?.closed_ms, why?.choice, why?.decided_by, Boolean(why), task.round, Boolean(loader.servers)], () => drawServerChoice(loader));
     this.#updatePart("checkers", [loader.events.length, loader.hasEvents, task.state, task.result], () => drawCheckers(loader));
     this.#updatePart("money", [task.state, task.amount, task.result, loader.events.length, loader.round?.round, Boolean(info)], () => drawMoney({ ...loader, info }));
@@ -134,10 +134,14 @@ class TaskView {
   }
 
   #updatePart(name, inputs, draw) {
+    this.#whenChanged(name, inputs, () => setChildren(this.parts[name], draw()));
+  }
+
+  #whenChanged(name, inputs, update) {
     const key = JSON.stringify(inputs);
     if (this.drawnKeys[name] === key) return;
     this.drawnKeys[name] = key;
-    setChildren(this.parts[name], draw());
+    update();
   }
 
   #goToEnvelope() {
