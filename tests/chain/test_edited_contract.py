@@ -22,6 +22,7 @@ pytestmark = pytest.mark.timeout(400)
 
 
 @pytest.mark.slow
+@pytest.mark.needs("a minute to compile and measure an edited contract")
 def test_an_edit_is_measured_as_the_guide_shows_and_never_deployed_stale(tmp_path: Path) -> None:
     shutil.copytree(ROOT / "contracts", tmp_path / "contracts", ignore=shutil.ignore_patterns("out", "cache"))
     (tmp_path / "node_modules").symlink_to(ROOT / "node_modules")

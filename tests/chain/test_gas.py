@@ -36,6 +36,7 @@ def test_the_manual_shows_rows_of_the_reviewed_table(page: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.needs("half a minute for a further installation")
 def test_make_gas_installs_all_that_it_needs_and_no_more(tmp_path: Path) -> None:
     root, venv = Path(__file__).parents[2], tmp_path / "venv"
     uv = Path(sys.executable).with_name("uv")

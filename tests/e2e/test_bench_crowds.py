@@ -42,6 +42,7 @@ def test_a_platform_takes_turns_with_another_release(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.needs("a minute for a benchmark, which `make benchmarks` also runs")
 def test_rest_is_measured_beside_plain_fastapi(monkeypatch):
     monkeypatch.setenv("EDGORA_RUNTIMES", "none")
     words = Path(sys.executable).with_name("edgora"), "bench", "calls", "--part", "rest", "--quick", "--json"

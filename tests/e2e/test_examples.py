@@ -54,6 +54,7 @@ def shown(program):
     return re.search(rf"{program}\n```\n```text\n(.*?)```", (EXAMPLES / "README.md").read_text(), re.DOTALL)[1]
 
 
+@pytest.mark.needs("minutes for three long examples")
 def test_a_camera_commutes_a_search_finds_the_best_candidate_and_a_video_outlives_its_server(demo, tmp_path):
     assert re.search(
         r"^Wi-Fi: \d+ of [1-9]\d* frames ran on the server", run("video/commute.py", tmp_path, "10", **demo)

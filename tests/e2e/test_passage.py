@@ -110,7 +110,7 @@ async def check_money(consortium: Consortium) -> list:
     return events
 
 
-@pytest.mark.parametrize("version", sized([2, 5], range(1, WORKING_VERSION)))
+@pytest.mark.parametrize("version", sized([5], range(1, WORKING_VERSION)))
 async def test_unfinished_tasks_and_an_open_channel_outlive_the_passage(earlier, version, tmp_path):
     has_channel, wallet = version >= 4, Wallet.generate()
     wallet.save(tmp_path / "ue.key")

@@ -93,6 +93,7 @@ async def send_tasks(user: AsyncClient, results: asyncio.Queue[bytes]) -> None:
         await asyncio.sleep(1)  # sets the rate
 
 
+@pytest.mark.needs("minutes to replace every validator in real time")
 async def test_all_founders_are_replaced_and_a_validator_and_a_user_can_still_join(tmp_path: Path) -> None:
     async with founded(THIS, tmp_path / "run", SCENARIO) as consortium, AsyncClient(consortium.urls[:]) as user:
         await consortium.start(dict.fromkeys(NODES, THIS))

@@ -114,6 +114,7 @@ def move_node1_while_all_is_down(stack):
 
 
 @pytest.mark.timeout(1500, func_only=True)
+@pytest.mark.needs("minutes for a second stack")
 async def test_sellers_come_and_go_servers_move_and_rest_an_edit_takes_effect_and_nothing_is_lost(stack, tmp_path):
     commands = re.search(r"## Look, stop and reset\n.*?```sh\n(.*?)```", MANUAL, re.DOTALL)[1]
     up, *looks, stop_node, again, down = commands.splitlines()

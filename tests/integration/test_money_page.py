@@ -29,11 +29,13 @@ from support.platforms.embedded import Embedded, sealing_key
 
 PAGE = Path(__file__).parents[2] / "docs/money.md"
 OWNER = SigningKey.derived("an operator's own wallet")
+ON_HARDHAT = [
+    pytest.mark.skipif(not HARDHAT.exists(), reason="no Hardhat"),
+    pytest.mark.needs("a minute to repeat the page on a second chain"),
+]
 
 
-@pytest.fixture(
-    params=["anvil", pytest.param("hardhat", marks=pytest.mark.skipif(not HARDHAT.exists(), reason="no Hardhat"))]
-)
+@pytest.fixture(params=["anvil", pytest.param("hardhat", marks=ON_HARDHAT)])
 def platform(request: pytest.FixtureRequest) -> Iterator[Embedded]:
     if request.param == "anvil":
         with Embedded() as running:

@@ -12,6 +12,7 @@ SEEDS = sized(ALL_SEEDS[:4], ALL_SEEDS)
 
 
 @pytest.mark.slow
+@pytest.mark.needs("half a minute to train a learner")
 def test_q_learning_nearly_reaches_the_optimum_of_its_rounds() -> None:
     percent = compare(round_utility, ALL_SEEDS)  # `random` varies too much for fewer
     assert np.mean(percent[LIVE]) > 98

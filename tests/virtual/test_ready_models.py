@@ -47,6 +47,7 @@ def test_resnet_from_a_file_matches_onnxruntime(servers):
     assert names["scores"].result.attempts == 1
 
 
+@pytest.mark.needs("a minute to install three real models")
 def test_the_ready_models_see_an_espresso_and_a_paraphrase(servers, capsys):
     shutil.copy(Path(__file__).parents[1] / "data/photos/espresso.jpg", "photo.jpg")
     run(PROGRAMS[0])

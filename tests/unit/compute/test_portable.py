@@ -82,6 +82,7 @@ def our_programs():
 
 @pytest.mark.slow
 @on_two_processors
+@pytest.mark.needs("a minute in an emulator")
 def test_our_programs_end_alike_only_in_the_portable_generation():
     jobs = our_programs()
     assert differing(jobs)[0] == set()

@@ -28,6 +28,7 @@ def test_mpnet_agrees_with_sentence_transformers(tmp_path):
     np.testing.assert_allclose(embed(name, TEXTS, truncate=True), theirs.encode(TEXTS), atol=1e-5)
 
 
+@pytest.mark.needs("half a minute to convert a large model")
 def test_vit_agrees_with_transformers(tmp_path):
     from transformers import ViTForImageClassification, ViTImageProcessorPil
 

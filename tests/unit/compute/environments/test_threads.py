@@ -33,6 +33,7 @@ def test_libraries_that_start_threads_work(science, verify):
     assert printed(science, text, verify=verify) == "9999 1 b'PNG' 7"
 
 
+@pytest.mark.needs("a minute to install further libraries")
 def test_added_libraries_with_their_own_pools_work_on_their_defaults(tmp_path):
     text = (
         "import duckdb, polars; polars.DataFrame({'key': [1, 1, 2], 'value': [1, 2, 4]}).write_parquet('t.parquet')\n"
