@@ -30,6 +30,8 @@ __all__ = ["LimitRow", "bench_limits"]
 _PRICE, _WEI_PER_SECOND = "0.03", 30 * 1000 * FUEL_PER_MS
 _SCRIPT = "import time\n\ndef work(seconds):\n    began = time.time()\n    time.sleep(seconds)\n    return began\n"
 """Sleep is billed like work, and does not depend on the machine's load."""
+_NATIVE: dict[str, Any] = {"runtime": "native", "verify": False}
+"""`work` returns the time of its start, on which two servers would never agree."""
 _Work = Callable[[float], float]
 
 
@@ -74,7 +76,7 @@ async def _billed_s(edge: AsyncClient) -> float:
 
 
 async def _three_calls(urls: list[str], work: _Work) -> float:
-    async with _new_user(urls, runtime="native", price=_PRICE) as edge:
+    async with _new_user(urls, price=_PRICE, **_NATIVE) as edge:
         for seconds in 9, 0.01, 3:
             await edge.call(work, seconds)
         return await _billed_s(edge)
@@ -82,7 +84,7 @@ async def _three_calls(urls: list[str], work: _Work) -> float:
 
 async def _uneven_map(urls: list[str], work: _Work) -> float:
     items = random.Random(0).sample([0.045] * 40 + [0.4] * 3 + [4.5] * 6, 49)
-    async with _new_user(urls, runtime="native", price=_PRICE) as edge:
+    async with _new_user(urls, price=_PRICE, **_NATIVE) as edge:
         async for _ in edge.map(work, items):
             pass
         return await _billed_s(edge) / sum(items)
@@ -91,8 +93,8 @@ async def _uneven_map(urls: list[str], work: _Work) -> float:
 async def _passing(urls: list[str], work: _Work, seats: int, *, as_map: bool) -> int:
     """Return how many of one user's items start after another user's call is made, and before that starts."""
     async with (
-        _new_user(urls, runtime="native", expected_seconds=10) as heavy,
-        _new_user(urls, runtime="native", expected_seconds=3) as light,
+        _new_user(urls, expected_seconds=10, **_NATIVE) as heavy,
+        _new_user(urls, expected_seconds=3, **_NATIVE) as light,
     ):
 
         async def starts() -> list[float]:

@@ -177,7 +177,7 @@ class _User(NamedTuple):
     def row(self, task: Purpose, where: Where, calls: int) -> Row:
         ready = Ready(task, task, {})
         words = " ".join(_sentences(_TOKENS))
-        inputs = ready.pixels(photo())[0] if task == "classify" else next(iter(ready.batches(words)))
+        inputs = ready.pixels(photo())[0] if task == "classify" else next(iter(ready.batches(words, truncate=True)))
         inputs = {name: array if task == "classify" else array[:, :_TOKENS] for name, array in inputs.items()}
         session, model = _session(ready), self.edge.model(task, runtime=where)
         (expected,) = session(inputs)
