@@ -38,7 +38,7 @@ CALLING = command(f"(loop $l {COUNT} (drop (call $yield)) (br $l))")
 
 
 class Watched(Progress):
-    """Calls `action` once, when the run has used `fuel`."""
+    """Calls `action` once, when the run reports `fuel`."""
 
     def __init__(self, fuel, action):
         super().__init__()
@@ -89,13 +89,20 @@ def test_an_auditor_reaches_the_state_in_which_a_slow_run_was_stopped(launch, mo
 @pytest.mark.parametrize("env", [(), PADDING], ids=["here", "in a worker"])
 def test_a_cancelled_run_costs_what_it_used(launch, env):
     stop = Stop()
-    progress = Watched(1, stop.cancel)
+    progress = Watched(0, stop.cancel)
     result = launch(ENDLESS, fuel=10**13, env=env, stop=stop, progress=progress)
     assert result.code is ResultCode.CANCELLED
-    stage, fuel = progress.seen[0]
-    assert (stage, progress.stage) == ("running", "done")
-    assert 0 < fuel <= result.fuel_used < 10**13
+    assert (progress.seen[0][0], progress.stage) == ("running", "done")
+    assert 0 < progress.fuel == result.fuel_used < 10**13
     assert launch(ENDLESS, fuel=10**13, env=env, stop_fuel=result.fuel_used).trace == result.trace
+
+
+def test_a_run_that_is_cancelled_just_after_its_move_to_a_worker_has_the_fuel_that_it_reported(launch):
+    stop, progress = Stop(), Progress()
+    real = runtime.run_in_worker
+    with mock.patch.object(runtime, "run_in_worker", lambda *given: stop.cancel() or real(*given)):
+        result = launch(ENDLESS, fuel=10**13, stop=stop, progress=progress)
+    assert (result.code, result.fuel_used) == (ResultCode.CANCELLED, progress.fuel)
 
 
 def test_an_abandoned_run_leaves_no_worker_computing(launch):

@@ -108,7 +108,7 @@ class WasiRuntime:
             return int((time.monotonic() - started_s) * 1000)
 
         def watch(fuel: int, cpu_ms: int) -> bool:
-            progress.advance(fuel, cpu_ms)
+            progress.advance(0, cpu_ms)  # a worker may begin again, and be cancelled before it has come as far
             if stop.asked and not stop.wants_result:
                 raise Stopped
             factor = 1 if has_idle_worker() else _STARTING_FACTOR
