@@ -8,14 +8,18 @@ from functools import wraps
 
 import httpx2
 import pytest
+from msgspec import structs
 from wasmtime import wat2wasm
 
 from edgora.client import AsyncClient, Journal, Program
+from edgora.deploy.scenario import Scenario
 from edgora.lab.platform_sim.idle_time import run_in_virtual_time
 from support.runtimes.python_runtime import python_offered
 from virtual.distant import Distant, now_s
 
 DOES_NOTHING = bytes(wat2wasm('(module (memory (export "memory") 1) (func (export "_start")))'))
+WITHOUT_AUDITS = structs.replace(Scenario().market_params(), audit_bps=0)
+"""An auditor fetches a task's files, and so becomes one more of their holders."""
 
 
 def in_virtual_time(test):
@@ -267,7 +271,7 @@ async def test_a_files_holder_wins_while_it_is_near_or_the_upload_costs_more(
 ):
     (path := tmp_path / "w.bin").write_bytes(random.Random(0).randbytes(3 * 10**6))
     limits = {"public_files" if public else "files": {"w.bin": path}, "fuel_limit": 10**7, "verify": False}
-    async with Distant() as platform:
+    async with Distant(params=WITHOUT_AUDITS) as platform:
         place = platform.place(near=2, far_ms=far_ms)
         edge = platform.user(2, wrap=place.wrap)
         await edge.fund(10**17)
@@ -283,7 +287,7 @@ async def test_a_files_holder_wins_while_it_is_near_or_the_upload_costs_more(
 async def test_commands_that_keep_using_a_far_file_bring_it_near_in_the_end(tmp_path):
     (path := tmp_path / "w.bin").write_bytes(random.Random(0).randbytes(10**7))
     limits = {"public_files": {"w.bin": path}, "fuel_limit": 10**7, "verify": False}
-    async with user_at(2) as (platform, place, first):
+    async with user_at(2, params=WITHOUT_AUDITS) as (platform, place, first):
         await first.run(Program(DOES_NOTHING, source=0, **limits))
         for number in range(4):
             with closing(Journal(tmp_path / "journal")) as journal:
