@@ -192,7 +192,7 @@ def test_a_visitor_has_a_papers_instance_solved_by_another_solver(platform, page
     watched.expect("status of 502")
     page.route("**/decisions/solve", lambda route: route.fulfill(status=502, json={"detail": "ReadTimeout"}), times=1)
     (solve := page.get_by_role("button", name="Solve this instance")).click()
-    expect(page.locator("main")).to_contain_text("It may be busy, so try again in a moment.")
+    expect(page.locator("main")).to_contain_text("It may be busy or stopped, so try again in a moment.")
     solve.click()
     cells = page.locator(".trial tr", has_text="your try").locator("td")
     expect(cells.nth(3)).to_contain_text("better by")

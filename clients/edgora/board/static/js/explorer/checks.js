@@ -40,7 +40,7 @@ function mountResults(root, platform, params) {
 
 function mountAudits(root, platform, params) {
   const lie = new LieButton(platform);
-  append(root, pageHead("Audits", "Other servers compute a sample of the results again. If they outvote a server, its user pays nothing and the server is fined.", " ", lie.element), subPages(TASK_PAGES, "audits"));
+  append(root, pageHead("Audits", "Besides the check that each result gets by default, other servers compute a sample again. If they outvote a server, its user pays nothing and the server is fined.", " ", lie.element), subPages(TASK_PAGES, "audits"));
   return stopAll(lie,
     showRecord(root, platform, "/v1/info", ({ params: { audit_bps } }) => h("p", {}, `The ledger draws ${audit_bps / 100} % of the repeatable results at random, and more of a server whose stake is small for its work. A result is also audited if its checker disagrees or is silent, if its user disputes it, or if its draw comes late, as it often does on a busy machine. Native Python runs may differ without a lie: nobody is fined for them, and they are counted here only if confirmed.`)),
     showList(root, platform, params, {

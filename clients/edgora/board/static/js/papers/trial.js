@@ -21,7 +21,7 @@ function verdict({ value, is_lower_better }, other) {
 async function solve(decision, solver, signal) {
   const response = await fetch("allocator/decisions/solve", { method: "POST", body: JSON.stringify({ decision, solver }), signal });
   if (response.status === 401) throw new Error("this allocator demands a token, and the board holds none");
-  if (BUSY_STATUSES.has(response.status)) throw new Error("the allocator gave no answer in time. It may be busy, so try again in a moment");
+  if (BUSY_STATUSES.has(response.status)) throw new Error("the allocator gave no answer. It may be busy or stopped, so try again in a moment");
   const body = await response.json();
   if (!response.ok) throw new Problem(response.status, body);
   return body;
