@@ -93,7 +93,6 @@ def test_its_speeds_and_costs_stand_in_the_manual():
     assert f"a measured {full} gas a task. A lone task takes {alone}," in (ROOT / "docs/gas.md").read_text()
 
 
-def test_the_benchmarks_are_of_this_release_or_the_one_before():
-    """A release measures again the tables that it has changed."""
-    this, before, *_ = re.findall(r"^## (\d+\.\d+\.\d+)$", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
-    assert set(re.findall(r"version (\d+\.\d+\.\d+)", BENCHMARKS)) - {before} == {this} == {__version__}
+def test_the_benchmarks_are_of_this_release():
+    this, *_ = re.findall(r"^## (\d+\.\d+\.\d+)$", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
+    assert set(re.findall(r"version (\d+\.\d+\.\d+)", BENCHMARKS)) == {this} == {__version__}
