@@ -402,7 +402,7 @@ def sdk_page() -> Iterator[str]:
     )
     yield (
         "A release offers these names, those [for tools](sdk_tools.md), the [allocators' interfaces](allocator_api.md), the [commands](cli.md), the "
-        "[routes](rest.md) and the [settings](configuration.md). A program that uses them as the manual of 0.9.0 "
+        "[routes](rest.md) and the [settings](configuration.md). A program that uses them as the manual of 0.10.0 "
         "shows keeps working. All other names are internal and may change."
     )
     yield "## Client"

@@ -95,7 +95,8 @@ def check_opened(stored: Stored, urls: list[str]) -> None:
     assert [int(get(url, f"/v1/servers/{number}")["earned"]) for number, url in enumerate(urls)] == stored.earned
     assert get(urls[3], f"/v1/blocks/{stored.height - 2}")["certified"]
     rules = edgora("consortium", "upgrade", "--node", urls[0])
-    assert (rules["version"], rules["newest"], rules["upcoming"]) == (WORKING_VERSION, NEWEST_VERSION, None)
+    in_force = max(stored.version, WORKING_VERSION)
+    assert (rules["version"], rules["newest"], rules["upcoming"]) == (in_force, NEWEST_VERSION, None)
 
 
 def check_a_new_task_is_paid(stored: Stored, urls: list[str], home: Path) -> None:

@@ -154,4 +154,16 @@ TENTH = Stored(
     earned=[67_511_100, 17_000, 20_410_200, 154_973_700],
 )
 """It audits every other task, and has snapshots. It ran a kernel, a verified program, a map and a channel."""
-STORED = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH)
+ELEVENTH = Stored(
+    release="761fd3a18",
+    version=11,
+    genesis_id="0x79438c9ec33098364f10099d87fb8f4c5ee4ba6fd54440d21752aa7b0d4cc145",
+    height=42,
+    ue="0x330824436d4e8a8858c18cea5afd172c76bd4194",
+    tasks=5,
+    balance=3_466_889_215_710_000,
+    spent=1_746_110_000,
+    earned=[957_958_100, 0, 24_024_000, 764_127_900],
+)
+"""It audits every other task, and has snapshots. It ran a kernel, a program and a map, all checked, and a channel."""
+STORED = (FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH, ELEVENTH)

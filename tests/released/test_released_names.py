@@ -1,4 +1,4 @@
-"""A program that follows the manual of 0.9.0 keeps working: its names, arguments, commands, flags, routes and keys."""
+"""A program that follows the manual of 0.10.0 keeps working: its names, arguments, commands, flags, routes and keys."""
 
 import subprocess
 import sys
@@ -10,14 +10,8 @@ import edgora
 from released.reference import ROOT
 from released.signatures import WORDS, difference, read
 
-RELEASE = "c4e9f3b2"
+RELEASE = "761fd3a18"
 SHOWN = read(RELEASE)
-WITHDRAWN = {
-    "--output-octets": ("edgora submit", "edgora map", "edgora quote"),
-    "--memory-pages": ("edgora submit", "edgora map", "edgora quote", "edgora kernel check"),
-    "--rules": ("edgora sim",),
-}
-"""What may be gone, with its places. The changelog gives the step for each."""
 
 
 @pytest.mark.slow
@@ -27,8 +21,7 @@ def test_every_name_member_and_argument_is_there():
     done = subprocess.run(
         [sys.executable, "-c", program], cwd=ROOT / "tests", capture_output=True, text=True, check=False
     )
-    gone = [f"edgora:{name} got an unexpected keyword argument 'spot_checks'" for name in ("AsyncClient", "Client")]
-    assert (done.returncode, done.stdout.splitlines()) == (0, gone), done.stderr  # the changelog gives the step
+    assert (done.returncode, done.stdout.splitlines()) == (0, []), done.stderr
 
 
 @pytest.mark.parametrize("part", WORDS)
@@ -36,7 +29,7 @@ def test_every_command_route_and_key_is_there(part):
     today = WORDS[part]()
     assert SHOWN[part].keys() - today.keys() == set()
     gone = [(at, word) for at, words in SHOWN[part].items() for word in words.split() if word not in today[at]]
-    assert [(at, word) for at, word in gone if at not in WITHDRAWN.get(word, ())] == []
+    assert gone == []
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Under versions 1 to 10 of the rules the market computes what the releases did, to the byte."""
+"""Under versions 1 to 11 of the rules the market computes what the releases did, to the byte."""
 
 import pytest
 
@@ -26,6 +26,8 @@ from unit.market.released_blocks import record
         (9, 1, "5abb8c06a0c9453f"),
         (10, 0, "6fb7c308c8ac4e48"),  # by c4e9f3b2, as the next
         (10, 1, "b7020c4993b078d3"),
+        (11, 0, "6844fe82f726cb51"),  # by 761fd3a18, as the next
+        (11, 1, "1ca73bc412372c11"),
     ],
 )
 def test_receipts_and_writes_are_those_of_the_releases(version, seed, digest):
